@@ -63,7 +63,7 @@ async def test_a_peer_may_stop_its_camera_and_use_the_line_again() -> None:
         again = offer(AUDIO, VIDEO).replace("mid:1", "mid:2").replace("0 1", "0 2")
         assert await accepted(call, again, 3) == [True, True]
         sending = {transceiver.mid: transceiver.sender.track for transceiver in call._pc.getTransceivers()}
-        assert {outlet for _, outlet in call._sent} == {sending["0"], sending["2"]}
+        assert {sent.outlet for sent in call._sent} == {sending["0"], sending["2"]}
 
 
 async def test_a_call_may_end_while_it_is_answered() -> None:

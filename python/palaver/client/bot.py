@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -17,8 +16,8 @@ from aiortc import MediaStreamTrack
 from aiortc.mediastreams import MediaStreamError
 
 from palaver.client.client import Client
+from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded
-from palaver.client.events import Event
 from palaver.client.media import DEFAULT_SOURCES
 from palaver.client.peer_call import PeerCall
 from palaver.client.peer_calls import TRANSPORT
@@ -57,7 +56,7 @@ class Bot:
         mode: Mode | None = None,
         file: Path | None = None,
         record: Path | None = None,
-        report: Report = lambda what, facts: None,
+        report: Report = lambda name, details: None,
     ) -> None:
         self.client = client
         self.sent: dict[str, int] = {}
@@ -69,10 +68,11 @@ class Bot:
         self._report = report
         self._recorder = Recorder(record, lambda path: report("recording", {"file": str(path)})) if record else None
         self._tracks: list[MediaStreamTrack] = []
-        self._watched: set[str] = set()
+        self._subscribed: set[str] = set()
+        """Ids of the producers that the bot receives."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._stopped = asyncio.Event()
-        self._left = False
+        self._has_left = False
         self._failure: BaseException | None = None
 
     def stop(self) -> None:
@@ -86,7 +86,7 @@ class Bot:
         """
         self._tracks = pattern_tracks() if self._file is None else file_tracks(self._file)
         for track in self._tracks:
-            track.on("ended", self._track_ended)
+            track.on("ended", self._on_track_ended)
         event_task: asyncio.Task[None] | None = None
         try:
             call_kind = None if self._mode is None else CALL_KINDS[self._mode]
@@ -94,7 +94,7 @@ class Bot:
             self._mode = self._mode or ("p2p" if room.call == "p2p" else "media")
             peers = [peer.identity for peer in room.peers.values()]
             self._report_event("joined", room=room.id, peer=room.you.id, identity=room.you.identity, peers=peers)
-            event_task = asyncio.create_task(self._read_events(), name="bot: events")
+            event_task = asyncio.create_task(self._handle_events(), name="bot: events")
             event_task.add_done_callback(lambda task: self._stopped.set())
             self._spawn(self._report_progress(), "bot: progress")
             if self._mode == "p2p":
@@ -111,7 +111,7 @@ class Bot:
         finally:
             await self._shut_down(event_task)
 
-    def _track_ended(self) -> None:
+    def _on_track_ended(self) -> None:
         if all(track.readyState == "ended" for track in self._tracks):
             self.stop()
 
@@ -126,16 +126,16 @@ class Bot:
     async def _receive_producer(self, producer: str) -> None:
         known = self.client.room.producers.get(producer)
         # Producers labelled as peer-to-peer never reach the media node.
-        if known is None or producer in self._watched or known.kind == "data" or known.label == TRANSPORT:
+        if known is None or producer in self._subscribed or known.kind == "data" or known.label == TRANSPORT:
             return
-        self._watched.add(producer)
+        self._subscribed.add(producer)
         try:
             subscription = await self.client.subscribe(producer)
             await self._read_track(subscription.track, known.peer, known.source)
         except MediaEnded:
             pass  # closed before the subscription
         finally:
-            self._watched.discard(producer)
+            self._subscribed.discard(producer)
 
     # --- peer-to-peer ---
 
@@ -145,7 +145,7 @@ class Bot:
             # These producers cannot be consumed. They announce the tracks to the room, and whether they are muted.
             await self.client.call(
                 "createProducer",
-                id=secrets.token_hex(12),
+                id=new_id(),
                 transport=TRANSPORT,
                 kind=track.kind,
                 source=DEFAULT_SOURCES[track.kind],
@@ -174,19 +174,16 @@ class Bot:
 
     # --- both modes ---
 
-    async def _read_events(self) -> None:
+    async def _handle_events(self) -> None:
         async for event in self.client.events():
-            self._handle_event(event)
-
-    def _handle_event(self, event: Event) -> None:
-        if event.name == "peerLeft" and self._recorder is not None:
-            self._recorder.close_files_of(event["peer"])
-        if event.name == "producerAdded" and self._mode == "media":
-            self._spawn(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
-        elif event.name == "rejoined" and self._mode == "p2p":
-            self._spawn(self._start_peer_calls(), "bot: calling everybody again")
-        elif event.name in ("peerJoined", "peerLeft", "reconnecting", "resumed", "rejoined"):
-            self._report_event(event.name, **event.params)
+            if event.name == "peerLeft" and self._recorder is not None:
+                self._recorder.close_files_of(event["peer"])
+            if event.name == "producerAdded" and self._mode == "media":
+                self._spawn(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
+            elif event.name == "rejoined" and self._mode == "p2p":
+                self._spawn(self._start_peer_calls(), "bot: calling everybody again")
+            elif event.name in ("peerJoined", "peerLeft", "reconnecting", "resumed", "rejoined"):
+                self._report_event(event.name, **event.params)
 
     async def _read_track(self, track: MediaStreamTrack, peer: str, source: str) -> None:
         track_name = f"{self._identity_of(peer)}/{source}"
@@ -225,12 +222,12 @@ class Bot:
             self.sent = self.client.media.local_tracks.frames
         return {"sent": self.sent, "received": dict(self.received)}
 
-    def _report_event(self, what: str, /, **facts: Any) -> None:
-        if not self._left:
-            self._report(what, facts)
+    def _report_event(self, name: str, /, **details: Any) -> None:
+        if not self._has_left:
+            self._report(name, details)
 
-    def _spawn(self, work: Any, name: str) -> None:
-        task: asyncio.Task[None] = asyncio.create_task(work, name=name)
+    def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
+        task = asyncio.create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
 
@@ -245,8 +242,8 @@ class Bot:
 
     async def _shut_down(self, event_task: asyncio.Task[None] | None) -> None:
         counts = self._frame_counts()
-        self._left = True
-        tasks = [*self._tasks, *([event_task] if event_task is not None else [])]
+        self._has_left = True
+        tasks = [*self._tasks] if event_task is None else [*self._tasks, event_task]
         for task in tasks:
             task.cancel()
         if tasks:

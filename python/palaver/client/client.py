@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import random
-import secrets
 import ssl
 from collections.abc import Callable, Generator, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
-from palaver.client.codec import Encoding
+from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
 from palaver.client.errors import ClientError
 from palaver.client.events import Event, EventStream
@@ -195,8 +194,8 @@ class Client:
 
         Raise RequestRefused, for example if nobody in `to` is in the room.
         """
-        id = secrets.token_hex(12)
-        if lossy and not keep and self.room.takes_message(to):
+        id = new_id()
+        if lossy and not keep and self.room.can_send_message(to):
             params = {"topic": topic, "data": data, "lossy": True, "id": id}
             if self._session.unreliable_channel.send(params if to is None else params | {"to": to}):
                 return id

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from typing import Any, Literal
 
 import msgspec
@@ -9,6 +10,11 @@ import msgspec
 from palaver.surrogates import replace_surrogates_in_json
 
 Encoding = Literal["json", "msgpack"]
+
+
+def new_id() -> str:
+    """Return a random id for a message, producer or consumer. The client chooses the id, so that its request is idempotent."""
+    return secrets.token_hex(12)
 
 
 class Message(msgspec.Struct, frozen=True):

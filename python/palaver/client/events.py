@@ -55,8 +55,8 @@ class EventStream:
         self._events: deque[Event] = deque()
         self._dropped = 0
         self._ready = asyncio.Event()
-        self._end: Exception | None = None
-        self._ended = False
+        self._error: Exception | None = None
+        self._has_ended = False
 
     def put(self, event: Event) -> None:
         if len(self._events) >= BACKLOG:
@@ -67,7 +67,7 @@ class EventStream:
 
     def end(self, error: Exception | None) -> None:
         """End the iteration after the queued events. If `error` is given, iterators raise it instead of stopping."""
-        self._ended, self._end = True, error
+        self._has_ended, self._error = True, error
         self._ready.set()
 
     def __aiter__(self) -> EventStream:
@@ -80,9 +80,9 @@ class EventStream:
                 return Event("eventsDropped", {"count": count})
             if self._events:
                 return self._events.popleft()
-            if self._ended:
-                if self._end is not None:
-                    raise self._end
+            if self._has_ended:
+                if self._error is not None:
+                    raise self._error
                 raise StopAsyncIteration
             self._ready.clear()
             await self._ready.wait()

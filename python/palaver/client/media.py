@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import secrets
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from functools import partial
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from aiortc import MediaStreamTrack
 
+from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
 from palaver.client.peer_calls import PeerCalls
@@ -48,45 +48,41 @@ class LocalTracks:
         self._timeline = timeline
         self._on_end = on_end
         self._frames_of_stopped = {"audio": 0, "video": 0}
-        self._fanouts: dict[MediaStreamTrack, tuple[FanOut, set[SenderTrack]]] = {}
+        self._fanouts: dict[MediaStreamTrack, FanOut] = {}
 
     @property
     def frames(self) -> dict[str, int]:
         """Total number of frames read from all local tracks, by kind (audio, video)."""
         totals = dict(self._frames_of_stopped)
-        for fanout, _ in self._fanouts.values():
+        for fanout in self._fanouts.values():
             totals[fanout.kind] += fanout.frames
         return totals
 
     def plug(self, track: MediaStreamTrack, outlet: SenderTrack) -> FanOut:
         """Forward a track's frames to `outlet`, the track of an RTP sender. The first outlet starts the reading."""
         if track not in self._fanouts:
-            ended = partial(self._on_end, track)
-            fanout = FanOut(track, self._timeline, remembers=True, repeats=True, on_end=ended)
-            self._fanouts[track] = fanout, set()
-        fanout, outlets = self._fanouts[track]
-        outlets.add(outlet)
-        fanout.forward_to(frozenset(outlets))
+            on_end = partial(self._on_end, track)
+            self._fanouts[track] = FanOut(track, self._timeline, keeps_last=True, repeats_last=True, on_end=on_end)
+        fanout = self._fanouts[track]
+        fanout.forward_to(fanout.downtracks | {outlet})
         return fanout
 
     def unplug(self, track: MediaStreamTrack, outlet: SenderTrack) -> None:
         """Stop forwarding a track to one sender. The track is still read, so a paused camera keeps running."""
-        if track in self._fanouts:
-            fanout, outlets = self._fanouts[track]
-            outlets.discard(outlet)
-            fanout.forward_to(frozenset(outlets))
+        if (fanout := self._fanouts.get(track)) is not None:
+            fanout.forward_to(fanout.downtracks - {outlet})
 
     def forget(self, track: MediaStreamTrack, outlet: SenderTrack | None) -> None:
         """Stop forwarding a track to `outlet`, and stop reading the track if no other sender uses it. The track stays open."""
         if outlet is not None:
             self.unplug(track, outlet)
-        if track in self._fanouts and not self._fanouts[track][1]:
-            fanout, _ = self._fanouts.pop(track)
+        if track in self._fanouts and not self._fanouts[track].downtracks:
+            fanout = self._fanouts.pop(track)
             fanout.stop()
             self._frames_of_stopped[fanout.kind] += fanout.frames
 
     def close(self) -> None:
-        for fanout, _ in self._fanouts.values():
+        for fanout in self._fanouts.values():
             fanout.stop()
         self._fanouts.clear()
 
@@ -132,7 +128,7 @@ class MediaController:
 
     @property
     def _transports(self) -> list[NodeTransport]:
-        return [*([self._send] if self._send is not None else []), *self._recv]
+        return [*self._recv] if self._send is None else [self._send, *self._recv]
 
     # --- publishing ---
 
@@ -142,7 +138,7 @@ class MediaController:
         """Send a track to the room as a new producer. See `Client.publish` for the arguments."""
         if self._closed:
             raise MediaEnded("the client has left")
-        publication = Publication(self, _new_id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
+        publication = Publication(self, new_id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
         self.publications[publication.id] = publication
         try:
             await self._produce(publication)
@@ -194,9 +190,9 @@ class MediaController:
 
         A publication without a sender gets an idle sender of the same kind, or else a new transceiver.
         """
-        owned = {owner: outlet for outlet, owner in self._outlets.items() if owner is not None}
-        if publication.id in owned:
-            return owned[publication.id]
+        for outlet, owner in self._outlets.items():
+            if owner == publication.id:
+                return outlet
         for outlet, owner in self._outlets.items():
             if owner is None and outlet.kind == publication.kind and outlet.readyState == "live":
                 break
@@ -222,7 +218,7 @@ class MediaController:
             raise MediaEnded(f"there is no producer {producer} in the room")
         if known.kind not in DEFAULT_SOURCES:
             raise MediaEnded(f"producer {producer} is {known.kind}, which this client does not receive")
-        subscription = Subscription(self, _new_id(), known, paused)
+        subscription = Subscription(self, new_id(), known, paused)
         self.subscriptions[subscription.id] = subscription
         try:
             await self._consume(subscription)
@@ -255,7 +251,7 @@ class MediaController:
             return
         if mid is None or subscription.closed:
             raise MediaEnded(f"producer {subscription.producer.id} was closed in the meantime")
-        subscription.attach(transport.section(mid, self.timeline))
+        subscription.attach(transport.fanout_of(mid, self.timeline))
         if subscription.size is not None:
             await subscription.prefer(*subscription.size)
         if subscription.paused:
@@ -295,7 +291,7 @@ class MediaController:
         self.subscriptions.pop(subscription.id, None)
         subscription.end()
 
-    def _on_transport_state(self, state: str) -> None:
+    def _on_connection_state(self, state: str) -> None:
         if state == "connected":
             self._failures = 0
         if state in ("failed", "closed"):  # "closed" by the other side
@@ -304,8 +300,8 @@ class MediaController:
     async def _restart_unreachable(self) -> None:
         """Replace all connections if one fails its connectivity check after a resume, as after a change of networks."""
         restarts = self._restart_count
-        reached = await asyncio.gather(*(transport.reaches_node() for transport in self._transports))
-        if restarts == self._restart_count and not all(reached):
+        results = await asyncio.gather(*(transport.reaches_node() for transport in self._transports))
+        if restarts == self._restart_count and not all(results):
             self._restart(fresh=False)
 
     def _on_transport_failure(self, event: Event) -> None:
@@ -313,15 +309,13 @@ class MediaController:
         if event["state"] == "failed" and any(
             transport.name == event["transport"] and transport.is_answered for transport in self._transports
         ):
-            self._restart_soon(is_certain=True)
+            self._restart_soon(is_reported_by_node=True)
 
-    def _restart_soon(self, *, is_certain: bool = False) -> None:
-        """Replace all peer connections after a backoff. With `is_certain` (the node reported the loss), skip the first delay."""
-        wait = RETRY_SECONDS[min(self._failures, len(RETRY_SECONDS) - 1)]
-        if is_certain and not self._failures:
-            wait = 0.0
+    def _restart_soon(self, *, is_reported_by_node: bool = False) -> None:
+        """Replace all peer connections after a backoff, or at once if the node has reported the first failure."""
+        seconds = 0.0 if is_reported_by_node and not self._failures else _backoff(self._failures)
         self._failures += 1
-        self.spawn(self._restart_later(self._restart_count, wait), "media after a failure")
+        self.spawn(self._restart_later(self._restart_count, seconds), "media after a failure")
 
     async def _restart_later(self, restarts: int, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -342,8 +336,7 @@ class MediaController:
             publication.is_at_node &= not fresh
         if send is not None:
             self._replace_send_transport(send, outlets)
-        subscriptions = list(self.subscriptions.values())
-        self.spawn(self._restore(old, subscriptions, fresh), "restoration of media")
+        self.spawn(self._restore(old, list(self.subscriptions.values()), fresh), "restoration of media")
 
     async def _restore(self, old: list[NodeTransport], subscriptions: list[Subscription], fresh: bool) -> None:
         try:
@@ -354,7 +347,7 @@ class MediaController:
 
     def _replace_send_transport(self, old: NodeTransport, outlets: dict[SenderTrack, str | None]) -> None:
         """Create a send transport with the same name and order of media sections as `old`, so that producers keep their mids."""
-        self._send = NodeTransport(self.client, old.name, "send", self._on_transport_state, old.generation)
+        self._send = NodeTransport(self.client, old.name, "send", self._on_connection_state, old.generation)
         sections = [(outlet.kind, owner) for outlet, owner in outlets.items()]
         if (position := old.data_section) is not None and position < len(sections):
             sections.insert(position, ("audio", None))  # placeholder; the new data section comes last
@@ -365,7 +358,7 @@ class MediaController:
 
     async def _republish(self) -> None:
         for publication in list(self.publications.values()):
-            await self._restore_one(partial(self._produce, publication), publication.id)
+            await self._recreate(publication)
 
     async def _resubscribe(self, subscriptions: list[Subscription], fresh: bool) -> None:
         restarts = self._restart_count
@@ -375,25 +368,23 @@ class MediaController:
         for subscription in subscriptions:
             if restarts != self._restart_count:
                 return
-            await self._restore_one(partial(self._consume, subscription), subscription.id)
+            await self._recreate(subscription)
 
-    async def _restore_one(self, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int = 0) -> None:
-        """Run `restore` to recreate a producer or consumer that is still wanted. Retry with backoff after a temporary error."""
-        if id not in self.publications and id not in self.subscriptions:
+    async def _recreate(self, entity: Publication | Subscription, failures: int = 0) -> None:
+        """Create a producer or consumer again if it is still wanted. Retry with backoff after a temporary error."""
+        if entity.id not in self.publications and entity.id not in self.subscriptions:
             return
         try:
-            await restore()
+            await (self._produce(entity) if isinstance(entity, Publication) else self._consume(entity))
         except ClientError as error:
-            _log.info("%s could not be resumed: %s", id, error)
+            _log.info("%s could not be resumed: %s", entity.id, error)
             if error.retry != "never":
-                self.spawn(self._retry_later(self._restart_count, restore, id, tries), f"retry of {id}")
+                self.spawn(self._recreate_later(self._restart_count, entity, failures), f"retry of {entity.id}")
 
-    async def _retry_later(
-        self, restarts: int, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int
-    ) -> None:
-        await asyncio.sleep(RETRY_SECONDS[min(tries, len(RETRY_SECONDS) - 1)])
+    async def _recreate_later(self, restarts: int, entity: Publication | Subscription, failures: int) -> None:
+        await asyncio.sleep(_backoff(failures))
         if restarts == self._restart_count:
-            await self._restore_one(restore, id, tries + 1)
+            await self._recreate(entity, failures + 1)
 
     def _detach_all(self) -> list[NodeTransport]:
         self._restart_count += 1
@@ -412,7 +403,7 @@ class MediaController:
     def _new_transport(self, direction: Literal["send", "recv"]) -> NodeTransport:
         name = f"{direction}+{len(self._recv)}" if direction == "recv" and self._recv else direction
         name += f".{self._restart_count}" if self._restart_count else ""
-        return NodeTransport(self.client, name, direction, self._on_transport_state)
+        return NodeTransport(self.client, name, direction, self._on_connection_state)
 
     async def _negotiate(self, transport: NodeTransport) -> bool:
         """Run an offer/answer exchange, and return False if the transport has ended. Add a data channel if none exists."""
@@ -467,8 +458,8 @@ class MediaController:
         if self._closed:
             return
         self._closed = True
-        for stop in self._remove_listeners:
-            stop()
+        for remove in self._remove_listeners:
+            remove()
         tasks = [task for task in self._tasks if task is not asyncio.current_task()]
         for task in tasks:
             task.cancel()
@@ -484,6 +475,5 @@ class MediaController:
             await asyncio.wait(tasks)
 
 
-def _new_id() -> str:
-    """Return a random id for a producer or consumer. The client chooses the id, so that the create request is idempotent."""
-    return secrets.token_hex(12)
+def _backoff(failures: int) -> float:
+    return RETRY_SECONDS[min(failures, len(RETRY_SECONDS) - 1)]

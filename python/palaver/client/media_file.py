@@ -63,17 +63,17 @@ class MediaFile:
 
     def write(self, packet: Packet[Any], is_video: bool) -> None:
         seconds = float((packet.pts or 0) * packet.time_base) - self.start
-        at = round(seconds * 1000)
+        time_ms = round(seconds * 1000)
         if is_video:
-            self._fill_with_silence(at - MAX_AUDIO_DELAY_MS)
-            self._video_ms = at = max(at, self._video_ms + 1)
-            self._mux(self._video, packet, at)
-        elif at > self._audio_end_ms - GAP_MS:
-            if at > self._audio_end_ms + GAP_MS:
-                self._fill_with_silence(at)
-            at = max(at, self._audio_end_ms - FRAME_MS + 1, 0)
-            self._audio_end_ms = at + FRAME_MS
-            self._mux(self._audio, packet, at)
+            self._fill_with_silence(time_ms - MAX_AUDIO_DELAY_MS)
+            self._video_ms = time_ms = max(time_ms, self._video_ms + 1)
+            self._mux(self._video, packet, time_ms)
+        elif time_ms > self._audio_end_ms - GAP_MS:
+            if time_ms > self._audio_end_ms + GAP_MS:
+                self._fill_with_silence(time_ms)
+            time_ms = max(time_ms, self._audio_end_ms - FRAME_MS + 1, 0)
+            self._audio_end_ms = time_ms + FRAME_MS
+            self._mux(self._audio, packet, time_ms)
 
     def close(self) -> None:
         try:
@@ -82,18 +82,18 @@ class MediaFile:
         finally:
             self._lock.close()
 
-    def _fill_with_silence(self, until: int) -> None:
-        """Pad the audio with silent frames up to `until`, in milliseconds since the start of the file."""
-        while self._audio_end_ms + FRAME_MS <= until:
+    def _fill_with_silence(self, until_ms: int) -> None:
+        """Pad the audio with silent frames up to this time since the start of the file."""
+        while self._audio_end_ms + FRAME_MS <= until_ms:
             self._mux(self._audio, Packet(SILENCE), self._audio_end_ms)
             self._audio_end_ms += FRAME_MS
 
-    def _mux(self, stream: Any, packet: Packet[Any], at: int) -> None:
-        packet.pts = packet.dts = at
+    def _mux(self, stream: Any, packet: Packet[Any], time_ms: int) -> None:
+        packet.pts = packet.dts = time_ms
         packet.time_base = MILLISECONDS
         packet.stream = stream
         self._container.mux_one(packet)
-        self.length_ms = max(self.length_ms, at)
+        self.length_ms = max(self.length_ms, time_ms)
 
 
 def frame_size(codec: str, key_frame: bytes) -> tuple[int, int]:

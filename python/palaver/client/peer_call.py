@@ -13,7 +13,7 @@ from palaver.client.errors import MediaEnded
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
 from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
-from palaver.rtc.timeline import Media as Frames
+from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
 
 if TYPE_CHECKING:
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
 """Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
+MAX_EARLY_CANDIDATES = 64
+"""Maximum number of remote ICE candidates that are buffered until the remote description is set."""
 
 
 class _Candidate(Struct, frozen=True):
@@ -37,6 +39,12 @@ class _Candidate(Struct, frozen=True):
         return cls(fields.get("candidate") or "", None if mid is None else str(mid), fields.get("sdpMLineIndex"))
 
 
+class _SentTrack(Struct):
+    track: MediaStreamTrack
+    outlet: SenderTrack | None = None
+    """Track of the RTP sender that carries the local track. None until a sender of its kind is free."""
+
+
 class _PermissionGatedTrack(SenderTrack):
     """Remote track that discards frames while the sending peer is muted or lacks the grant for this source."""
 
@@ -44,7 +52,7 @@ class _PermissionGatedTrack(SenderTrack):
         super().__init__(kind, BACKLOG[kind])
         self._may_send = may_send
 
-    def push(self, frame: Frames) -> bool:
+    def push(self, frame: Media) -> bool:
         return self._may_send() and super().push(frame)
 
 
@@ -59,7 +67,7 @@ class PeerCall:
         self.on_state: Callable[[str], None] = lambda state: None
         self.ended = asyncio.Event()
         self.lock = asyncio.Lock()
-        self.yielded = False
+        self.has_yielded = False
         """Whether both sides sent an offer at once (glare) and the peer's offer won, so that this side must answer it."""
         self.has_peer_offered = False
         """Whether the peer has sent an offer since this call began."""
@@ -67,10 +75,10 @@ class PeerCall:
         self._on_close = drop
         self.generation = 0
         """Sequence number of the last SDP offer from either side, by which stale offers and answers are detected."""
-        self._sent: list[tuple[MediaStreamTrack, SenderTrack | None]] = []
-        self._on_transport = frozenset({0})
+        self._sent: list[_SentTrack] = []
+        self._candidate_sections = frozenset({0})
         self._early_candidates: list[_Candidate] = []
-        self._changed = asyncio.Event()
+        self._state_changed = asyncio.Event()
         self._open_connection()
 
     @property
@@ -90,21 +98,21 @@ class PeerCall:
                 while self.state != "connected":
                     if self.state in ("failed", "closed"):
                         raise MediaEnded(f"the call with {self.peer} is {self.state}")
-                    self._changed.clear()
-                    await self._changed.wait()
+                    self._state_changed.clear()
+                    await self._state_changed.wait()
         except TimeoutError:
             raise MediaEnded(f"the call with {self.peer} did not connect in {seconds:g} s") from None
 
     def send(self, *tracks: MediaStreamTrack) -> None:
         """Send tracks, each in a free media section of its kind. A call starts with one audio and one video section."""
-        self._sent += [(track, None) for track in tracks]
+        self._sent += map(_SentTrack, tracks)
         self._attach_tracks()
 
     def stop_sending(self, track: MediaStreamTrack) -> None:
-        for sent, outlet in self._sent:
-            if sent is track and outlet is not None:
-                self._media.local_tracks.forget(track, outlet)
-        self._sent = [(sent, outlet) for sent, outlet in self._sent if sent is not track]
+        for sent in self._sent:
+            if sent.track is track:
+                self._detach_track(sent)
+        self._sent = [sent for sent in self._sent if sent.track is not track]
 
     async def close(self) -> None:
         """End the call. The caller keeps the sent tracks. The peer's connection closes, too."""
@@ -124,7 +132,7 @@ class PeerCall:
     async def offer(self) -> dict[str, Any]:
         """Create an offer and return the params for `sdpOffer`. It always has audio and video, so tracks can be added later."""
         present_kinds = {t.kind for t in self._pc.getTransceivers()}
-        unsent_kinds = [track.kind for track, outlet in self._sent if outlet is None]
+        unsent_kinds = [sent.track.kind for sent in self._sent if sent.outlet is None]
         for kind in [*unsent_kinds, *({"audio", "video"} - present_kinds - set(unsent_kinds))]:
             self._pc.addTransceiver(SenderTrack(kind), "sendrecv")
         self._attach_tracks()
@@ -138,12 +146,12 @@ class PeerCall:
         Replace the peer connection if it cannot apply the offer. Unusable media sections are rejected individually.
         """
         offer = Offer.parse(sdp, CODECS, data=True)
-        self.yielded = False
+        self.has_yielded = False
         self.generation = generation
         if not offer.accepted:  # the offer has no usable section left
             await self._restart_connection()
             return {"sdp": reject_all(offer), "generation": generation}
-        is_new_connection = self._identity not in ((), offer.transport.identity)
+        is_new_connection = self._peer_identity not in ((), offer.transport.identity)
         if is_new_connection or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
             await self._restart_connection()
         negotiated = self._negotiated.extend(offer)
@@ -159,7 +167,7 @@ class PeerCall:
             transceiver.direction = "sendrecv"
         self._attach_tracks()
         await self._pc.setLocalDescription(await self._pc.createAnswer())
-        self._on_transport = offer.on_transport
+        self._candidate_sections = offer.candidate_sections
         await self._store_negotiation(negotiated, description)
         return {"sdp": complete_answer(offer, self._pc.localDescription.sdp), "generation": generation}
 
@@ -172,33 +180,31 @@ class PeerCall:
             await self._store_negotiation(NegotiatedSections.from_description(description), description)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
-        """Add remote ICE candidates. Up to 64 are buffered until the remote description is set."""
         self._early_candidates += map(_Candidate.from_wire, candidates)
-        if self._identity and not self.ended.is_set():
+        if self._peer_identity and not self.ended.is_set():
             early, self._early_candidates = self._early_candidates, []
-            mids = [mid for mid, _, _ in self._negotiated.client_sections]
-            await add_candidates(self._pc, early, mids, self._on_transport)
-        del self._early_candidates[:-64]
+            await add_candidates(self._pc, early, self._negotiated.client_mids, self._candidate_sections)
+        del self._early_candidates[:-MAX_EARLY_CANDIDATES]
 
     async def end(self) -> None:
         if not self.ended.is_set():
             self.ended.set()
             self._stop_tracks()
             await close_connection(self._pc)
-            self._changed.set()
+            self._state_changed.set()
             self.on_state("closed")
 
     # --- internals ---
 
     def _open_connection(self) -> None:
         self._pc = pc = new_connection(self._media.client)
-        self._identity: tuple[str, ...] = ()
+        self._peer_identity: tuple[str, ...] = ()
         self._negotiated = NegotiatedSections()
         self._incoming: dict[MediaStreamTrack, FanOut] = {}
 
         def on_state() -> None:
             if pc is self._pc and not self.ended.is_set():
-                self._changed.set()
+                self._state_changed.set()
                 self.on_state(self.state)
                 if pc.connectionState == "closed":
                     self._media.spawn(self._on_peer_closed(pc), f"end of the call with {self.peer}")
@@ -236,10 +242,8 @@ class PeerCall:
         await close_connection(old)
 
     def _stop_tracks(self) -> None:
-        for track, outlet in self._sent:
-            if outlet is not None:
-                self._media.local_tracks.forget(track, outlet)
-        self._sent = [(track, None) for track, _ in self._sent]
+        for sent in self._sent:
+            self._detach_track(sent)
         for fanout in self._incoming.values():
             fanout.stop()
         for track in self.tracks:
@@ -247,7 +251,7 @@ class PeerCall:
         self.tracks = []
 
     async def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
-        self._negotiated, self._identity = negotiated, remote.identity
+        self._negotiated, self._peer_identity = negotiated, remote.identity
         await self.trickle([])
 
     def _active_transceivers(self) -> list[RTCRtpTransceiver]:
@@ -256,14 +260,17 @@ class PeerCall:
     def _attach_tracks(self) -> None:
         """Connect each local track that has no RTP sender yet to an unused sender of its kind."""
         outlets = [t.sender.track for t in self._active_transceivers() if isinstance(t.sender.track, SenderTrack)]
-        for i, (track, outlet) in enumerate(self._sent):
-            if outlet is not None and outlet not in outlets:
-                self._media.local_tracks.forget(track, outlet)
-                self._sent[i] = (track, None)
-        taken = {outlet for _, outlet in self._sent}
-        for i, (track, outlet) in enumerate(self._sent):
-            free = [o for o in outlets if o not in taken and o.kind == track.kind] if outlet is None else []
-            if free:
-                taken.add(free[0])
-                self._sent[i] = (track, free[0])
-                self._media.local_tracks.plug(track, free[0])
+        for sent in self._sent:
+            if sent.outlet not in outlets:
+                self._detach_track(sent)
+        for sent in self._sent:
+            used = {other.outlet for other in self._sent}
+            free = [outlet for outlet in outlets if outlet not in used and outlet.kind == sent.track.kind]
+            if sent.outlet is None and free:
+                sent.outlet = free[0]
+                self._media.local_tracks.plug(sent.track, sent.outlet)
+
+    def _detach_track(self, sent: _SentTrack) -> None:
+        if sent.outlet is not None:
+            self._media.local_tracks.forget(sent.track, sent.outlet)
+            sent.outlet = None

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING
 
 from aiortc import MediaStreamTrack
 
@@ -70,8 +70,8 @@ class PeerCalls:
         return call
 
     async def close(self) -> None:
-        for stop in self._remove_listeners:
-            stop()
+        for remove in self._remove_listeners:
+            remove()
         tasks = list(self._event_tasks.values())
         for task in tasks:
             task.cancel()
@@ -109,7 +109,7 @@ class PeerCalls:
                         continue
                     if error.reason != "conflict":
                         raise
-                    call.yielded = True  # the peer's offer has precedence
+                    call.has_yielded = True  # the peer's offer has precedence
                     if not call.has_peer_offered:
                         # The peer's offer preceded this call, which has therefore missed it.
                         self._media.spawn(self._request_offer(call.peer), f"call of {call.peer}")
@@ -125,8 +125,8 @@ class PeerCalls:
             call.has_peer_offered = True
         self._process_in_order(event, self._apply_offer)
 
-    def _process_in_order(self, event: Event, step: Callable[[Event], Any]) -> None:
-        """Run the handler `step` for a peer's signaling event, after the handlers of that peer's earlier events have finished."""
+    def _process_in_order(self, event: Event, handle: Callable[[Event], Awaitable[None]]) -> None:
+        """Run `handle` for a peer's signaling event, after the handlers of that peer's earlier events have finished."""
         if event["transport"] != TRANSPORT:
             return
         peer = event["from"]
@@ -136,7 +136,7 @@ class PeerCalls:
             if previous is not None:
                 await asyncio.wait([previous])
             try:
-                await step(event)
+                await handle(event)
             except Exception as error:
                 _log.warning("%s of %s failed: %r", event.name, peer, error)
             finally:
@@ -157,7 +157,7 @@ class PeerCalls:
         async with call.lock:
             if call.ended.is_set():  # The call ended meanwhile, so the offer starts a new one.
                 return await self._apply_offer(event)
-            if call.offering and not call.yielded and self._media.client.room.you.id > call.peer:
+            if call.offering and not call.has_yielded and self._media.client.room.you.id > call.peer:
                 return  # both sides sent an offer, and the local one has precedence
             answer = await call.answer(event["sdp"], event["generation"])
             await self._media.client.call("sdpAnswer", transport=TRANSPORT, to=call.peer, **answer)

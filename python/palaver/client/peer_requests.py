@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, PeerRefused, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event
 from palaver.client.room import Peer, Room
@@ -40,8 +40,8 @@ class _PendingPeerRequest(Struct):
 
 
 class PeerRequests:
-    def __init__(self, call: SendRequest) -> None:
-        self._send_request = call
+    def __init__(self, send_request: SendRequest) -> None:
+        self._send_request = send_request
         self.handlers: dict[str, MethodHandler] = {}
         """Handlers of this client by method name."""
         self.answer_tasks: set[asyncio.Task[None]] = set()
@@ -53,7 +53,7 @@ class PeerRequests:
             raise PeerRefused("gone", f"{method}: there is no such peer in the room")
         if room.peers[peer].role == "observer":
             raise PeerRefused("forbidden", f"{method}: observers say nothing, so they cannot answer")
-        id = secrets.token_hex(12)
+        id = new_id()
         request = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
         try:
             async with asyncio.timeout(seconds):
@@ -109,8 +109,7 @@ class PeerRequests:
             request.answer.set_result(payload.get("result"))
 
     async def _send(self, peer: str, topic: str, data: dict[str, Any], seconds: float | None) -> None:
-        id = secrets.token_hex(12)  # With an id, a repeated request is delivered once.
-        await self._send_request("sendMessage", {"topic": topic, "data": data, "to": [peer], "id": id}, seconds)
+        await self._send_request("sendMessage", {"topic": topic, "data": data, "to": [peer], "id": new_id()}, seconds)
 
     # --- requests of others ---
 

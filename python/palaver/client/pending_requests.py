@@ -46,9 +46,9 @@ class PendingRequests:
         # A heartbeat does not belong to the trace in which its task was started.
         traceparent = None if method == "heartbeat" or self._traceparent is None else self._traceparent()
         message = self._codec.request(self._last_id, method, present_params, traceparent)
-        call = PendingRequest(self._last_id, method, present_params, message)
-        self._pending[call.id] = call
-        return call
+        request = PendingRequest(self._last_id, method, present_params, message)
+        self._pending[request.id] = request
+        return request
 
     async def wait(self, call: PendingRequest, seconds: float) -> dict[str, Any]:
         try:
@@ -61,27 +61,28 @@ class PendingRequests:
 
     def settle(self, message: Message) -> None:
         """Complete the request that a reply belongs to. Ignore the reply if the request has timed out."""
-        call = self._pending.pop(message.id, None) if isinstance(message.id, int) else None
-        if call is None or call.reply.done():
+        request = self._pending.pop(message.id, None) if isinstance(message.id, int) else None
+        if request is None or request.reply.done():
             return
         if (refusal := message.error) is not None:
             code, text, data = int(refusal.get("code", -32603)), str(refusal.get("message", "")), refusal.get("data")
-            call.reply.set_exception(RequestRefused(call.method, code, text, data if isinstance(data, dict) else {}))
+            details = data if isinstance(data, dict) else {}
+            request.reply.set_exception(RequestRefused(request.method, code, text, details))
             return
         result = message.result if isinstance(message.result, dict) else {}
         try:
-            call.on_result(result)
+            request.on_result(result)
         except (KeyError, TypeError, AttributeError, ValueError) as error:
-            call.reply.set_exception(ClientError(f"{call.method}: the answer breaks the protocol: {error!r}"))
+            request.reply.set_exception(ClientError(f"{request.method}: the answer breaks the protocol: {error!r}"))
             raise
-        call.reply.set_result(result)
+        request.reply.set_result(result)
 
     def fail(self, error: Exception, *, only: frozenset[str] | None = None) -> None:
         """Fail all pending requests, or those of the given methods."""
-        for call in list(self._pending.values()):
-            if (only is None or call.method in only) and not call.reply.done():
-                del self._pending[call.id]
-                call.reply.set_exception(error)
+        for request in list(self._pending.values()):
+            if (only is None or request.method in only) and not request.reply.done():
+                del self._pending[request.id]
+                request.reply.set_exception(error)
 
     def __iter__(self) -> Iterator[PendingRequest]:
         return iter(list(self._pending.values()))

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from palaver.client.errors import ClientError, ConnectionLost, RequestRefused
+from palaver.client.errors import ClientError, RequestRefused
 from palaver.client.events import Event
 from palaver.client.node_selector import NodeSelector
-from palaver.client.session_socket import SessionSocket
+from palaver.client.websocket import SessionSocket
 
 FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
@@ -19,69 +20,57 @@ BACKOFF_LIMIT_SECONDS = 10.0
 """Upper limit of the exponential backoff after all nodes were tried, in seconds. The actual delay is random between 0 and the
 backoff (full jitter), which spreads the clients of a restarted node.
 """
+STAGGER_SECONDS = 0.3
+"""Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
+
+T = TypeVar("T")
 
 
+@dataclass
 class Reconnector:
     """Sequence of reconnection attempts after one lost WebSocket.
 
-    The caller must call `open` until the session continues. `open` backs off once per round over all nodes, not per node.
+    The caller must report the loss to `nodes`, and then call `open` until the session continues. `open` backs off once per round
+    over all nodes, not per node.
     """
 
-    def __init__(
-        self,
-        loss: ConnectionLost,
-        route: NodeSelector,
-        connect: Callable[[str], Coroutine[Any, Any, SessionSocket]],
-        on_attempt: Callable[[Event], None],
-        rng: random.Random,
-    ) -> None:
-        """Prepare to reconnect after the error `loss`.
-
-        `route` orders the node URLs, `connect` opens one, and `on_attempt` receives a `reconnecting` event before each attempt.
-        """
-        self._nodes = route
-        self._connect = connect
-        self._on_attempt = on_attempt
-        self._rng = rng
-        self._attempts = 0
-        self._rounds = 0
-        route.lost(loss)
+    nodes: NodeSelector
+    connect: Callable[[str], Coroutine[Any, Any, SessionSocket]]
+    on_attempt: Callable[[Event], None]
+    """Function that receives a `reconnecting` event before each attempt."""
+    rng: random.Random
+    attempts: int = 0
+    rounds: int = 0
 
     async def open(self, cause: ClientError) -> SessionSocket:
         """Return a socket to the first node that answers. `cause` is the previous error. Raise ConnectionLost."""
         wait = 0.0
-        if not self._nodes.untried:
+        if not self.nodes.untried:
             wait = self._backoff(cause)
-            self._rounds += 1
+            self.rounds += 1
         url = self._next_url(cause, wait)
         await asyncio.sleep(wait)
         return await first_success(self._connection_attempts(url, cause), lambda late: late.socket.close())
 
     def _connection_attempts(self, url: str, cause: ClientError) -> Iterator[Coroutine[Any, Any, SessionSocket]]:
-        yield self._connect(url)
-        while self._nodes.untried:
-            yield self._connect(self._next_url(cause, 0.0))
+        yield self.connect(url)
+        while self.nodes.untried:
+            yield self.connect(self._next_url(cause, 0.0))
 
     def _next_url(self, cause: ClientError, wait: float) -> str:
-        url = self._nodes.next()
-        self._attempts += 1
-        params = {"attempt": self._attempts, "waitSeconds": round(wait, 3), "reason": str(cause), "url": url}
-        self._on_attempt(Event("reconnecting", params))
+        url = self.nodes.next()
+        self.attempts += 1
+        params = {"attempt": self.attempts, "waitSeconds": round(wait, 3), "reason": str(cause), "url": url}
+        self.on_attempt(Event("reconnecting", params))
         return url
 
     def _backoff(self, cause: ClientError) -> float:
         """Return the delay before the next round over all nodes, in seconds: random backoff plus any `afterMs` of `cause`."""
         max_jitter = FIRST_ATTEMPT_JITTER_SECONDS
-        if self._rounds:
-            max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self._rounds - 1))
+        if self.rounds:
+            max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self.rounds - 1))
         requested_delay = float(cause.data.get("afterMs") or 0) / 1000 if isinstance(cause, RequestRefused) else 0.0
-        return requested_delay + self._rng.uniform(0, max_jitter)
-
-
-T = TypeVar("T")
-
-STAGGER_SECONDS = 0.3
-"""Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
+        return requested_delay + self.rng.uniform(0, max_jitter)
 
 
 async def first_success(attempts: Iterator[Coroutine[Any, Any, T]], discard: Callable[[T], None]) -> T:

@@ -15,6 +15,7 @@ from typing import Any, Literal
 
 import av
 from av import AudioFrame, VideoFrame
+from msgspec import Struct
 
 from palaver.errors import PalaverError
 from palaver.rtc.timeline import AUDIO_RATE, Media
@@ -114,7 +115,7 @@ class Recording:
         if isinstance(frame, VideoFrame) and self._video is not None:
             self._write_video(frame, seconds - self._start)
         elif isinstance(frame, AudioFrame) and self._audio is not None:
-            self._write_or_hold_audio(frame, seconds - self._start)
+            self._write_or_buffer_audio(frame, seconds - self._start)
 
     def _write_video(self, frame: VideoFrame, seconds: float) -> None:
         stream = self._video
@@ -132,7 +133,7 @@ class Recording:
         for frame, seconds in early:
             self._write_audio(frame, seconds)
 
-    def _write_or_hold_audio(self, frame: AudioFrame, seconds: float) -> None:
+    def _write_or_buffer_audio(self, frame: AudioFrame, seconds: float) -> None:
         if self._video is None or self._video.width:
             self._write_audio(frame, seconds)
             return
@@ -166,12 +167,11 @@ class Recording:
         self._container.close()
 
 
-class _TrackGroup:
+class _TrackGroup(Struct):
     """Tracks of one participant that share a file: at most one live audio track and one live video track."""
 
-    def __init__(self) -> None:
-        self.files: dict[Kind, asyncio.Future[Recording]] = {}
-        self.live: set[Kind] = set()
+    files: dict[Kind, asyncio.Future[Recording]] = {}
+    live: set[Kind] = set()
 
 
 class Recorder:
@@ -187,7 +187,7 @@ class Recorder:
         self._track_groups: dict[str, list[_TrackGroup]] = {}
         """Each participant's tracks by peer id, in groups of one audio and one video track that share a file."""
         self._closing: set[asyncio.Task[None]] = set()
-        self._count = 0
+        self._file_count = 0
 
     async def join(self, peer: str, kind: Kind) -> Recording | None:
         """Return the file for a participant's new track, or None if the file format cannot store that kind of media.
@@ -198,11 +198,11 @@ class Recorder:
         if kind not in FORMATS[self._path.suffix.lower()]:
             return None
         groups = self._track_groups.setdefault(peer, [])
-        tracks = next((group for group in groups if kind not in group.live), None)
-        if tracks is None:
-            groups.append(tracks := _TrackGroup())
-        tracks.live.add(kind)
-        files = tracks.files
+        group = next((other for other in groups if kind not in other.live), None)
+        if group is None:
+            groups.append(group := _TrackGroup())
+        group.live.add(kind)
+        files = group.files
         if kind not in files:
             waiting = next((file for file in files.values() if not file.done()), None)
             files[kind] = waiting or asyncio.get_running_loop().create_future()
@@ -212,10 +212,10 @@ class Recorder:
         return await files[kind]
 
     def _open(self, file: asyncio.Future[Recording], kinds: list[Kind]) -> None:
-        self._count += 1
+        self._file_count += 1
         path = self._path
-        if self._count > 1:
-            path = path.with_stem(f"{path.stem}-{self._count}")
+        if self._file_count > 1:
+            path = path.with_stem(f"{path.stem}-{self._file_count}")
         try:
             file.set_result(Recording(path, kinds))
         except RecordingError as error:
@@ -225,18 +225,18 @@ class Recorder:
 
     def free_file(self, peer: str, kind: Kind, recording: Recording) -> None:
         """Mark a track as ended, so that the participant's next track of the same kind continues in the same file."""
-        for tracks in self._track_groups.get(peer, ()):
-            file = tracks.files.get(kind)
+        for group in self._track_groups.get(peer, ()):
+            file = group.files.get(kind)
             if file is not None and file.done() and file.result() is recording:
-                tracks.live.discard(kind)
+                group.live.discard(kind)
 
     def close_files_of(self, peer: str) -> None:
         """Finish the files of a participant who has left. A file that is still being opened is left for `close`."""
-        for tracks in self._track_groups.get(peer, ()):
-            for kind, file in list(tracks.files.items()):
+        for group in self._track_groups.get(peer, ()):
+            for kind, file in list(group.files.items()):
                 if file.done():
-                    del tracks.files[kind]
-                    tracks.live.discard(kind)
+                    del group.files[kind]
+                    group.live.discard(kind)
                     if not file.cancelled() and file.exception() is None:
                         closing = asyncio.create_task(file.result().close(), name="finishing a recording")
                         self._closing.add(closing)

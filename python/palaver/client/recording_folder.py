@@ -97,7 +97,7 @@ class RecordingFolder:
         """Whether an earlier recorder has crashed and left unfinished files."""
         self.index.ended = ""
         self._start = now - (started - self.index.started).total_seconds()
-        self._open: list[tuple[RecordedFile, MediaFile]] = []
+        self._open_files: list[tuple[RecordedFile, MediaFile]] = []
         self.save(now)
 
     @property
@@ -135,18 +135,18 @@ class RecordingFolder:
             height=size[1],
         )
         self.index.files.append(entry)
-        self._open.append((entry, file))
+        self._open_files.append((entry, file))
         return file
 
-    def note_missing(self, what: str) -> None:
+    def add_missing(self, message: str) -> None:
         """Add a message about missing media to the index. The next `save` writes it."""
-        if what not in self.index.missing:
-            self.index.missing.append(what)
+        if message not in self.index.missing:
+            self.index.missing.append(message)
 
     def save(self, now: float) -> dict[str, float]:
         """Write the index and return the recording's size. Raise RecordingError if the disk is nearly full."""
         free = shutil.disk_usage(self.path).free
-        for entry, file in self._open:
+        for entry, file in self._open_files:
             entry.seconds = file.length_ms / 1000
         self.index.seconds = round(now - self._start, 3)
         temporary = self.path / f".{INDEX}"
@@ -164,17 +164,17 @@ class RecordingFolder:
             stored = read_index(self.path)
         except (FileNotFoundError, msgspec.DecodeError):
             return
-        own = [entry for entry, _ in self._open]
+        own = [entry for entry, _ in self._open_files]
         files = {entry.file: entry for entry in (*self.index.files, *stored.files, *own)}
         self.index.files = [*files.values()]
         self.index.missing = [*dict.fromkeys((*stored.missing, *self.index.missing))]
 
     def _unused_path(self, stem: str) -> Path:
         """Return a path without suffix for a new media file: `stem`, numbered if a file with any suffix already has that name."""
-        taken = {path.stem for path in self.path.iterdir()}
+        used_names = {path.stem for path in self.path.iterdir()}
         number = 1
         name = stem
-        while name in taken:
+        while name in used_names:
             number += 1
             name = f"{stem}-{number}"
         return self.path / name

@@ -63,11 +63,11 @@ class Lease(Struct, frozen=True):
 class Leases(dict[str, Lease]):
     """Current leases of a room by name."""
 
-    _newest = 0
+    _highest_number = 0
     """Highest fencing token that this client has seen for any lease."""
 
     def set_holder(self, name: str, peer: str, number: int) -> None:
-        self._newest = max(self._newest, number)
+        self._highest_number = max(self._highest_number, number)
         self[name] = Lease(peer, number)
 
     def holds(self, name: str, number: int) -> bool:
@@ -76,25 +76,20 @@ class Leases(dict[str, Lease]):
         An unknown higher number is accepted, because the command may have arrived before the event about the lease.
         """
         known = self.get(name)
-        return number > self._newest if known is None else number >= known.number
+        return number > self._highest_number if known is None else number >= known.number
 
     def replace(self, leases: Mapping[str, Mapping[str, Any]]) -> list[Event]:
         """Replace all leases by those of a snapshot. Return the differences as events."""
-        ended = {
-            name: lease for name, lease in self.items() if name not in leases or leases[name]["number"] != lease.number
-        }
-        for name in ended:
-            del self[name]
-        taken = {name: lease for name, lease in leases.items() if name not in self}
-        for name, lease in taken.items():
-            self.set_holder(name, lease["peer"], lease["number"])
-        return [
-            *(
-                Event("leaseEnded", {"name": name, **asdict(lease), "reason": "disconnected"})
-                for name, lease in ended.items()
-            ),
-            *(Event("leaseTaken", {"name": name, **lease}) for name, lease in taken.items()),
-        ]
+        events = []
+        for name, old in list(self.items()):
+            if name not in leases or leases[name]["number"] != old.number:
+                del self[name]
+                events.append(Event("leaseEnded", {"name": name, **asdict(old), "reason": "disconnected"}))
+        for name, new in leases.items():
+            if name not in self:
+                self.set_holder(name, new["peer"], new["number"])
+                events.append(Event("leaseTaken", {"name": name, **new}))
+        return events
 
 
 class Room:
@@ -105,7 +100,7 @@ class Room:
         self.producers: dict[str, Producer] = {}
         self.own: set[str] = _own_producers(reply)
         """Ids of the client's own producers."""
-        self._announced: set[tuple[str, str]] = set()
+        self._announced_sources: set[tuple[str, str]] = set()
         """Pairs of a peer id and a track source, such as "camera", for which that peer has ever created a producer."""
         self._message_ids: dict[str, None] = {}
         """Ids of the last messages, used as an ordered set."""
@@ -134,10 +129,10 @@ class Room:
         self.ice_servers: list[dict[str, Any]] = list(reply.get("iceServers", []))
 
     def _set_members(self, reply: Mapping[str, Any]) -> None:
-        me = self.you.id
-        self.peers = {peer["peer"]: Peer.from_wire(peer) for peer in reply["peers"] if peer["peer"] != me}
-        self.producers = {p["id"]: Producer.from_wire(p) for p in reply["producers"] if p["peer"] != me}
-        self._announced |= {(producer.peer, producer.source) for producer in self.producers.values()}
+        own_id = self.you.id
+        self.peers = {peer["peer"]: Peer.from_wire(peer) for peer in reply["peers"] if peer["peer"] != own_id}
+        self.producers = {p["id"]: Producer.from_wire(p) for p in reply["producers"] if p["peer"] != own_id}
+        self._announced_sources |= {(producer.peer, producer.source) for producer in self.producers.values()}
 
     def resumed(self, reply: Mapping[str, Any]) -> None:
         """Apply the room-level state in the reply to a resume. The replayed events then update peers and producers."""
@@ -173,11 +168,11 @@ class Room:
         room: dict[str, Any] = {"attributes": self.attributes}
         if self.max_peers is not None:
             room["maxPeers"] = self.max_peers
-        lock = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})
+        lock_event, lock_params = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})
         events = {
             ("youRole", OWN_PEER): {"role": self.you.role, "grants": self.grants},
             ("roomUpdated", ""): room,
-            (lock[0], ""): lock[1],
+            (lock_event, ""): lock_params,
             ("recordingStarted" if self.recorded else "recordingEnded", ""): {},
         }
         for id, peer in ((OWN_PEER, self.you), *self.peers.items()):
@@ -232,34 +227,35 @@ class Room:
 
     def replied(self, method: str, params: Mapping[str, Any], result: Mapping[str, Any]) -> None:
         """Apply changes that result from the client's own request and for which it gets no event."""
-        if method == "createProducer":
-            self.own.add(result["id"])
-        elif method == "closeProducer":
-            self.own.discard(params["id"])
-            self.producers.pop(params["id"], None)
-        elif method == "sendMessage":
-            self._remember_message(result["id"])
-        elif method == "updatePeer":
-            self.apply(Event("peerUpdated", {"peer": params.get("peer") or self.you.id, **result}))
-        elif method == "updateRoom":
-            changed = self.attributes | (params.get("attributes") or {})
-            self.attributes = {key: text for key, text in changed.items() if text is not None}
-        elif method in ("mute", "unmute") and params["target"] != "self":
-            self._apply_mute(params["target"], "mediaMuted" if method == "mute" else "mediaUnmuted")
-        elif method in ("pauseProducer", "resumeProducer") and params["id"] in self.producers:
-            self.producers[params["id"]].paused = any(result["paused"].values())
-        elif method == "setRole":
-            self.apply(Event("peerRole", {**params, "role": result["role"]}))
-        elif method == "claim":
-            self.leases.set_holder(params["name"], self.you.id, result["number"])
-        elif method == "release" and result["changed"]:
-            self.leases.pop(params["name"], None)
-        elif method in ("lockRoom", "unlockRoom"):
-            self.locked = method == "lockRoom"
+        match method:
+            case "createProducer":
+                self.own.add(result["id"])
+            case "closeProducer":
+                self.own.discard(params["id"])
+                self.producers.pop(params["id"], None)
+            case "sendMessage":
+                self._remember_message(result["id"])
+            case "updatePeer":
+                self.apply(Event("peerUpdated", {"peer": params.get("peer") or self.you.id, **result}))
+            case "updateRoom":
+                changed = self.attributes | (params.get("attributes") or {})
+                self.attributes = {key: text for key, text in changed.items() if text is not None}
+            case "mute" | "unmute" if params["target"] != "self":
+                self._apply_mute(params["target"], is_muted=method == "mute")
+            case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
+                self.producers[params["id"]].paused = any(result["paused"].values())
+            case "setRole":
+                self.apply(Event("peerRole", {**params, "role": result["role"]}))
+            case "claim":
+                self.leases.set_holder(params["name"], self.you.id, result["number"])
+            case "release" if result["changed"]:
+                self.leases.pop(params["name"], None)
+            case "lockRoom" | "unlockRoom":
+                self.locked = method == "lockRoom"
         if "iceServers" in result:
             self.ice_servers = list(result["iceServers"])
 
-    def _apply_mute(self, target: Mapping[str, Any], event_name: str) -> None:
+    def _apply_mute(self, target: Mapping[str, Any], is_muted: bool) -> None:
         """Apply the result of this client's mute or unmute of others. Paused producers stay paused until their owners resume."""
         target_peer, target_source, target_producer = target.get("peer"), target.get("source"), None
         if target.get("producer"):
@@ -268,18 +264,18 @@ class Room:
                 return
             target_peer, target_source = target_producer.peer, target_producer.source
         exempt = target.get("allExcept") or ()
+        sources = [source for source in UNANNOUNCED_SOURCES if target_source in (None, source)]
         for peer in self.peers.values():
             is_exempt = peer.id != target_peer if target_peer else (peer.id in exempt or peer.identity in exempt)
             if is_exempt:
                 continue
-            sources = [source for source in UNANNOUNCED_SOURCES if target_source in (None, source)]
-            self.apply(Event(event_name, {"peer": peer.id, "sources": sources}))
-            for producer in self.producers.values() if event_name == "mediaMuted" else ():
+            self.apply(Event("mediaMuted" if is_muted else "mediaUnmuted", {"peer": peer.id, "sources": sources}))
+            for producer in self.producers.values():
                 is_target = target_source in (None, producer.source) and target_producer in (None, producer)
-                if producer.peer == peer.id and is_target:
+                if is_muted and is_target and producer.peer == peer.id:
                     producer.paused = True
 
-    def takes_message(self, to: Sequence[str] | None) -> bool:
+    def can_send_message(self, to: Sequence[str] | None) -> bool:
         """Return whether the node will accept a message to these peers, to "moderators" or (None) to everybody.
 
         A message that will be refused must use the WebSocket, because a data channel has no replies.
@@ -295,7 +291,7 @@ class Room:
         known = self.peers.get(peer)
         if known is None or known.role == "observer":
             return False
-        if (peer, source) not in self._announced:
+        if (peer, source) not in self._announced_sources:
             return source not in known.muted
         return self.has_unpaused(peer, source)
 
@@ -318,7 +314,7 @@ class Room:
                 self.peers[event["peer"]] = Peer.from_wire(event.params)
             case "peerLeft":
                 self.peers.pop(event["peer"], None)
-                self._announced = {entry for entry in self._announced if entry[0] != event["peer"]}
+                self._announced_sources = {entry for entry in self._announced_sources if entry[0] != event["peer"]}
                 self.producers = {id: p for id, p in self.producers.items() if p.peer != event["peer"]}
             case "peerSuspended" | "peerResumed" if peer is not None:
                 peer.suspended = event.name == "peerSuspended"
@@ -338,7 +334,7 @@ class Room:
                 self.attributes, self.max_peers = dict(event.get("attributes", {})), event.get("maxPeers")
             case "producerAdded" if event["peer"] != self.you.id:
                 self.producers[event["id"]] = Producer.from_wire(event.params)
-                self._announced.add((event["peer"], event["source"]))
+                self._announced_sources.add((event["peer"], event["source"]))
             case "producerClosed":
                 self.producers.pop(event["id"], None)
                 self.own.discard(event["id"])

@@ -68,7 +68,7 @@ class RoomRecorder:
         folder: Path,
         *,
         waits: bool = True,
-        report: Report = lambda what, facts: None,
+        report: Report = lambda name, details: None,
     ) -> None:
         """Create a recorder that writes into `folder`. With `waits`, stay in an empty room until the first participant joins."""
         self.client = client
@@ -89,7 +89,7 @@ class RoomRecorder:
         self._queued_writes = 0
         self._streams: dict[tuple[str, str, int], StreamRecorder] = {}
         """Stream recorders by identity, video source and index. The index separates several tracks of the same source."""
-        self._recorded: dict[tuple[str, str, int], dict[str, str]] = {}
+        self._producer_ids: dict[tuple[str, str, int], dict[str, str]] = {}
         """Id of the latest producer of each track source, for each stream recorder. Has the same keys as `_streams`."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
@@ -114,13 +114,13 @@ class RoomRecorder:
             hand_over()
             return
 
-        async def ask() -> None:
+        async def request() -> None:
             with contextlib.suppress(ClientError):
                 await self.client.call("updatePeer", attributes={WANTS_REPLACEMENT: "true"})
             await asyncio.sleep(MAX_REPLACEMENT_SECONDS)
             hand_over()
 
-        self._spawn(ask(), "recorder: replacement")
+        self._spawn(request(), "recorder: replacement")
 
     async def run(self, room: str, seconds: float | None = None) -> None:
         """Join and record until `seconds` have passed, the session has ended or `stop` is called.
@@ -174,7 +174,7 @@ class RoomRecorder:
             subscription = await self.client.subscribe(producer.id)
             while True:
                 packet = cast("Packet[Any]", await subscription.track.recv())
-                self._submit(partial(recorder.write, packet, is_video))
+                self._queue_write(partial(recorder.write, packet, is_video))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
         """Return the stream recorder that writes a producer's track, and create one if necessary.
@@ -184,10 +184,10 @@ class RoomRecorder:
         sources = SOURCES_IN_FILE[producer.source]
         others = self.client.room.producers.keys() - {producer.id}
         index = 0
-        while self._recorded.get((peer.identity, sources[0], index), {}).get(producer.source) in others:
+        while self._producer_ids.get((peer.identity, sources[0], index), {}).get(producer.source) in others:
             index += 1
         key = peer.identity, sources[0], index
-        self._recorded.setdefault(key, {})[producer.source] = producer.id
+        self._producer_ids.setdefault(key, {})[producer.source] = producer.id
         if key not in self._streams:
             self._streams[key] = StreamRecorder(partial(self._open_file, peer.identity, peer.name, sources))
         return self._streams[key]
@@ -197,8 +197,8 @@ class RoomRecorder:
     ) -> MediaFile:
         """Open a media file. Runs in the thread that does all file access."""
         file = self._folder.open_file(identity, name, sources, start, codec, size)
-        facts = {"file": str(file.path), "identity": identity, "sources": sources if codec else sources[1:]}
-        self._loop.call_soon_threadsafe(self._report, "file", facts)
+        details = {"file": str(file.path), "identity": identity, "sources": sources if codec else sources[1:]}
+        self._loop.call_soon_threadsafe(self._report, "file", details)
         return file
 
     # --- events ---
@@ -212,7 +212,7 @@ class RoomRecorder:
                 case "peerJoined":
                     self._update_empty_timer()
                 case "peerLeft":
-                    self._loop.call_later(KEEP_OPEN_SECONDS, self._close_absent)
+                    self._loop.call_later(KEEP_OPEN_SECONDS, self._close_streams_of_departed)
                     self._update_empty_timer()
                 case "consumerLayers" if event.get("reason") == "codec":
                     self._report_codec(event["id"])
@@ -237,7 +237,7 @@ class RoomRecorder:
         if subscription and peer:
             message = f"the codec of {peer.identity}'s {subscription.producer.source} cannot be recorded"
             self._report("problem", {"message": message})
-            self._submit(partial(self._folder.note_missing, message))
+            self._queue_write(partial(self._folder.add_missing, message))
 
     def _update_empty_timer(self) -> None:
         """Start the timer that ends the recording of an empty room, or cancel the timer if the room has participants."""
@@ -249,11 +249,11 @@ class RoomRecorder:
         elif not self._awaits_participants and self._empty_timer is None:
             self._empty_timer = self._loop.call_later(EMPTY_ROOM_SECONDS, self.stop, "everybody has left")
 
-    def _close_absent(self) -> None:
+    def _close_streams_of_departed(self) -> None:
         present = {peer.identity for peer in self.client.room.peers.values()}
         for key in [key for key in self._streams if key[0] not in present]:
-            self._submit(self._streams.pop(key).close)
-            del self._recorded[key]
+            self._queue_write(self._streams.pop(key).close)
+            del self._producer_ids[key]
 
     async def _flush_streams(self) -> None:
         """Periodically write buffered audio that has waited too long for video to interleave with, and vice versa."""
@@ -262,12 +262,11 @@ class RoomRecorder:
             await asyncio.sleep(FLUSH_SECONDS / 2)
             await asyncio.sleep(FLUSH_SECONDS / 2)
             for recorder in self._streams.values():
-                self._submit(recorder.flush_overdue)
+                self._queue_write(recorder.flush_overdue)
 
     async def _save_index(self) -> None:
         while True:
-            facts = await self._in_thread(self._folder.save, self._now())
-            self._report("progress", facts)
+            self._report("progress", await self._run_in_thread(self._folder.save, self._now()))
             await asyncio.sleep(SAVE_SECONDS)
 
     # --- internals ---
@@ -275,15 +274,15 @@ class RoomRecorder:
     def _now(self) -> float:
         return self.client.media.timeline.now()
 
-    def _in_thread(self, work: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
+    def _run_in_thread(self, work: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
         return self._loop.run_in_executor(self._thread, work, *arguments)
 
-    def _submit(self, work: Callable[[], None]) -> None:
+    def _queue_write(self, work: Callable[[], None]) -> None:
         self._queued_writes += 1
         if self._queued_writes > MAX_QUEUED_WRITES:
             self._fail(RecordingError("the disk is too slow for the recording"))
         elif not self._end_reason.done():
-            self._in_thread(work).add_done_callback(self._on_written)
+            self._run_in_thread(work).add_done_callback(self._on_written)
 
     def _on_written(self, work: asyncio.Future[None]) -> None:
         self._queued_writes -= 1
@@ -314,7 +313,7 @@ class RoomRecorder:
     async def _shut_down(self, reason: str) -> None:
         await cancel_and_wait(*self._tasks)
         try:
-            await self._in_thread(self._finish_files, reason, self._now())
+            await self._run_in_thread(self._finish_files, reason, self._now())
         except OSError as error:
             self._report("problem", {"message": f"{self._path} could not be completed: {error.strerror or error}"})
         self._thread.shutdown(wait=False)

@@ -13,7 +13,7 @@ import ssl
 import time
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from palaver.client.codec import Codec, Encoding, Message
 from palaver.client.credentials import Credentials, Token
@@ -22,13 +22,13 @@ from palaver.client.events import Event, EventStream
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
 from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
-from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS as BACKOFF_LIMIT_SECONDS
-from palaver.client.reconnector import BACKOFF_SECONDS as BACKOFF_SECONDS
 from palaver.client.reconnector import Reconnector
 from palaver.client.room import Room
-from palaver.client.session_socket import SessionSocket
-from palaver.client.unreliable_channel import UnreliableChannel
+from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CloseCode
+
+if TYPE_CHECKING:
+    from aiortc import RTCDataChannel, RTCPeerConnection
 
 State = Literal["new", "open", "joined", "reconnecting", "closed"]
 
@@ -42,6 +42,11 @@ MIN_HEARTBEAT_TIMEOUT_SECONDS = 1.5
 """Minimum timeout of a heartbeat, in seconds. The timeout is four round-trip times if that is longer."""
 READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
+LOSSY_LABEL = "lossy"
+MAX_LOSSY_MESSAGE_BYTES = 16 * 1024
+"""Maximum size of a message on the data channel, in bytes. Larger ones use the WebSocket, where errors get a reply."""
+MAX_LOSSY_BUFFERED_BYTES = 64 * 1024
+"""Size of the data channel's send buffer above which new messages are dropped, in bytes."""
 
 _log = logging.getLogger(__name__)
 
@@ -172,23 +177,23 @@ class Session:
                 if isinstance(self._end_error, ConnectionLost):
                     code, cause = self._end_error.code, f"the session has ended: {self._end_error.reason}"
                 raise ConnectionLost(code, f"{method}: {cause}")
-            call = self._requests.new(method, params)
-            call.on_result = partial(self._apply_result, call)
+            request = self._requests.new(method, params)
+            request.on_result = partial(self._apply_result, request)
             if self.state != "reconnecting":
-                self._send(call)
+                self._send(request)
             try:
-                return await self._requests.wait(call, deadline - now())
+                return await self._requests.wait(request, deadline - now())
             except RequestRefused as error:
                 if error.wait is None or error.wait > deadline - now():
                     raise
                 await asyncio.sleep(error.wait)
 
-    def _apply_result(self, call: PendingRequest, result: dict[str, Any]) -> None:
+    def _apply_result(self, request: PendingRequest, result: dict[str, Any]) -> None:
         """Apply the parts of a result that no event reports: own producers, and new credentials."""
-        if call.method == "refreshToken":
-            self._credentials.update_token(result.get("token") or call.params.get("token"))
+        if request.method == "refreshToken":
+            self._credentials.update_token(result.get("token") or request.params.get("token"))
         if self.room is not None:
-            self.room.replied(call.method, call.params, result)
+            self.room.replied(request.method, request.params, result)
 
     async def call_now(
         self,
@@ -204,11 +209,11 @@ class Session:
         """
         if self._socket is None:
             raise ConnectionLost(1006)
-        call = self._requests.new(method, params)
+        request = self._requests.new(method, params)
         if on_result is not None:
-            call.on_result = on_result
-        self._send(call)
-        return await self._requests.wait(call, seconds or self._timeout)
+            request.on_result = on_result
+        self._send(request)
+        return await self._requests.wait(request, seconds or self._timeout)
 
     def end(self, error: ClientError | None) -> None:
         """End the session permanently and fail its pending requests. `error` is the cause, or None if the client has left."""
@@ -239,8 +244,8 @@ class Session:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
         self._nodes.set_cluster_urls(reply.get("nodes") or ())
         missed = reply.get("missed")
-        resumed = self.room is not None and bool(reply.get("resumed"))
         is_rejoin = self.room is not None
+        resumed = is_rejoin and bool(reply.get("resumed"))
         waiting = list(self._requests)
         if self.room is None:
             self.room = Room(reply)
@@ -255,12 +260,12 @@ class Session:
         self.state = "joined"
         self.last_seq = reply["seq"]
         for event in changes:
-            self._emit(event, applied=not isinstance(missed, list))
+            self._emit(event, is_applied=not isinstance(missed, list))
         if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
         if resumed:
-            for call in waiting:
-                self._send(call)
+            for request in waiting:
+                self._send(request)
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
 
     def _stop_task(self, name: str) -> None:
@@ -314,9 +319,9 @@ class Session:
 
     # --- messages ---
 
-    def _send(self, call: PendingRequest) -> None:
+    def _send(self, request: PendingRequest) -> None:
         if self._socket is not None:
-            self._socket.socket.send(call.message, self._codec.binary)
+            self._socket.socket.send(request.message, self._codec.binary)
 
     def _on_message(self, connection: SessionSocket, data: bytes) -> None:
         self._last_message_at = time.monotonic()
@@ -342,10 +347,10 @@ class Session:
             self.last_seq = event.seq
         self._emit(event)
 
-    def _emit(self, event: Event, *, applied: bool = False) -> None:
+    def _emit(self, event: Event, *, is_applied: bool = False) -> None:
         if event.name == "youToken" and self._credentials.handle_renewal(event.get("token")):
             self._renew_credentials()
-        if self.room is not None and not applied:
+        if self.room is not None and not is_applied:
             if event.name == "peerLeft":
                 params = {"peer": event["peer"], "reason": event.get("reason", "")}
                 for id in self.room.sent_by(event["peer"]):
@@ -392,7 +397,8 @@ class Session:
 
     async def _reconnect(self, loss: ConnectionLost) -> None:
         cause: ClientError = loss
-        reconnector = Reconnector(loss, self._nodes, self._connect, self._emit, self._rng)
+        self._nodes.lost(loss)
+        reconnector = Reconnector(self._nodes, self._connect, self._emit, self._rng)
         while True:
             try:
                 self._use_socket(await reconnector.open(cause))
@@ -400,20 +406,51 @@ class Session:
                 return
             except ConnectionLost as error:
                 # A node reports a bad token in a reply. If it closes before the join instead, it had no time to check the token.
-                cause, final = error, not error.reconnect and error.code != CloseCode.BAD_TOKEN
+                cause, is_final = error, not error.reconnect and error.code != CloseCode.BAD_TOKEN
                 self._nodes.sent(error)
             except RequestRefused as error:
                 is_full = error.reason == "limit"  # another node may have space
-                cause, final = error, error.retry == "never" and not self._nodes.refused(alone=is_full)
+                cause, is_final = error, error.retry == "never" and not self._nodes.refused(alone=is_full)
             except RequestTimeout as error:
-                cause, final = error, False
+                cause, is_final = error, False
             except Exception as error:  # The caller's token function may raise anything.
-                cause, final = ClientError(f"no attempt to reconnect: {error!r}"), False
+                cause, is_final = ClientError(f"no attempt to reconnect: {error!r}"), False
             if self.state == "closed":
                 return
-            if final:
+            if is_final:
                 self.end(cause)
                 return
             connection, self._socket = self._socket, None
             if connection is not None:
                 connection.socket.close()
+
+
+class UnreliableChannel:
+    """Unordered data channel to the media node without retransmissions, for lossy messages. `on_event` gets each one received."""
+
+    def __init__(self, on_event: Callable[[Event], None]) -> None:
+        self._on_event = on_event
+        self._channel: RTCDataChannel | None = None
+        self._codec = Codec("json")
+
+    def open(self, pc: RTCPeerConnection) -> None:
+        """Create the channel on a connection before its next offer, replacing any earlier channel."""
+        self._channel = channel = pc.createDataChannel(LOSSY_LABEL, ordered=False, maxRetransmits=0)
+        channel.on("message", self._on_message)
+
+    def send(self, params: dict[str, Any]) -> bool:
+        """Send a `sendMessage` notification. Return False if the WebSocket must be used instead."""
+        channel = self._channel
+        if channel is None or channel.readyState != "open":
+            return False
+        message = self._codec.notification("sendMessage", params)
+        if len(message) > MAX_LOSSY_MESSAGE_BYTES:
+            return False
+        if channel.bufferedAmount <= MAX_LOSSY_BUFFERED_BYTES:
+            channel.send(message.decode())
+        return True
+
+    def _on_message(self, data: str | bytes) -> None:
+        for message in self._codec.decode(data.encode() if isinstance(data, str) else data):
+            if message.method is not None:
+                self._on_event(Event.from_wire(message.method, message.params or {}))

@@ -9,18 +9,24 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from fractions import Fraction
+from typing import Any, Final, cast
 
-from av import Packet
+import av
+from av import AudioFifo, AudioResampler, Packet
 
 from palaver.client.media_file import MediaFile, frame_size
-from palaver.client.opus_converter import DECODERS, OpusConverter
 
 VIDEO_WAIT_SECONDS: Final = 5.0
 """Maximum time for which audio is buffered while a published video has sent no key frame yet, in seconds."""
 SETTLE_SECONDS: Final = 3.0
 """Time for which the video size must be stable before a file starts, in seconds. The media node switches a subscriber
 to the next larger simulcast layer within this time."""
+OPUS_RATE: Final = 48_000
+OPUS_FRAME_SAMPLES: Final = 960
+"""Number of samples per channel in an Opus frame of 20 ms."""
+DECODERS: Final = {"PCMU": ("pcm_mulaw", 8_000), "PCMA": ("pcm_alaw", 8_000), "G722": ("g722", 16_000)}
+"""FFmpeg decoders and sample rates by codec name in SDP."""
 
 OpenFile = Callable[[float, str, tuple[int, int]], MediaFile]
 """Function that creates a media file, given its start time in seconds, its video codec, and its video width and height."""
@@ -121,9 +127,9 @@ class StreamRecorder:
         fits = self._file is not None and self._file.codec == codec and _area(size) <= _area(self._file.size)
         if self._codec == codec:
             if fits:
-                self._flush()
+                self._write_buffered()
             elif _area(size) > _area(self._size):
-                self._flush_smaller()
+                self._end_smaller_video()
                 self._set_expected_size(codec, size, key_frame)
         elif not fits:
             if self._codec:
@@ -133,13 +139,13 @@ class StreamRecorder:
     def _set_expected_size(self, codec: str, size: tuple[int, int], key_frame: Packet[Any]) -> None:
         self._codec, self._size, self._size_changed_at = codec, size, _seconds(key_frame)
 
-    def _flush_smaller(self) -> None:
+    def _end_smaller_video(self) -> None:
         """Write the buffered packets to the current file, because the video has switched to a larger size.
 
         If no file with the same codec is open, discard the buffered video and keep the audio.
         """
         if self._file is not None and self._file.codec == self._codec:
-            self._flush()
+            self._write_buffered()
         else:
             self._buffered = [(packet, is_video) for packet, is_video in self._buffered if not is_video]
 
@@ -160,14 +166,47 @@ class StreamRecorder:
             self._file.close()
         start = min(_seconds(packet) for packet, _ in self._buffered)
         self._file = self._open_file(start, self._codec, self._size)
-        self._flush()
+        self._write_buffered()
 
-    def _flush(self) -> None:
+    def _write_buffered(self) -> None:
         """Write the buffered packets in the order of their timestamps."""
-        assert self._file is not None, "there is a file for it"
+        assert self._file is not None, "the caller has checked or started the file"
         packets, self._buffered, self._codec, self._size = self._buffered, [], "", (0, 0)
         for packet, is_video in sorted(packets, key=lambda entry: _seconds(entry[0])):
             self._file.write(packet, is_video)
+
+
+class OpusConverter:
+    """Transcoder of one stream of telephone audio (G.711 or G.722) to Opus.
+
+    Browsers play only Opus in WebM or Matroska files. `codec` is the SDP name of the input codec (see `DECODERS`).
+    """
+
+    def __init__(self, codec: str) -> None:
+        name, rate = DECODERS[codec]
+        self.codec = codec
+        self._decoder = cast("Any", av.CodecContext.create(name, "r"))
+        self._decoder.sample_rate, self._decoder.layout = rate, "mono"
+        self._resampler = AudioResampler(format="s16", layout="stereo", rate=OPUS_RATE)
+        self._fifo = AudioFifo()
+        self._encoder: Any = av.CodecContext.create("libopus", "w")
+        self._encoder.sample_rate, self._encoder.layout, self._encoder.format = OPUS_RATE, "stereo", "s16"
+
+    def convert(self, packet: Packet[Any]) -> list[Packet[Any]]:
+        """Return the complete Opus frames, each with the timestamp of its audio."""
+        start = Fraction((packet.pts or 0) * packet.time_base) - Fraction(self._fifo.samples, OPUS_RATE)
+        for frame in self._decoder.decode(Packet(bytes(packet))):
+            for resampled in self._resampler.resample(frame):
+                resampled.pts = None  # the fifo requires continuous timestamps, which a pause would interrupt
+                self._fifo.write(resampled)
+        converted: list[Packet[Any]] = []
+        while (frame := self._fifo.read(OPUS_FRAME_SAMPLES)) is not None:
+            for encoded in self._encoder.encode(frame):
+                opus: Any = Packet(bytes(encoded))
+                opus.pts = opus.dts = round(start * OPUS_RATE) + len(converted) * OPUS_FRAME_SAMPLES
+                opus.time_base, opus.opaque, opus.is_keyframe = Fraction(1, OPUS_RATE), "opus", True
+                converted.append(opus)
+        return converted
 
 
 def _seconds(packet: Packet[Any]) -> float:

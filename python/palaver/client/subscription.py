@@ -39,7 +39,7 @@ class Subscription:
         """Width and height in pixels that the application needs, set by `prefer`."""
         self._media = media
         self._track = SenderTrack(producer.kind, BACKLOG[producer.kind] if media.client.decode else ENCODED_BACKLOG)
-        self._section: FanOut | None = None
+        self._fanout: FanOut | None = None
 
     @property
     def track(self) -> MediaStreamTrack:
@@ -80,13 +80,13 @@ class Subscription:
     def attach(self, section: FanOut) -> None:
         """Feed the subscription's track from `section`, the reader of a received media section, from now on."""
         self.detach()
-        self._section = section
+        self._fanout = section
         section.forward_to(frozenset([self._track]))
 
     def detach(self) -> None:
-        if self._section is not None:
-            self._section.forward_to(frozenset())
-            self._section = None
+        if self._fanout is not None:
+            self._fanout.forward_to(frozenset())
+            self._fanout = None
 
     def end(self) -> None:
         self.detach()

@@ -37,7 +37,7 @@ def new_connection(client: Client) -> RTCPeerConnection:
     By default, all addresses of the host are used, and loopback if the node's URL is a loopback address.
     """
     servers = [IceServer(s["urls"], s.get("username"), s.get("credential")) for s in client.room.ice_servers]
-    addresses = client.addresses or (addresses_with_loopback() if _on_loopback(client.url) else ())
+    addresses = client.addresses or (addresses_with_loopback() if _is_loopback_url(client.url) else ())
     return peer_connection(servers, addresses, decode=client.decode)
 
 
@@ -46,7 +46,7 @@ async def is_alive(client: Client, pc: RTCPeerConnection) -> bool:
     return await reaches_peer(pc, max(CHECK_SECONDS, 4 * (client.rtt_seconds or 0.0)))
 
 
-def _on_loopback(url: str) -> bool:
+def _is_loopback_url(url: str) -> bool:
     host = urlsplit(url).hostname or ""
     try:
         return ip_address(host).is_loopback
@@ -73,15 +73,16 @@ class NodeTransport:
         self.pc = new_connection(client)
         self.mids_by_consumer: dict[str, str] = {}
         """Mid of the media section that carries each consumer, by consumer id, as in the node's last SDP answer."""
-        self._sections: dict[str, FanOut] = {}
+        self._fanouts: dict[str, FanOut] = {}
         """Reader of each received track, by mid."""
         self.closed = False
         self.generation = generation
         self._client = client
         self._direction = direction
         self._lock = asyncio.Lock()
-        self._requested = 0
-        self._completed = 0
+        self._last_requested = 0
+        self._last_completed = 0
+        """Numbers of the last call of `negotiate`, and of the last call that a finished exchange has covered."""
         self.pc.on("connectionstatechange", lambda: None if self.closed else on_state(self.pc.connectionState))
 
     @property
@@ -94,7 +95,7 @@ class NodeTransport:
 
         Until then, the node's state events for this transport name refer to the previous connection.
         """
-        return self._completed > 0
+        return self._last_completed > 0
 
     async def reaches_node(self) -> bool:
         """Return whether media can still flow. A change of network interrupts a connection without notice."""
@@ -120,29 +121,29 @@ class NodeTransport:
     def transceiver(self, mid: str) -> RTCRtpTransceiver | None:
         return next((t for t in self.pc.getTransceivers() if t.mid == mid), None)
 
-    def section(self, mid: str, timeline: MediaTimeline) -> FanOut:
+    def fanout_of(self, mid: str, timeline: MediaTimeline) -> FanOut:
         """Return the `FanOut` that reads the track received in the media section `mid`, with timestamps moved to `timeline`.
 
         Raise MediaEnded for an unknown mid.
         """
-        if mid not in self._sections:
+        if mid not in self._fanouts:
             transceiver = self.transceiver(mid)
             if transceiver is None or transceiver.receiver.track is None:
                 raise MediaEnded(f"the answer contains an unknown media section ({mid})")
-            self._sections[mid] = FanOut(transceiver.receiver.track, timeline)
-        return self._sections[mid]
+            self._fanouts[mid] = FanOut(transceiver.receiver.track, timeline)
+        return self._fanouts[mid]
 
     async def negotiate(self) -> bool:
         """Run an offer/answer exchange that covers all changes so far. Return False if the connection has ended on either side.
 
         Calls during an exchange share the next one. Raise what `Client.call` raises, or MediaEnded.
         """
-        self._requested += 1
-        request_number = self._requested
+        self._last_requested += 1
+        request_number = self._last_requested
         async with self._lock:
-            if self._completed >= request_number:
+            if self._last_completed >= request_number:
                 return True
-            last_covered = self._requested
+            last_covered = self._last_requested
             try:
                 await self._offer()
             except (ClientError, InvalidStateError) as error:
@@ -150,7 +151,7 @@ class NodeTransport:
                 if self.has_ended or (self.is_answered and refused == "media_unavailable"):
                     return False
                 raise
-            self._completed = last_covered
+            self._last_completed = last_covered
             return True
 
     async def _offer(self) -> None:
@@ -178,8 +179,8 @@ class NodeTransport:
     def stop_media(self) -> None:
         """Stop callbacks and received media, so that a new connection can reuse the transport name. `close` is still required."""
         self.closed = True
-        for section in self._sections.values():
-            section.stop()
+        for fanout in self._fanouts.values():
+            fanout.stop()
 
     async def close(self) -> None:
         self.stop_media()

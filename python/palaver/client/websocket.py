@@ -29,8 +29,6 @@ _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "
 default timeouts are a quarter of an hour, but a node keeps a disconnected session only for ten seconds."""
 CLOSE_SECONDS = 2.0
 """Timeout for the other side's CLOSE frame, in seconds."""
-_picows_log = logging.getLogger("palaver.client.picows")
-_picows_log.setLevel(logging.WARNING)  # picows logs every connection at INFO
 SUBPROTOCOL = "palaver.v1"
 _CAUSES: Final = {
     403: "gateway.origins does not let this client or page in",
@@ -41,6 +39,12 @@ _CAUSES: Final = {
     504: "a proxy does not reach the node",
 }
 """Likely cause of a failed WebSocket handshake by HTTP status, as in clients/js/src/palaver-errors.ts."""
+ADDRESS_CHANGE_GROUPS: Final = 0x10 | 0x100
+"""Multicast groups of rtnetlink for changes of IPv4 and IPv6 addresses."""
+NETLINK_MESSAGE_BYTES: Final = 8192
+
+_picows_log = logging.getLogger("palaver.client.picows")
+_picows_log.setLevel(logging.WARNING)  # picows logs every connection at INFO
 
 
 def _explain_refusal(url: str, response: WSUpgradeResponse | None) -> str:
@@ -81,12 +85,12 @@ class WebSocket(WSListener):
         self._transport: WSTransport | None = None
         self._loop = asyncio.get_running_loop()
         self._fragments: list[bytes] = []
-        self._size = 0
-        self._binary = False
+        self._fragment_bytes = 0
+        self._is_binary = False
         self._close_error: ConnectionLost | None = None
         self._close_timer: asyncio.TimerHandle | None = None
         self._address_monitor: AddressMonitor | None = None
-        self._ended = False
+        self._has_ended = False
 
     @classmethod
     async def connect(
@@ -152,7 +156,7 @@ class WebSocket(WSListener):
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
         kind = frame.msg_type
         if kind == WSMsgType.CLOSE:
-            self._closed_by_server(frame)
+            self._on_close_frame(frame)
         elif self._close_error is not None:
             return
         elif frame.rsv1 or frame.rsv2 or frame.rsv3:
@@ -165,8 +169,8 @@ class WebSocket(WSListener):
             self._close_timer.cancel()
         if self._address_monitor is not None:
             self._address_monitor.close()
-        if not self._ended:
-            self._ended = True
+        if not self._has_ended:
+            self._has_ended = True
             self._listener.on_close(self._close_error or ConnectionLost(1006))
 
     # --- internals ---
@@ -183,20 +187,20 @@ class WebSocket(WSListener):
             return
         payload = frame.get_payload_as_bytes()
         if kind != WSMsgType.CONTINUATION:
-            self._binary = kind == WSMsgType.BINARY
+            self._is_binary = kind == WSMsgType.BINARY
             if frame.fin:
-                self._listener.on_message(payload, self._binary)
+                self._listener.on_message(payload, self._is_binary)
                 return
         self._fragments.append(payload)
-        self._size += len(payload)
-        if self._size > MAX_MESSAGE_BYTES:
+        self._fragment_bytes += len(payload)
+        if self._fragment_bytes > MAX_MESSAGE_BYTES:
             self.close(CloseCode.TOO_BIG, "a message is too big")
         elif frame.fin:
             message = b"".join(self._fragments)
-            self._fragments, self._size = [], 0
-            self._listener.on_message(message, self._binary)
+            self._fragments, self._fragment_bytes = [], 0
+            self._listener.on_message(message, self._is_binary)
 
-    def _closed_by_server(self, frame: WSFrame) -> None:
+    def _on_close_frame(self, frame: WSFrame) -> None:
         payload = frame.get_payload_as_bytes()
         code = int.from_bytes(payload[:2], "big") if len(payload) >= 2 else 1005
         if self._close_error is None:
@@ -212,9 +216,39 @@ class WebSocket(WSListener):
         self._transport.send(WSMsgType.CLOSE, body)
 
 
-ADDRESS_CHANGE_GROUPS: Final = 0x10 | 0x100
-"""Multicast groups of rtnetlink for changes of IPv4 and IPv6 addresses."""
-MESSAGE_BYTES: Final = 8192
+class SessionSocket:
+    """One WebSocket of a session. Passes itself to the callbacks, so that the session can ignore replaced sockets.
+
+    After `open`, the owner must close `socket`.
+    """
+
+    socket: WebSocket
+
+    def __init__(
+        self,
+        url: str,
+        handle_message: Callable[[SessionSocket, bytes], None],
+        handle_close: Callable[[SessionSocket, ConnectionLost], None],
+    ) -> None:
+        self.url = url
+        self.closed = asyncio.Event()
+        self.close_error: ConnectionLost | None = None
+        self._handle_message = handle_message
+        self._handle_close = handle_close
+
+    async def open(self, seconds: float, tls: ssl.SSLContext | None, headers: dict[str, str] | None) -> None:
+        """Connect within `seconds`. Raise ConnectionLost."""
+        self.socket = await WebSocket.connect(self.url, self, seconds=seconds, tls=tls, headers=headers)
+        if self.close_error is not None:  # The socket was closed before `connect` returned.
+            raise self.close_error
+
+    def on_message(self, message: bytes, binary: bool) -> None:
+        self._handle_message(self, message)
+
+    def on_close(self, error: ConnectionLost) -> None:
+        self.close_error = error
+        self.closed.set()
+        self._handle_close(self, error)
 
 
 class AddressMonitor:
@@ -244,7 +278,7 @@ class AddressMonitor:
     def _on_address_change(self) -> None:
         assert self._socket is not None, "only an open socket becomes readable"
         with suppress(OSError):  # The kernel reports dropped messages. The address is checked anyway.
-            self._socket.recv(MESSAGE_BYTES)
+            self._socket.recv(NETLINK_MESSAGE_BYTES)
         if not can_bind(self._address):
             self.close()
             self._on_lost()

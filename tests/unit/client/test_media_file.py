@@ -16,8 +16,7 @@ from av import AudioFrame, Packet, VideoFrame
 
 from palaver.client.file_repair import repair_file
 from palaver.client.media_file import SILENCE, MediaFile
-from palaver.client.opus_converter import DECODERS
-from palaver.client.stream_recorder import StreamRecorder
+from palaver.client.stream_recorder import DECODERS, StreamRecorder
 from palaver.rtc.encoded import is_key_frame
 from palaver.rtc.timeline import ClockOffsetEstimator
 
