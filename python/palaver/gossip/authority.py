@@ -54,6 +54,10 @@ class AdmittedNode(Struct, frozen=True, rename="camel"):
     authority: str
     banned: bool = False
 
+    @property
+    def may_be_member(self) -> bool:
+        return not self.banned and self.not_after >= time.time()
+
 
 class AuthorityState(Struct, frozen=True, rename="camel"):
     """Stored state of an authority: its keys and the nodes that it has admitted. Times are Unix times in seconds."""
@@ -147,11 +151,12 @@ class Authority:
             raise SettingsError(f"a public key has 64 hex digits: {error}") from None
         if any(node.node_id == node_id and node.banned for node in self.ledger.nodes):
             raise SettingsError(f"{node_id} is banned permanently: the node needs a new key")
-        admitted, ticket = self._admit(node_id, public_key, name, int(time.time()) + ttl_seconds)
+        now = int(time.time())
+        admitted = AdmittedNode(node_id, public_key.hex(), name, now, now + ttl_seconds, self._active_key().id)
         invitation = Invitation(
             self.ledger.cluster,
             public_key,
-            ticket,
+            self._sign_ticket(public_key, admitted.not_after),
             self.trusted,
             self.ledger.serial,
             seeds,
@@ -175,15 +180,12 @@ class Authority:
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=(self._new_key(), *retired)))
         nodes, renewals = [], []
         for node in self.ledger.nodes:
-            if node.banned or node.not_after < time.time():
-                nodes.append(node)
-                continue
-            public_key = bytes.fromhex(node.public_key)
-            admitted, ticket = self._admit(node.node_id, public_key, node.name, node.not_after)
-            nodes.append(admitted)
-            renewals.append(TicketRenewal(public_key, ticket))
+            if node.may_be_member:
+                renewals.append(self._renewal(node))
+                node = replace(node, issued=int(time.time()), authority=self._active_key().id)
+            nodes.append(node)
         self._save(replace(self.ledger, nodes=tuple(nodes)))
-        return self._notices(renewals)
+        return self._sign_notices(renewals)
 
     @_changes_ledger
     def revoke_key(self, key_id: str) -> list[bytes]:
@@ -198,7 +200,7 @@ class Authority:
         keys = tuple(replace(other, state="revoked") if other.id == key_id else other for other in self.ledger.keys)
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=keys))
         (self.directory / f"{key_id}.key").unlink(missing_ok=True)
-        return self._notices(())
+        return self._sign_notices(())
 
     @_changes_ledger
     def ban(self, node_id: str) -> bytes:
@@ -217,14 +219,9 @@ class Authority:
     @_changes_ledger
     def notices(self) -> list[bytes]:
         """Return signed messages with the authority's keys and all admission tickets, for nodes that missed a broadcast."""
-        renewals = [
-            TicketRenewal(bytes.fromhex(node.public_key), self._ticket(bytes.fromhex(node.public_key), node.not_after))
-            for node in self.ledger.nodes
-            if not node.banned and node.not_after >= time.time()
-        ]
-        return self._notices(renewals)
+        return self._sign_notices([self._renewal(node) for node in self.ledger.nodes if node.may_be_member])
 
-    def _notices(self, renewals: Sequence[TicketRenewal]) -> list[bytes]:
+    def _sign_notices(self, renewals: Sequence[TicketRenewal]) -> list[bytes]:
         """Return signed messages that announce the authority's current keys and the renewed admission tickets to the cluster.
 
         The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys.
@@ -236,11 +233,11 @@ class Authority:
         signer = self._signing_keys()
         return key_sets + [sign_notice(renewal, signer, cluster) for renewal in renewals]
 
-    def _admit(self, node_id: str, public_key: bytes, name: str, not_after: int) -> tuple[AdmittedNode, bytes]:
-        admitted = AdmittedNode(node_id, public_key.hex(), name, int(time.time()), not_after, self._active_key().id)
-        return admitted, self._ticket(public_key, not_after)
+    def _renewal(self, node: AdmittedNode) -> TicketRenewal:
+        public_key = bytes.fromhex(node.public_key)
+        return TicketRenewal(public_key, self._sign_ticket(public_key, node.not_after))
 
-    def _ticket(self, public_key: bytes, not_after: int) -> bytes:
+    def _sign_ticket(self, public_key: bytes, not_after: int) -> bytes:
         return sign_ticket(self._signing_keys(), self.ledger.cluster, public_key, not_after)
 
     def _active_key(self) -> AuthorityKey:
@@ -268,13 +265,12 @@ class Authority:
         return AuthorityKey(key_id, keys.public_key.hex(), int(time.time()), "active")
 
     def _save(self, ledger: AuthorityState) -> None:
-        data = _encoded(ledger)
+        data = _encode(ledger)
         if len(data) > MAX_LEDGER_BYTES:
             # Nodes with an expired ticket are not members and can be dropped. Bans are permanent.
-            now = time.time()
-            nodes = tuple(node for node in ledger.nodes if node.banned or node.not_after >= now)
+            nodes = tuple(node for node in ledger.nodes if node.banned or node.may_be_member)
             ledger = replace(ledger, nodes=nodes)
-            data = _encoded(ledger)
+            data = _encode(ledger)
         if len(data) > MAX_LEDGER_BYTES:
             raise SettingsError(
                 f"{self.directory / LEDGER_FILE}: is full, with {len(ledger.nodes)} nodes that may be members or are banned; "
@@ -293,5 +289,5 @@ def _check_ids(ledger: AuthorityState) -> None:
             raise ValueError(f"{public_key} is not the key of {expected_id}")
 
 
-def _encoded(ledger: AuthorityState) -> bytes:
+def _encode(ledger: AuthorityState) -> bytes:
     return msgspec.json.format(msgspec.json.encode(ledger))

@@ -75,7 +75,7 @@ class BootstrapConfig:
         addresses: dict[Address, None] = {}
         for entry in self._expand_files(problems):
             try:
-                addresses |= dict.fromkeys(self._addresses(*parse_seed(entry)))
+                addresses |= dict.fromkeys(self._resolve(*parse_seed(entry)))
             except (ValueError, OSError) as error:
                 reason = getattr(error, "strerror", None) or error
                 problems.append(f"seed {entry}: {reason}")
@@ -84,7 +84,7 @@ class BootstrapConfig:
         self.problems = tuple(problems)
         return list(addresses)[:MAX_SEEDS]
 
-    def _addresses(self, host: str, port: int) -> Iterable[Address]:
+    def _resolve(self, host: str, port: int) -> Iterable[Address]:
         try:
             return [(str(ipaddress.ip_address(host)), port)]
         except ValueError:

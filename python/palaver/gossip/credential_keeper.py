@@ -36,21 +36,7 @@ class NodeCredentialManager:
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
         self._store = IdentityStore(directory) if directory is not None else None
-        read = read_invitation if self._store is None else self._store.invitation
-        invitation = read(settings.invitation) if settings.invitation else None
-        if settings.invitation and invitation is None:
-            _log.info("the file of cluster.invitation is missing; this node uses the stored credentials")
-        stored: Credentials | None = None
-        if self._store is not None:
-            if invitation is not None:
-                self._store.adopt(invitation)
-            self.keys, stored = self._store.keys(), self._store.credentials()
-        elif invitation is None:
-            self.keys = KeyManager()
-        elif invitation.private_key:
-            self.keys, stored = KeyManager(invitation.private_key), Credentials.of(invitation)
-        else:
-            raise SettingsError("an invitation for a node with its own key needs a state directory with that key")
+        self.keys, stored = self._load_identity(settings.invitation)
         needs_ticket = settings.admission == "authorities" or bool(settings.invitation)
         self.credentials: Credentials | None = stored if needs_ticket else None
         if needs_ticket and stored is None:
@@ -63,6 +49,21 @@ class NodeCredentialManager:
                 "the ticket of this node has expired: start the node with a new invitation from `palaver cluster "
                 f"invite --key {self.keys.public_key.hex()}`"
             )
+
+    def _load_identity(self, token: str) -> tuple[KeyManager, Credentials | None]:
+        """Return the node's key pair and credentials, from the state directory and the invitation `token`, which may be empty."""
+        if self._store is not None:
+            if token and (invitation := self._store.invitation(token)) is not None:
+                self._store.adopt(invitation)
+            elif token:
+                _log.info("the file of cluster.invitation is missing; this node uses the stored credentials")
+            return self._store.keys(), self._store.credentials()
+        if not token:
+            return KeyManager(), None
+        invitation = read_invitation(token)
+        if not invitation.private_key:
+            raise SettingsError("an invitation for a node with its own key needs a state directory with that key")
+        return KeyManager(invitation.private_key), Credentials.of(invitation)
 
     @property
     def cluster(self) -> str:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from msgspec import Struct
 
@@ -22,80 +22,14 @@ from palaver.errors import SettingsError, StartError
 from palaver.file_owner import explain_file_error
 from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.gossip.journal import EventJournal
+from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
-
-LogEntry = tuple[int, str, str, dict[str, Any]]
-"""Entry for the log and the event journal: log level, event kind, message, and structured fields."""
-
-_PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
-
-
-def log_entries(event: events.Event) -> Iterator[LogEntry]:
-    """Yield the log entries for a cluster event, one for each changed member. Broadcasts and link offers are not logged."""
-    match event:
-        case events.ViewChanged(changes=changes):
-            for change in changes:
-                yield from _change_entries(change)
-        case events.Suspected(node_id=node, suspect=suspect):
-            message = "a member does not answer this node" if suspect else "a member answers this node again"
-            yield logging.DEBUG, "suspected" if suspect else "trusted", message, {"member": node}
-        case events.BroadcastsLost(count=count):
-            message = "broadcasts were lost, because the event loop was too slow"
-            yield logging.WARNING, "broadcastsLost", message, {"count": count}
-        case events.PartitionSuspected(unreachable=unreachable, members=members):
-            message = "a partition is suspected: no member is declared dead"
-            fields = {"unreachable": unreachable, "members": members}
-            yield logging.WARNING, "partitionSuspected", message, fields
-        case events.PartitionEnded():
-            yield logging.INFO, "partitionEnded", "the partition has ended", {}
-        case events.Paused(seconds=seconds):
-            yield logging.WARNING, "paused", "the process has stalled", {"seconds": round(seconds, 3)}
-        case events.Blocked(seconds=seconds):
-            yield logging.WARNING, "blocked", "the event loop is blocked", {"seconds": round(seconds, 3)}
-        case events.Unblocked(seconds=seconds):
-            yield logging.INFO, "unblocked", "the event loop runs again", {"seconds": round(seconds, 3)}
-        case events.Equivocation(node_id=node):
-            message = "a member has signed two conflicting records"
-            yield logging.ERROR, "equivocation", message, {"member": node}
-        case events.IdentityConflict():
-            yield logging.ERROR, "identityConflict", "another process uses this node's key", {}
-        case events.Refused(node_id=node, why=why):
-            yield logging.WARNING, "refused", "a node was refused admission", {"member": node, "why": why}
-        case events.Joined():
-            yield logging.INFO, "joined", "found the cluster", {}
-        case events.Alone():
-            yield logging.WARNING, "alone", "no seed or earlier member has answered; alone, trying again", {}
-        case events.LogFailed(why=why):
-            yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
-        case events.Stopped(why="banned"):
-            message = "an authority has banned this node: it needs a new key to be a member"
-            yield logging.ERROR, "stopped", message, {"acknowledged": 0, "why": "banned"}
-        case events.Stopped(acknowledged=acknowledged, why=why):
-            message = "this node is no longer a member of the cluster"
-            yield logging.INFO, "stopped", message, {"acknowledged": acknowledged, "why": why}
-
-
-def _change_entries(change: events.MemberChange) -> Iterator[LogEntry]:
-    fields = {
-        "member": change.node_id,
-        "before": change.before,
-        "after": change.after,
-        "incarnation": change.incarnation,
-    }
-    if change.before == change.after:
-        yield logging.DEBUG, "updated", "a member has changed its record", fields
-    elif change.after is None:
-        yield logging.DEBUG, "forgotten", "a member was forgotten", fields
-    else:
-        level = logging.WARNING if change.after in _PROBLEM_STATUSES else logging.INFO
-        yield level, change.after, f"a member is {change.after}", fields
-
+from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -155,11 +89,11 @@ class ClusterMember:
         key."""
         self._ticket_timer: asyncio.TimerHandle | None = None
         self._tasks: list[asyncio.Task[None]] = []
-        self._running = False
-        self._left = False
+        self._is_running = False
+        self._has_left = False
         self.is_banned = False
         """Whether an authority has banned this node. It needs a new key to join again."""
-        self._is_unanswered = False
+        self._has_no_answer = False
         """Whether no seed and no previously known member has answered."""
         self._acknowledged = 0
         self._event_descriptor: int | None = None
@@ -182,7 +116,7 @@ class ClusterMember:
 
     async def start(self) -> None:
         """Bind the port, load the stored state, and contact the seeds. Raises StartError and stops everything if this fails."""
-        if self._running:
+        if self._is_running:
             raise StartError("this node has been started, and is in its cluster")
         lookup = asyncio.create_task(self._resolve_seeds(), name="cluster seeds")
         await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
@@ -193,7 +127,7 @@ class ClusterMember:
             lookup.cancel()
             await asyncio.to_thread(self.driver.close)
             raise StartError(self._explain_start_error(error)) from error
-        self._running = True
+        self._is_running = True
         if lookup.done():
             self._set_seeds(lookup.result())
         loop = asyncio.get_running_loop()
@@ -202,7 +136,7 @@ class ClusterMember:
         self._send_heartbeat()
         self._tasks = [
             asyncio.create_task(self._send_heartbeats(), name="cluster heartbeat"),
-            asyncio.create_task(self._look_up_seeds(lookup), name="cluster seeds"),
+            asyncio.create_task(self._refresh_seeds(lookup), name="cluster seeds"),
         ]
         log.info(
             "in the cluster",
@@ -247,7 +181,7 @@ class ClusterMember:
     @property
     def is_member(self) -> bool:
         """Whether the node has started and has not left the cluster."""
-        return self._running and not self._left
+        return self._is_running and not self._has_left
 
     def members(self) -> list[events.Member]:
         """Return all members as seen by this node, including itself, or an empty list after it has left."""
@@ -293,7 +227,7 @@ class ClusterMember:
         reachability = self.reachability()
         if reachability is not None and self.bootstrap.entries and reachability.seeds != "joined":
             return "alone, trying seeds"
-        if self._is_unanswered and any(
+        if self._has_no_answer and any(
             member.node_id != self.node_id and member.status != "left" for member in self.members()
         ):
             return "alone, trying earlier members"
@@ -322,7 +256,7 @@ class ClusterMember:
         before, self.settings = self.settings, settings
         self.keeper.reconfigure(settings)
         try:
-            self._query_driver(lambda: self.driver.set_admission(**self.keeper.admission()), None)
+            self._update_admission()
         except CoreError:
             self.settings = before
             self.keeper.reconfigure(before)
@@ -332,7 +266,7 @@ class ClusterMember:
         """Leave the cluster and return the number of members that acknowledged this. The node still serves clients."""
         if not self.is_member:
             return 0
-        self._left = True  # set first, so that nothing calls the driver while it stops
+        self._has_left = True  # set first, so that nothing calls the driver while it stops
         self._stop_tasks()
         with suppress(StoppedError):  # the driver has stopped itself
             await asyncio.to_thread(self.manager.leave, timeout=self.settings.leave_seconds)
@@ -342,13 +276,12 @@ class ClusterMember:
     async def close(self) -> None:
         """Leave the cluster and stop the driver. Further calls have no effect."""
         await self.leave()
-        self._stop_tasks()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         self._tasks = []
         if self._event_descriptor is not None:
             asyncio.get_running_loop().remove_reader(self._event_descriptor)
             self._event_descriptor = None
-        self._running = False
+        self._is_running = False
         await asyncio.to_thread(self.driver.close)
 
     def _stop_tasks(self) -> None:
@@ -384,11 +317,11 @@ class ClusterMember:
                         self.tracker.forget(change.node_id)
                         member_names.remove_name(change.node_id)
             case events.Alone() | events.Joined():
-                self._is_unanswered = isinstance(event, events.Alone)
+                self._has_no_answer = isinstance(event, events.Alone)
             case events.Stopped(acknowledged=acknowledged, why=why):
                 self._acknowledged = acknowledged
                 self.is_banned = why == "banned"
-                self._left = True
+                self._has_left = True
                 self._stop_tasks()
         for level, kind, message, fields in log_entries(event):
             self.journal.add(time.time(), kind, fields)
@@ -426,9 +359,12 @@ class ClusterMember:
 
     # --- to the driver ---
 
+    def _update_admission(self) -> None:
+        self._query_driver(lambda: self.driver.set_admission(**self.keeper.admission()), None)
+
     def _announce_ticket(self) -> None:
         try:
-            self._query_driver(lambda: self.driver.set_admission(**self.keeper.admission()), None)
+            self._update_admission()
         except CoreError as error:
             log.warning("the ticket of this node cannot be announced: %s", error)
 
@@ -458,14 +394,12 @@ class ClusterMember:
         vitals = self._vitals()
         self.driver.set_vitals(load=min(max(vitals.load, 0), 1_000), sessions=vitals.sessions, draining=vitals.draining)
 
-    async def _look_up_seeds(self, lookup: Awaitable[Sequence[Address]]) -> None:
+    async def _refresh_seeds(self, lookup: Awaitable[Sequence[Address]]) -> None:
         """Resolve the seeds repeatedly, because names and files can change."""
         while True:
             seeds = await lookup
             if self._set_seeds(seeds):
-                log.info(
-                    "the addresses of the seeds have changed", extra={"seeds": [format_address(seed) for seed in seeds]}
-                )
+                log.info("the addresses of the seeds have changed", extra={"seeds": list(map(format_address, seeds))})
             await asyncio.sleep(self.settings.seed_seconds)
             lookup = self._resolve_seeds()
 

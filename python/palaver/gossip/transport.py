@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from palaver.errors import PalaverError
@@ -44,15 +45,20 @@ class Transport(Protocol):
         """Close the transport. Further calls have no effect."""
 
 
+@dataclass
+class _Peer:
+    address: tuple[str, int]
+    queue: deque[bytes] = field(default_factory=deque)
+    arrived: asyncio.Event = field(default_factory=asyncio.Event)
+
+
 class Inbox:
     """Known peers, each with a bounded queue of received payloads. Bound to one event loop."""
 
     def __init__(self, bound: int = MAX_QUEUED_PAYLOADS) -> None:
         self._bound = bound
-        self._queues: dict[str, deque[bytes]] = {}
-        self._arrived: dict[str, asyncio.Event] = {}
         self._closed = False
-        self._addresses: dict[str, tuple[str, int]] = {}
+        self._peers: dict[str, _Peer] = {}
         self._node_ids: dict[tuple[str, int], str] = {}
         self.unknown_senders = 0
         """Number of payloads from unknown senders, which were dropped."""
@@ -62,19 +68,14 @@ class Inbox:
     def add(self, node_id: str, address: tuple[str, int]) -> None:
         if (other := self._node_ids.get(address, node_id)) != node_id:
             raise TransportError(f"{address} is the address of {other!r}")
-        if (old_address := self._addresses.get(node_id)) is not None:
-            del self._node_ids[old_address]
-        self._addresses[node_id], self._node_ids[address] = address, node_id
-        if node_id not in self._queues:
-            self._queues[node_id] = deque()
-            self._arrived[node_id] = asyncio.Event()
+        peer = self._peers.setdefault(node_id, _Peer(address))
+        self._node_ids.pop(peer.address, None)
+        peer.address, self._node_ids[address] = address, node_id
 
     def remove(self, node_id: str) -> None:
-        if (address := self._addresses.pop(node_id, None)) is not None:
-            del self._node_ids[address]
-        self._queues.pop(node_id, None)
-        if (arrived := self._arrived.pop(node_id, None)) is not None:
-            arrived.set()
+        if (peer := self._peers.pop(node_id, None)) is not None:
+            del self._node_ids[peer.address]
+            peer.arrived.set()
 
     def put(self, source: tuple[str, int], payload: bytes) -> str | None:
         """Queue a payload from a known node and return its id. Return None for an unknown sender or a closed transport."""
@@ -82,37 +83,37 @@ class Inbox:
         if self._closed or node_id is None:
             self.unknown_senders += node_id is None
             return None
-        queue = self._queues[node_id]
-        if len(queue) >= self._bound:
-            queue.popleft()
+        peer = self._peers[node_id]
+        if len(peer.queue) >= self._bound:
+            peer.queue.popleft()
             self.dropped += 1
-        queue.append(payload)
-        self._arrived[node_id].set()
+        peer.queue.append(payload)
+        peer.arrived.set()
         return node_id
 
     async def get(self, node_id: str) -> bytes:
         while True:
-            self._check(node_id)
-            queue, arrived = self._queues[node_id], self._arrived[node_id]
-            if queue:
-                return queue.popleft()
-            arrived.clear()
-            await arrived.wait()
+            peer = self._peer(node_id)
+            if peer.queue:
+                return peer.queue.popleft()
+            peer.arrived.clear()
+            await peer.arrived.wait()
 
     def address_for(self, node_id: str, payload: bytes) -> tuple[str, int]:
         """Return the address of a node. Raises TransportError for an unknown node or a payload of invalid size."""
-        self._check(node_id)
+        peer = self._peer(node_id)
         if not 1 <= len(payload) <= MAX_PAYLOAD_BYTES:  # asyncio sends no empty datagrams
             raise TransportError(f"a payload has 1 to {MAX_PAYLOAD_BYTES} bytes, not {len(payload)}")
-        return self._addresses[node_id]
+        return peer.address
 
-    def _check(self, node_id: str) -> None:
+    def _peer(self, node_id: str) -> _Peer:
         if self._closed:
             raise TransportError("the transport is closed")
-        if node_id not in self._queues:
+        if node_id not in self._peers:
             raise TransportError(f"{node_id!r} is not a peer: call add_peer first")
+        return self._peers[node_id]
 
     def close(self) -> None:
         self._closed = True
-        for arrived in self._arrived.values():
-            arrived.set()
+        for peer in self._peers.values():
+            peer.arrived.set()
