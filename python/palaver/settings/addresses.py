@@ -18,9 +18,17 @@ class InvalidSetting(NamedTuple):
 
     paths: tuple[str, ...]
     message: str
-    lacks: str = ""
+    missing: str = ""
     """Path of the required setting whose absence causes the error, or empty. The message then says where else it can be set."""
 
+
+def invalid_value(path: str, rule: str, value: str, *, index: int | None = None, hint: str = "") -> InvalidSetting:
+    """Return the error for a value that violates a rule. `index` is the position of the value if the setting is a list."""
+    paths = (path,) if index is None else (f"{path}.{index}", path)
+    return InvalidSetting(paths, f"{path} must be {rule}, not {value!r}{hint}")
+
+
+# --- addresses of this machine ---
 
 ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
 LOOPBACK: Final = "127.0.0.1"
@@ -87,6 +95,8 @@ def lan_address() -> str:
     return own[0]
 
 
+# --- origins of pages ---
+
 _PAGES_WITHOUT_ADDRESS: Final = ("null", "file://")
 """Origin headers of sandboxed or local pages. Electron and Android's web views send "file://"."""
 
@@ -94,7 +104,7 @@ ORIGIN_RULE: Final = "scheme://host[:port] without a path, or '*'"
 
 _HOST = r"[^/\\?#@\s:]+|\[[0-9a-f:.]+\]"
 _ORIGIN = re.compile(rf"([a-z][a-z0-9+.-]*)://({_HOST})(?::([0-9]{{1,5}}))?")
-_ENTRY = re.compile(rf"([a-z][a-z0-9+.-]*)://({_HOST})(?::([0-9]{{1,5}}|\*))?")
+_ORIGIN_ENTRY = re.compile(rf"([a-z][a-z0-9+.-]*)://({_HOST})(?::([0-9]{{1,5}}|\*))?")
 _MAX_ORIGIN_LENGTH: Final = 300
 """Maximum length of an origin, in characters. A domain name has up to 253 (RFC 1035 § 2.3.4)."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443, "ws": 80, "wss": 443}
@@ -108,47 +118,47 @@ def normalize_origin(origin: str) -> str | None:
 
 def is_origin_entry(text: str) -> bool:
     """Return whether the text is a valid entry of gateway.origins: scheme://host[:port], "*", "null" or "file://"."""
-    return text in ("*", *_PAGES_WITHOUT_ADDRESS) or _ENTRY.fullmatch(text.lower()) is not None
+    return text in ("*", *_PAGES_WITHOUT_ADDRESS) or _ORIGIN_ENTRY.fullmatch(text.lower()) is not None
 
 
 class AllowedOrigins:
     """Set of allowed origins with wildcards, for tests such as `origin in allowed`."""
 
     def __init__(self, entries: Iterable[str]) -> None:
-        self._every = False
-        self._named: set[str] = set()
+        self._allows_all = False
+        self._exact: set[str] = set()
         self._patterns: list[re.Pattern[str]] = []
         for entry in entries:
-            match = _ENTRY.fullmatch(entry.lower())
+            match = _ORIGIN_ENTRY.fullmatch(entry.lower())
             if match is None:
-                self._every |= entry == "*"
-                self._named.add(entry)
+                self._allows_all |= entry == "*"
+                self._exact.add(entry)
             elif "*" in entry:
-                self._patterns.append(_pattern(match[1], _browser_encoding(match[2]), match[3]))
+                self._patterns.append(_wildcard_pattern(match[1], _browser_encoding(match[2]), match[3]))
             else:
-                self._named.add(_format_origin(match[1], _browser_encoding(match[2]), match[3]))
+                self._exact.add(_format_origin(match[1], _browser_encoding(match[2]), match[3]))
 
     def __contains__(self, origin: str) -> bool:
-        if self._every or origin in self._named:
+        if self._allows_all or origin in self._exact:
             return True
         if len(origin) > _MAX_ORIGIN_LENGTH:
             return False
         normal = normalize_origin(origin)
         return normal is not None and (
-            normal in self._named or any(pattern.fullmatch(normal) for pattern in self._patterns)
+            normal in self._exact or any(pattern.fullmatch(normal) for pattern in self._patterns)
         )
 
 
 def _format_origin(scheme: str, host: str, port: str | None) -> str:
-    return f"{scheme}://{host}{_port(scheme, port)}"
+    return f"{scheme}://{host}{_port_suffix(scheme, port)}"
 
 
-def _port(scheme: str, port: str | None) -> str:
+def _port_suffix(scheme: str, port: str | None) -> str:
     number = int(port) if port else _DEFAULT_PORTS.get(scheme)
     return "" if number is None else f":{number}"
 
 
-def _pattern(scheme: str, host: str, port: str | None) -> re.Pattern[str]:
+def _wildcard_pattern(scheme: str, host: str, port: str | None) -> re.Pattern[str]:
     """Return a pattern for the normalized origins that an entry allows.
 
     A leading *. matches all subdomains, as in a Content-Security-Policy. Elsewhere, * matches a part of one label.
@@ -158,7 +168,7 @@ def _pattern(scheme: str, host: str, port: str | None) -> re.Pattern[str]:
         hosts = _HOST
     elif host.startswith("*."):
         hosts = hosts.replace(r"[^.:\[\]]*", r"[^:\[\]]+", 1)
-    ports = "(?::[0-9]+)?" if port == "*" else _port(scheme, port)
+    ports = "(?::[0-9]+)?" if port == "*" else _port_suffix(scheme, port)
     return re.compile(f"{re.escape(scheme)}://(?:{hosts}){ports}")
 
 
@@ -175,22 +185,27 @@ def _browser_encoding(host: str) -> str:
         return host
 
 
+# --- URLs with secrets ---
+
+
 def redacted_url(url: str) -> str:
     """Return the URL without user name, password and query values, which can be secrets. Empty for an invalid URL."""
     try:
         parts = urlsplit(url)
     except ValueError:
         return ""
-    place = parts.netloc.rpartition("@")[2]
+    host = parts.netloc.rpartition("@")[2]
     fields = (field.partition("=") for field in parts.query.split("&") if field)
     query = "&".join(f"{name}=…" if equals else "…" for name, equals, _ in fields)
-    return parts._replace(netloc=place, query=query, fragment="").geturl()
+    return parts._replace(netloc=host, query=query, fragment="").geturl()
 
 
 def redacted_source(source: str) -> str:
     """Return an entry of auth.jwks for messages: a URL without its secrets, or a file name unchanged."""
     return redacted_url(source) if source.startswith(("http://", "https://")) else source
 
+
+# --- STUN and TURN URLs ---
 
 ICE_URL_RULE: Final = "stun:host[:port] or turn:host[:port][?transport=udp or tcp] (over TLS stuns: and turns:)"
 
@@ -203,7 +218,7 @@ BLOCKED_PORTS: Final = frozenset((
 """The "bad ports" of the Fetch standard. Firefox refuses to create an RTCPeerConnection if an ICE server uses one of them."""
 
 _HOST_AND_PORT = r"(?:\[[0-9a-f:.]+\]|[^\s:/?#@\[\]\"'\\<>]+)(?::(?P<{}>[0-9]{{1,5}}))?"
-_URL = re.compile(
+_ICE_URL = re.compile(
     rf"stuns?:{_HOST_AND_PORT.format('stun')}|turns?:{_HOST_AND_PORT.format('turn')}(?:\?(?-i:transport)=(?:udp|tcp))?",
     re.IGNORECASE,
 )
@@ -218,13 +233,13 @@ _COMMON_MISTAKES: Final = (
 
 def is_ice_url(text: str) -> bool:
     """Return whether the text is a STUN or TURN URL that browsers accept (ICE_URL_RULE)."""
-    match = _URL.fullmatch(text)
+    match = _ICE_URL.fullmatch(text)
     return match is not None and 0 < _port_of(match) < 65_536
 
 
 def is_blocked_by_firefox(url: str) -> bool:
     """Return whether the port of this URL makes every call fail in Firefox."""
-    match = _URL.fullmatch(url)
+    match = _ICE_URL.fullmatch(url)
     return match is not None and _port_of(match) in BLOCKED_PORTS
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import category
 
-from palaver.settings.addresses import InvalidSetting, is_address
+from palaver.settings.addresses import InvalidSetting, invalid_value, is_address
 from palaver.settings.groups import DEFAULT_PORT, ClusterSettings, Settings
 from palaver.settings.keys import public_key_error
 
@@ -31,11 +31,10 @@ def is_cluster_name(text: str) -> bool:
 def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterator[InvalidSetting]:
     """Yield the validation errors of [cluster]. `files=False` skips admission, which depends on the state directory."""
     if not is_cluster_name(cluster.name):
-        yield InvalidSetting(("cluster.name",), f"cluster.name must be {NAME_RULE}, not {cluster.name!r}")
+        yield invalid_value("cluster.name", NAME_RULE, cluster.name)
     for index, seed in enumerate(cluster.seeds):
         if not re.match("file:.", seed) and not is_address(seed, parse_seed):
-            message = f"cluster.seeds must be host:port, [IPv6]:port or file:PATH, not {seed!r}"
-            yield InvalidSetting((f"cluster.seeds.{index}", "cluster.seeds"), message)
+            yield invalid_value("cluster.seeds", "host:port, [IPv6]:port or file:PATH", seed, index=index)
     for name in ("keys", "authorities"):
         for index, key in enumerate(getattr(cluster, name)):
             if reason := public_key_error(key):
@@ -49,7 +48,7 @@ def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterat
     yield from _broken_address_rules(cluster, files)
     if cluster.admission == "keys" and not cluster.keys:
         message = "cluster.admission by keys requires cluster.keys: without them, no node could join"
-        yield InvalidSetting(("cluster.admission",), message, lacks="cluster.keys")
+        yield InvalidSetting(("cluster.admission",), message, missing="cluster.keys")
 
 
 def parse_seed(entry: str) -> tuple[str, int]:
@@ -81,12 +80,10 @@ def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[Inv
     try:
         host = ipaddress.ip_address(cluster.host)
     except ValueError:
-        message = f"cluster.host must be an IP address, not {cluster.host!r}"
-        yield InvalidSetting(("cluster.host",), message)
+        yield invalid_value("cluster.host", "an IP address", cluster.host)
         return
     if cluster.advertise and parse_advertised(cluster.advertise) is None:
-        message = f"cluster.advertise must be an IP address, with or without a port, not {cluster.advertise!r}"
-        yield InvalidSetting(("cluster.advertise",), message)
+        yield invalid_value("cluster.advertise", "an IP address, with or without a port", cluster.advertise)
     if not cluster.enabled or cluster.nats:  # no port is bound
         return
     if host.is_unspecified and not cluster.advertise:
@@ -94,14 +91,14 @@ def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[Inv
             f"cluster.host {cluster.host} is a wildcard address: set cluster.advertise to the address that other "
             "nodes should use"
         )
-        yield InvalidSetting(("cluster.host",), message, lacks="cluster.advertise")
+        yield InvalidSetting(("cluster.host",), message, missing="cluster.advertise")
     open_to_all = files and cluster.admission == "open" and not cluster.invitation
     if open_to_all and not host.is_loopback:
         message = (
             f"cluster.host {cluster.host} is not loopback, but cluster.admission is open, so any node could join; "
             f"{ADMISSION_ADVICE}"
         )
-        yield InvalidSetting(("cluster.host",), message, lacks="cluster.invitation")
+        yield InvalidSetting(("cluster.host",), message, missing="cluster.invitation")
 
 
 def parse_advertised(text: str) -> tuple[str, int | None] | None:

@@ -27,40 +27,6 @@ from palaver.settings.keys import dev_keys, state_dir
 from palaver.settings.load import Override, load
 from palaver.settings.tls import self_signed_certificate
 
-
-def lan_http_settings(http: HttpSettings, directory: Path) -> HttpSettings:
-    """Return HTTP settings with a self-signed certificate, which is stored in `directory`, unless a certificate is configured.
-
-    Raises SettingsError, also if http.host is unreachable from the network.
-    """
-    if http.host in LOCAL_HOSTS:
-        raise SettingsError(
-            f"--lan is for other devices on the network, but {http.host} only accepts connections from this "
-            "machine: leave out --host (http.host) or --lan"
-        )
-    if not http.tls_certificate:
-        hosts = host_addresses() if http.host in ANY_ADDRESS else (http.host,)
-        file = str(self_signed_certificate(directory, (*hosts, *local_names(socket.gethostname()))))
-        http = replace(http, tls_certificate=file, tls_key=file)
-    return http
-
-
-def gateway_url(http: HttpSettings, path: str) -> str:
-    """Return the gateway's URL for clients on the local network. The URL has the HTTP port, which forwards WebSockets."""
-    return f"wss://{url_host(lan_host(http))}:{http.port}{path}"
-
-
-def lan_host(http: HttpSettings) -> str:
-    """Return the host under which other machines on the local network reach the node's HTTP port."""
-    return lan_address() if http.host in ANY_ADDRESS else http.host
-
-
-def local_names(hostname: str) -> tuple[str, ...]:
-    """Return the multicast DNS name of a machine (RFC 6762 § 3), or nothing if its host name is unsuitable."""
-    label = hostname.partition(".")[0].lower()
-    return (f"{label}.local",) if re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", label) else ()
-
-
 LOCAL_PAGES = (f"http://{LOOPBACK}:*", "http://localhost:*")
 """Allowed origins for pages on any local port, since clients of another development node fail over to this one."""
 
@@ -154,3 +120,36 @@ def free_port(host: str) -> int:
             return int(server.getsockname()[1])
     except OSError as error:
         raise StartError(f"cannot listen on {host}: {error.strerror or error}") from error
+
+
+def lan_http_settings(http: HttpSettings, directory: Path) -> HttpSettings:
+    """Return HTTP settings with a self-signed certificate, which is stored in `directory`, unless a certificate is configured.
+
+    Raises SettingsError, also if http.host is unreachable from the network.
+    """
+    if http.host in LOCAL_HOSTS:
+        raise SettingsError(
+            f"--lan is for other devices on the network, but {http.host} only accepts connections from this "
+            "machine: leave out --host (http.host) or --lan"
+        )
+    if not http.tls_certificate:
+        hosts = host_addresses() if http.host in ANY_ADDRESS else (http.host,)
+        file = str(self_signed_certificate(directory, (*hosts, *local_names(socket.gethostname()))))
+        http = replace(http, tls_certificate=file, tls_key=file)
+    return http
+
+
+def gateway_url(http: HttpSettings, path: str) -> str:
+    """Return the gateway's URL for clients on the local network. The URL has the HTTP port, which forwards WebSockets."""
+    return f"wss://{url_host(lan_host(http))}:{http.port}{path}"
+
+
+def lan_host(http: HttpSettings) -> str:
+    """Return the host under which other machines on the local network reach the node's HTTP port."""
+    return lan_address() if http.host in ANY_ADDRESS else http.host
+
+
+def local_names(hostname: str) -> tuple[str, ...]:
+    """Return the multicast DNS name of a machine (RFC 6762 § 3), or nothing if its host name is unsuitable."""
+    label = hostname.partition(".")[0].lower()
+    return (f"{label}.local",) if re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", label) else ()

@@ -32,6 +32,8 @@ Weight = Annotated[int, Meta(ge=0, le=100)]
 Workers = Annotated[int, Meta(ge=1, le=64)]
 Bytes = Annotated[int, Meta(ge=1, le=1 << 30)]
 Share = Annotated[float, Meta(ge=0, le=1)]
+AskSeconds = Annotated[float, Meta(gt=0, le=60)]
+Attempts = Annotated[int, Meta(ge=1, le=5)]
 Texts = tuple[str, ...]
 
 
@@ -163,10 +165,6 @@ class HttpSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Origins of pages that may embed the demo page in a frame, as https://app.example.org or https://*.example.org; "
         "'*' allows every page. The frame needs allow=\"camera; microphone; display-capture\". Empty: no page.",
     ] = ()
-
-
-AskSeconds = Annotated[float, Meta(gt=0, le=60)]
-Attempts = Annotated[int, Meta(ge=1, le=5)]
 
 
 class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):

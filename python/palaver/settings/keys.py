@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 
+# --- text files ---
+
 MAX_FILE_BYTES: Final = 1 << 20
 """Maximum size of a settings, secret or scenario file, in bytes. A file with all settings has 10 KiB."""
 
@@ -36,13 +38,13 @@ class TextFileError(ValueError):
         self.line = line
 
 
-def read_text(path: Path, most_bytes: int = MAX_FILE_BYTES) -> str:
+def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
     """Read a text file in UTF-8, UTF-16 or UTF-32. Raises TextFileError."""
     try:
         with path.open("rb") as file:
-            raw = file.read(most_bytes + 1)
-        if len(raw) > most_bytes:
-            raise TextFileError(f"is larger than {most_bytes} bytes")
+            raw = file.read(max_bytes + 1)
+        if len(raw) > max_bytes:
+            raise TextFileError(f"is larger than {max_bytes} bytes")
         return decode(raw)
     except OSError as error:
         raise TextFileError(f"cannot be read: {error.strerror or error}") from error
@@ -59,6 +61,8 @@ def decode(raw: bytes) -> str:
     return raw.decode(json.detect_encoding(raw))
 
 
+# --- keys that verify tokens ---
+
 _PEM: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*)-----END \1-----", re.DOTALL)
 _LINE_BREAKS: Final = re.compile(r"\\[rn]|\s")
 """Line breaks in PEM text, including escaped ones from environment variables, and spaces."""
@@ -73,10 +77,10 @@ def pem_of(text: str) -> str | None:
     """
     text = normalize_secret(text)
     if text.startswith("-----BEGIN "):
-        return _with_line_ends(text)
+        return _normalize_pem(text)
     raw = _from_base64(text)
     if raw.startswith(b"-----BEGIN "):
-        return _with_line_ends(raw.decode("latin-1").strip())
+        return _normalize_pem(raw.decode("latin-1").strip())
     return _pem_of_der(raw) if raw.startswith(_DER_SEQUENCE) else None
 
 
@@ -138,7 +142,7 @@ def is_other_key(secret: str) -> bool:
     return False
 
 
-def _with_line_ends(pem: str) -> str:
+def _normalize_pem(pem: str) -> str:
     found = _PEM.match(pem)
     if found is None:
         return pem
@@ -166,14 +170,17 @@ def _pem_of_der(der: bytes) -> str | None:
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-_DIGITS: Final = re.compile(r"[0-9a-fA-F]{64}")
+# --- keys of nodes and authorities ---
+
+_HEX_KEY: Final = re.compile(r"[0-9a-fA-F]{64}")
 _P: Final = 2**255 - 19
 _D: Final = -121665 * pow(121666, -1, _P) % _P
+"""Prime p and constant d of the curve edwards25519 (RFC 8032 § 5.1)."""
 
 
 def public_key_error(text: str) -> str:
     """Return why the text is not a node's or authority's Ed25519 public key in hex, or an empty string if it is."""
-    if not _DIGITS.fullmatch(text):
+    if not _HEX_KEY.fullmatch(text):
         return f"a public key has 64 hex digits, unlike {text!r}"
     return "" if _can_sign(bytes.fromhex(text)) else f"{text!r} is not a valid public key: copy the key again"
 
@@ -191,6 +198,8 @@ def _can_sign(key: bytes) -> bool:
     return y != 1
 
 
+# --- the state directory ---
+
 DEV_KEY_ID = "devkey"
 CREDENTIALS: Final = Path("cluster/credentials")
 """File with the credentials from an invitation, relative to the state directory (palaver.gossip.identity)."""
@@ -205,12 +214,12 @@ def state_dir(flag: str | Path | None = None, *, environ: Mapping[str, str], set
         flag or normalize_secret(environ.get("PALAVER_STATE_DIR", "")) or (settings.node.state_dir if settings else "")
     )
     if chosen:
-        return _expanded(_expand_variables(Path(chosen), environ))
+        return _expand_home(_expand_variables(Path(chosen), environ))
     # The XDG Base Directory Specification requires relative paths to be ignored.
     xdg = environ.get("XDG_STATE_HOME", "")
     if xdg and Path(xdg).is_absolute():
         return Path(xdg) / "palaver"
-    return _expanded(Path("~/.local/state/palaver"))
+    return _expand_home(Path("~/.local/state/palaver"))
 
 
 def was_invited(directory: Path) -> bool:
@@ -227,7 +236,7 @@ def _expand_variables(path: Path, environ: Mapping[str, str]) -> Path:
     return Path(Template(str(path)).safe_substitute(environ))
 
 
-def _expanded(path: Path) -> Path:
+def _expand_home(path: Path) -> Path:
     try:
         return path.expanduser()
     except RuntimeError:

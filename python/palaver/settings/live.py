@@ -85,10 +85,10 @@ def reloaded(old: Settings, new: Settings) -> Reload:
         value = getattr(getattr(new, setting.group), setting.name)
         if value == getattr(getattr(old, setting.group), setting.name):
             continue
-        live = RELOADABLE.get(setting.group, frozenset())
+        reloadable = RELOADABLE.get(setting.group, frozenset())
         switch = PRESENCE_SETTINGS.get(setting.name)
         stays_on = switch is None or all(getattr(getattr(tree, setting.group), switch) for tree in (old, new))
-        if (live is None or setting.name in live) and stays_on:
+        if (reloadable is None or setting.name in reloadable) and stays_on:
             groups.setdefault(setting.group, {})[setting.name] = value
             changed.append(setting.path)
         else:

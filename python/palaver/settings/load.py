@@ -18,10 +18,15 @@ from msgspec.structs import replace
 from palaver.errors import SettingsError
 from palaver.settings.describe import ENV_PREFIX, Setting, all_settings
 from palaver.settings.groups import Settings
-from palaver.settings.keys import MAX_FILE_BYTES as MAX_FILE_BYTES
 from palaver.settings.keys import TextFileError, normalize_secret, read_text, state_dir, was_invited
 from palaver.settings.remarks import TURN_SECRET
 from palaver.settings.rules import broken_rules
+
+_LIST_SEPARATOR: Final = re.compile(r"[,\n]")
+"""Separators of list entries in a text value. YAML's `|` results in line breaks."""
+_BRACKETED: Final = re.compile(r"\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]")
+"""IPv6 address in brackets, to distinguish a list that begins with one from a JSON array."""
+_SWITCH: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
 class Source(Struct, frozen=True):
@@ -34,268 +39,6 @@ class Source(Struct, frozen=True):
 
     def __call__(self) -> Settings:
         return self.read()
-
-
-CREDENTIALS_VARIABLE: Final = "CREDENTIALS_DIRECTORY"
-CREDENTIALS_PREFIX: Final = "palaver_"
-"""Prefix that systemd adds to the name of each credential file with LoadCredential=palaver:/etc/palaver/secrets."""
-
-
-class CredentialFile(NamedTuple):
-    """File in systemd's CREDENTIALS_DIRECTORY that holds the value of the setting it is named after."""
-
-    path: Path
-    setting: str
-    text: str
-    fault: str = ""
-    """Reason why the file cannot be read, or empty."""
-
-
-def credentials(directory: Path, groups: Container[str]) -> Iterator[CredentialFile]:
-    """Yield the credential files whose names begin with one of the settings `groups`. The directory need not exist."""
-    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
-        setting = path.name.removeprefix(CREDENTIALS_PREFIX)
-        if setting.partition(".")[0] not in groups or path.is_dir():
-            continue
-        try:
-            yield CredentialFile(path, setting, read_text(path))
-        except TextFileError as fault:
-            yield CredentialFile(path, setting, "", str(fault))
-
-
-_BACKSLASH: Final = "in single quotes, a backslash is an ordinary character ('C:\\…')"
-_HINTS: Final = {
-    "Invalid value": 'strings need straight quotes ("…"), and true and false are lower case',
-    "Unescaped '\\' in a string": _BACKSLASH,
-    "Invalid hex value": f"\\u and \\U begin the number of a character; {_BACKSLASH}",
-    "Cannot overwrite a value": "the name already appears further up: remove one of the two lines",
-    "Invalid statement": "a line is [group], name = value, or a comment after #",
-    "Expected newline or end of document after a statement": (
-        "nothing may follow a value in its line: a number is written as 2.5, without a unit or a leading 0"
-    ),
-}
-"""Advice for TOML syntax errors, by the message of tomllib."""
-
-
-_INVISIBLE: Final = re.compile("[\u00a0\u2000-\u200f\u2028-\u202f\u2060\u3000\ufeff]")
-"""Invisible characters that get into files by copying from web pages and word processors."""
-
-
-class TomlFile(NamedTuple):
-    text: str
-    document: dict[str, Any]
-
-
-def read_toml(path: Path) -> TomlFile:
-    """Read and parse a TOML file. Raises TextFileError."""
-    text = read_text(path)
-    return TomlFile(text, parse_toml(text))
-
-
-def parse_toml(text: str) -> dict[str, Any]:
-    """Parse a TOML text. Raises TextFileError."""
-    try:
-        return tomllib.loads(text)
-    except ValueError as error:  # TOMLDecodeError, or an integer with too many digits
-        message, line = _split_position(str(error), text)
-        raise TextFileError(f"is not TOML: {message}{_hint(message, text, line)}", line) from None
-    except RecursionError:
-        raise TextFileError("is nested too deeply") from None
-
-
-def _hint(message: str, text: str, line: int) -> str:
-    invisible = _INVISIBLE.search(text.split("\n")[line - 1])
-    if invisible is not None:
-        return f"; the line contains the invisible character U+{ord(invisible[0]):04X}: type the line again"
-    return f"; {_HINTS[message]}" if message in _HINTS else ""
-
-
-def _split_position(message: str, text: str) -> tuple[str, int]:
-    match = re.search(r" \(at (?:line (\d+), column \d+|end of document)\)$", message)
-    if match is None:
-        return message, 1
-    line = int(match[1]) if match[1] else text.count("\n") + (not text.endswith("\n"))
-    return message[: match.start()], max(1, line)
-
-
-KeyPath = tuple[str | int, ...]
-"""Path of a value such as ("gateway", "origins", 0): keys of tables, and array indexes from 0."""
-
-# Tokens of TOML 1.0 ("Comment", "Keys", "String"), tried in this order. The last one matches any character.
-_TOKEN = re.compile(
-    r"""(?P<space>[ \t\r]+|\#[^\n]*)
-      | (?P<newline>\n)
-      | (?P<string>\"{3}(?:\\.|[^\\])*?\"{3,5} | '{3}.*?'{3,5} | "(?:\\.|[^"\\\n])*" | '[^'\n]*')
-      | (?P<mark>[\[\]{},=.])
-      | (?P<bare>[^\s"'\#\[\]{},=.]+)
-      | (?P<other>.)""",
-    re.VERBOSE | re.DOTALL,
-)
-_MAX_DEPTH = 64  # maximum nesting depth; settings only need two levels
-
-
-def key_lines(text: str) -> dict[KeyPath, int]:
-    """Return the line (from 1) of the first occurrence of each key path in a TOML document.
-
-    The result is only reliable for text that tomllib accepts. Invalid text raises no error.
-    """
-    scanner = _TomlKeyScanner(text)
-    with suppress(_ScanError):  # the lines found so far are still useful
-        scanner.document()
-    return scanner.lines
-
-
-def line_of(lines: Mapping[KeyPath, int], path: KeyPath) -> int | None:
-    """Return the line of the path, or of its nearest parent with a known line."""
-    while path:
-        if path in lines:
-            return lines[path]
-        path = path[:-1]
-    return None
-
-
-class _ScanError(Exception):
-    """Error with which the scanner for the line numbers of TOML keys stops at invalid syntax."""
-
-
-class _TomlKeyScanner:
-    """Minimal TOML parser that only records the line of each key, which tomllib does not report."""
-
-    def __init__(self, text: str) -> None:
-        self.lines: dict[KeyPath, int] = {}
-        self._tables: dict[KeyPath, int] = {}  # number of previous [[path]] headers
-        self._tokens = self._tokenise(text)
-        self._kind, self._text, self._line = "newline", "\n", 0
-        self._next()
-
-    @staticmethod
-    def _tokenise(text: str) -> Iterator[tuple[str, str, int]]:
-        line = 1
-        for match in _TOKEN.finditer(text):
-            kind = match.lastgroup or "other"
-            if kind != "space":
-                yield kind, match.group(), line
-            line += match.group().count("\n")
-        yield "end", "", line
-
-    def _next(self) -> None:
-        self._kind, self._text, self._line = next(self._tokens, ("end", "", self._line))
-
-    def _expect(self, mark: str) -> None:
-        if not self._at(mark):
-            raise _ScanError
-        self._next()
-
-    def _skip_newlines(self) -> None:
-        while self._kind == "newline":
-            self._next()
-
-    def _at(self, mark: str) -> bool:
-        return self._kind == "mark" and self._text == mark
-
-    def document(self) -> None:
-        prefix: KeyPath = ()
-        while self._kind != "end":
-            if self._kind == "newline":
-                self._next()
-            elif self._at("["):
-                prefix = self._header()
-            else:
-                self._pair(prefix, 0)
-                if self._kind not in ("newline", "end"):
-                    raise _ScanError
-
-    def _header(self) -> KeyPath:
-        self._expect("[")
-        is_array = self._at("[")
-        if is_array:
-            self._expect("[")
-        line = self._line
-        path: KeyPath = ()
-        for part in self._key():
-            path = (*path, part)
-            self.lines.setdefault(path, line)
-            if path in self._tables:  # [a.b] after [[a]] refers to the last element of a
-                path = (*path, self._tables[path])
-        self._expect("]")
-        if is_array:
-            self._expect("]")
-            bare = path[:-1] if path and isinstance(path[-1], int) else path
-            self._tables[bare] = self._tables.get(bare, -1) + 1
-            path = (*bare, self._tables[bare])
-            self.lines.setdefault(path, line)
-        return path
-
-    def _pair(self, prefix: KeyPath, depth: int) -> None:
-        line = self._line
-        path = prefix
-        for part in self._key():
-            path = (*path, part)
-            self.lines.setdefault(path, line)
-        self._expect("=")
-        self._value(path, depth)
-
-    def _key(self) -> list[str]:
-        parts = []
-        while True:
-            if self._kind == "bare":
-                parts.append(self._text)
-            elif self._kind == "string":
-                parts.append(_unquote(self._text))
-            else:
-                raise _ScanError
-            self._next()
-            if not self._at("."):
-                return parts
-            self._next()
-
-    def _value(self, path: KeyPath, depth: int) -> None:
-        if depth > _MAX_DEPTH:
-            raise _ScanError
-        if self._at("{"):
-            self._next()
-            self._skip_newlines()
-            while not self._at("}"):
-                self._pair(path, depth + 1)
-                self._comma("}")
-            self._next()
-        elif self._at("["):
-            self._next()
-            self._skip_newlines()
-            index = 0
-            while not self._at("]"):
-                self.lines.setdefault((*path, index), self._line)
-                self._value((*path, index), depth + 1)
-                self._comma("]")
-                index += 1
-            self._next()
-        elif self._kind == "string":
-            self._next()
-        elif self._kind == "bare":  # a number, date or word; values such as 1.5 and 07:32:00 consist of several tokens
-            while self._kind == "bare" or self._at("."):
-                self._next()
-        else:
-            raise _ScanError
-
-    def _comma(self, closing: str) -> None:
-        self._skip_newlines()
-        if not self._at(closing):
-            self._expect(",")
-            self._skip_newlines()
-
-
-def _unquote(token: str) -> str:
-    try:
-        return str(tomllib.loads(f"key = {token}")["key"])
-    except (tomllib.TOMLDecodeError, RecursionError) as error:
-        raise _ScanError from error
-
-
-_LIST_SEPARATOR: Final = re.compile(r"[,\n]")
-"""Separators of list entries in a text value. YAML's `|` results in line breaks."""
-_BRACKETED: Final = re.compile(r"\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]")
-"""IPv6 address in brackets, to distinguish a list that begins with one from a JSON array."""
-_SWITCH: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
 class Override(NamedTuple):
@@ -355,20 +98,20 @@ def read(
     """Load settings like `load`, but return the problems as data. The settings are None if there are problems."""
     reader = _SettingsReader(base or Settings())
     if path is not None:
-        reader.file(Path(path))
+        reader.read_file(Path(path))
     environ = environ or {}
     if directory := environ.get(CREDENTIALS_VARIABLE):
-        reader.credentials(Path(directory))
-    reader.environment(environ)
+        reader.read_credentials(Path(directory))
+    reader.read_environment(environ)
     for override in overrides:
-        reader.override(override)
+        reader.apply_override(override)
     if reader.problems:
         return None, reader.problems
     settings = msgspec.convert(reader.values, Settings)
     if not dev:
         settings = _with_authority_admission(settings, state, environ)
     for broken in broken_rules(settings, dev=dev, files=files):
-        hint = _other_sources_hint(broken.lacks, environ) if broken.lacks else ""
+        hint = _other_sources_hint(broken.missing, environ) if broken.missing else ""
         reader.report_violation(broken.paths, broken.message + hint)
     return None if reader.problems else settings, reader.problems
 
@@ -417,56 +160,56 @@ class _SettingsReader:
         self._origins: dict[str, tuple[str, int | None]] = {}
         self._settings = {setting.path: setting for setting in all_settings()}
 
-    def file(self, path: Path) -> None:
+    def read_file(self, path: Path) -> None:
         where = str(path)
         try:
             text, document = read_toml(path)
-        except TextFileError as fault:
-            self._problem(where, fault.line, str(fault))
+        except TextFileError as error:
+            self._add_problem(where, error.line, str(error))
             return
         lines = key_lines(text)
         for group, table in document.items():
             if group not in self.values:
                 suggestion = _suggestion(group, [*self.values, *self._settings])
-                self._problem(where, line_of(lines, (group,)), f"unknown key {group}{suggestion}")
+                self._add_problem(where, line_of(lines, (group,)), f"unknown key {group}{suggestion}")
                 continue
             if not isinstance(table, dict):
-                self._problem(where, line_of(lines, (group,)), f"{group} must be a table: [{group}]")
+                self._add_problem(where, line_of(lines, (group,)), f"{group} must be a table: [{group}]")
                 continue
             for name, value in table.items():
                 if setting := self._settings.get(f"{group}.{name}"):
                     self._set_value(setting, value, where, lines)
                 else:
                     suggestion = _suggestion(name, self.values[group]) or _suggestion(name, self._settings)
-                    self._problem(where, line_of(lines, (group, name)), f"unknown key {group}.{name}{suggestion}")
+                    self._add_problem(where, line_of(lines, (group, name)), f"unknown key {group}.{name}{suggestion}")
 
-    def credentials(self, directory: Path) -> None:
+    def read_credentials(self, directory: Path) -> None:
         for file in credentials(directory, self.values):
-            if file.fault:
-                self._problem(str(file.path), None, file.fault)
+            if file.error:
+                self._add_problem(str(file.path), None, file.error)
             else:
-                self.override(Override(str(file.path), file.setting, file.text))
+                self.apply_override(Override(str(file.path), file.setting, file.text))
 
-    def environment(self, environ: Mapping[str, str]) -> None:
+    def read_environment(self, environ: Mapping[str, str]) -> None:
         # Shorter names first: PALAVER_AUTH__KEYS replaces the table, and PALAVER_AUTH__KEYS__ID then adds an entry.
         for variable in sorted(environ, key=lambda name: (name.count("__"), name)):
             if not variable.startswith(ENV_PREFIX):
                 continue
             group, found, rest = variable.removeprefix(ENV_PREFIX).partition("__")
             if not found:
-                self._single_underscore(variable, environ[variable])
+                self._check_single_underscore(variable, environ[variable])
                 continue
             name, _, entry = rest.partition("__")
             path = f"{group.lower()}.{name.lower()}" + (f".{entry}" if entry else "")
-            self.override(Override(variable, path, environ[variable]))
+            self.apply_override(Override(variable, path, environ[variable]))
 
-    def _single_underscore(self, variable: str, text: str) -> None:
+    def _check_single_underscore(self, variable: str, text: str) -> None:
         """Report a variable with "_" in place of "__", such as PALAVER_GATEWAY_PORT, unless it is a Kubernetes service URL."""
         for setting in self._settings.values():
             if variable == setting.env.replace("__", "_") and not text.startswith(("tcp://", "udp://")):
-                self._problem(variable, None, f"is not read; did you mean {setting.env}?")
+                self._add_problem(variable, None, f"is not read; did you mean {setting.env}?")
 
-    def override(self, override: Override) -> None:
+    def apply_override(self, override: Override) -> None:
         where, path, value = override
         group, _, rest = path.partition(".")
         name, _, entry = rest.partition(".")
@@ -474,9 +217,9 @@ class _SettingsReader:
         if setting is None or (entry and not setting.is_table):
             if where.startswith(ENV_PREFIX):
                 suggestion = _suggestion(where, [known.env for known in self._settings.values()])
-                self._problem(where, None, f"unknown setting{suggestion}")
+                self._add_problem(where, None, f"unknown setting{suggestion}")
             else:
-                self._problem(where, None, f"unknown setting {path}{_suggestion(path, self._settings)}")
+                self._add_problem(where, None, f"unknown setting {path}{_suggestion(path, self._settings)}")
             return
         if entry:
             # Quotes around a PEM text are removed. Those of a secret may belong to it (palaver.shared_secrets).
@@ -488,7 +231,7 @@ class _SettingsReader:
             try:
                 value = parse_text(setting, value)
             except ValueError as error:
-                self._problem(where, None, f"{path} {error}")
+                self._add_problem(where, None, f"{path} {error}")
                 return
         self._set_value(setting, value, where, {}, entry)
 
@@ -509,7 +252,7 @@ class _SettingsReader:
             instead = "" if setting.secret else f", not {shown}"
             if setting.is_table and not isinstance(value, dict):
                 instead = f': write [{setting.path}], and below it lines such as some-id = "…"'
-            self._problem(where, line, f"{setting.path} must be {setting.rule}{instead}")
+            self._add_problem(where, line, f"{setting.path} must be {setting.rule}{instead}")
             return
         self.values[setting.group][setting.name] = msgspec.to_builtins(getattr(checked, setting.name))
         if entry:
@@ -523,9 +266,9 @@ class _SettingsReader:
         """Record an error at the file line, variable or flag that set the first of the settings in `paths`."""
         places = (self._origins[path] for path in paths if path in self._origins)
         where, line = next(places, ("settings", None))
-        self._problem(where, line, message)
+        self._add_problem(where, line, message)
 
-    def _problem(self, where: str, line: int | None, message: str) -> None:
+    def _add_problem(self, where: str, line: int | None, message: str) -> None:
         self.problems.append(Problem(where, line, message))
 
 
@@ -593,3 +336,263 @@ def _suggestion(name: str, known: Iterable[str]) -> str:
         return ""
     best = next(candidate for candidate in candidates if candidate.lower() == matches[0])
     return f"; did you mean {by_last.get(best, best)}?"
+
+
+# --- credential files of systemd ---
+
+CREDENTIALS_VARIABLE: Final = "CREDENTIALS_DIRECTORY"
+CREDENTIALS_PREFIX: Final = "palaver_"
+"""Prefix that systemd adds to the name of each credential file with LoadCredential=palaver:/etc/palaver/secrets."""
+
+
+class CredentialFile(NamedTuple):
+    """File in systemd's CREDENTIALS_DIRECTORY that holds the value of the setting it is named after."""
+
+    path: Path
+    setting: str
+    text: str
+    error: str = ""
+    """Reason why the file cannot be read, or empty."""
+
+
+def credentials(directory: Path, groups: Container[str]) -> Iterator[CredentialFile]:
+    """Yield the credential files whose names begin with one of the settings `groups`. The directory need not exist."""
+    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+        setting = path.name.removeprefix(CREDENTIALS_PREFIX)
+        if setting.partition(".")[0] not in groups or path.is_dir():
+            continue
+        try:
+            yield CredentialFile(path, setting, read_text(path))
+        except TextFileError as error:
+            yield CredentialFile(path, setting, "", str(error))
+
+
+# --- TOML files ---
+
+_BACKSLASH: Final = "in single quotes, a backslash is an ordinary character ('C:\\…')"
+_HINTS: Final = {
+    "Invalid value": 'strings need straight quotes ("…"), and true and false are lower case',
+    "Unescaped '\\' in a string": _BACKSLASH,
+    "Invalid hex value": f"\\u and \\U begin the number of a character; {_BACKSLASH}",
+    "Cannot overwrite a value": "the name already appears further up: remove one of the two lines",
+    "Invalid statement": "a line is [group], name = value, or a comment after #",
+    "Expected newline or end of document after a statement": (
+        "nothing may follow a value in its line: a number is written as 2.5, without a unit or a leading 0"
+    ),
+}
+"""Advice for TOML syntax errors, by the message of tomllib."""
+
+
+_INVISIBLE: Final = re.compile("[\u00a0\u2000-\u200f\u2028-\u202f\u2060\u3000\ufeff]")
+"""Invisible characters that get into files by copying from web pages and word processors."""
+
+
+class TomlFile(NamedTuple):
+    text: str
+    document: dict[str, Any]
+
+
+def read_toml(path: Path) -> TomlFile:
+    """Read and parse a TOML file. Raises TextFileError."""
+    text = read_text(path)
+    return TomlFile(text, parse_toml(text))
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Parse a TOML text. Raises TextFileError."""
+    try:
+        return tomllib.loads(text)
+    except ValueError as error:  # TOMLDecodeError, or an integer with too many digits
+        message, line = _split_position(str(error), text)
+        raise TextFileError(f"is not TOML: {message}{_hint(message, text, line)}", line) from None
+    except RecursionError:
+        raise TextFileError("is nested too deeply") from None
+
+
+def _hint(message: str, text: str, line: int) -> str:
+    invisible = _INVISIBLE.search(text.split("\n")[line - 1])
+    if invisible is not None:
+        return f"; the line contains the invisible character U+{ord(invisible[0]):04X}: type the line again"
+    return f"; {_HINTS[message]}" if message in _HINTS else ""
+
+
+def _split_position(message: str, text: str) -> tuple[str, int]:
+    match = re.search(r" \(at (?:line (\d+), column \d+|end of document)\)$", message)
+    if match is None:
+        return message, 1
+    line = int(match[1]) if match[1] else text.count("\n") + (not text.endswith("\n"))
+    return message[: match.start()], max(1, line)
+
+
+# --- line numbers of TOML keys ---
+
+KeyPath = tuple[str | int, ...]
+"""Path of a value such as ("gateway", "origins", 0): keys of tables, and array indexes from 0."""
+
+# Tokens of TOML 1.0 ("Comment", "Keys", "String"), tried in this order. The last one matches any character.
+_TOKEN = re.compile(
+    r"""(?P<space>[ \t\r]+|\#[^\n]*)
+      | (?P<newline>\n)
+      | (?P<string>\"{3}(?:\\.|[^\\])*?\"{3,5} | '{3}.*?'{3,5} | "(?:\\.|[^"\\\n])*" | '[^'\n]*')
+      | (?P<mark>[\[\]{},=.])
+      | (?P<bare>[^\s"'\#\[\]{},=.]+)
+      | (?P<other>.)""",
+    re.VERBOSE | re.DOTALL,
+)
+_MAX_DEPTH = 64  # maximum nesting depth; settings only need two levels
+
+
+def key_lines(text: str) -> dict[KeyPath, int]:
+    """Return the line (from 1) of the first occurrence of each key path in a TOML document.
+
+    The result is only reliable for text that tomllib accepts. Invalid text raises no error.
+    """
+    scanner = _TomlKeyScanner(text)
+    with suppress(_ScanError):  # the lines found so far are still useful
+        scanner.scan()
+    return scanner.lines
+
+
+def line_of(lines: Mapping[KeyPath, int], path: KeyPath) -> int | None:
+    """Return the line of the path, or of its nearest parent with a known line."""
+    while path:
+        if path in lines:
+            return lines[path]
+        path = path[:-1]
+    return None
+
+
+class _ScanError(Exception):
+    """Error with which the scanner for the line numbers of TOML keys stops at invalid syntax."""
+
+
+class _TomlKeyScanner:
+    """Minimal TOML parser that only records the line of each key, which tomllib does not report."""
+
+    def __init__(self, text: str) -> None:
+        self.lines: dict[KeyPath, int] = {}
+        self._tables: dict[KeyPath, int] = {}  # number of previous [[path]] headers
+        self._tokens = _tokenize(text)
+        self._kind, self._text, self._line = next(self._tokens)
+
+    def _next(self) -> None:
+        self._kind, self._text, self._line = next(self._tokens, ("end", "", self._line))
+
+    def _accept(self, mark: str) -> bool:
+        """Consume the current token if it is this punctuation mark, and return whether it was."""
+        if not self._is_at(mark):
+            return False
+        self._next()
+        return True
+
+    def _expect(self, mark: str) -> None:
+        if not self._accept(mark):
+            raise _ScanError
+
+    def _skip_newlines(self) -> None:
+        while self._kind == "newline":
+            self._next()
+
+    def _is_at(self, mark: str) -> bool:
+        return self._kind == "mark" and self._text == mark
+
+    def scan(self) -> None:
+        prefix: KeyPath = ()
+        while self._kind != "end":
+            if self._kind == "newline":
+                self._next()
+            elif self._is_at("["):
+                prefix = self._scan_header()
+            else:
+                self._scan_pair(prefix, 0)
+                if self._kind not in ("newline", "end"):
+                    raise _ScanError
+
+    def _scan_header(self) -> KeyPath:
+        self._expect("[")
+        is_array = self._accept("[")
+        line = self._line
+        path: KeyPath = ()
+        for part in self._scan_key():
+            path = (*path, part)
+            self.lines.setdefault(path, line)
+            if path in self._tables:  # [a.b] after [[a]] refers to the last element of a
+                path = (*path, self._tables[path])
+        self._expect("]")
+        if is_array:
+            self._expect("]")
+            bare = path[:-1] if path and isinstance(path[-1], int) else path
+            self._tables[bare] = self._tables.get(bare, -1) + 1
+            path = (*bare, self._tables[bare])
+            self.lines.setdefault(path, line)
+        return path
+
+    def _scan_pair(self, prefix: KeyPath, depth: int) -> None:
+        line = self._line
+        path = prefix
+        for part in self._scan_key():
+            path = (*path, part)
+            self.lines.setdefault(path, line)
+        self._expect("=")
+        self._scan_value(path, depth)
+
+    def _scan_key(self) -> list[str]:
+        parts = []
+        while True:
+            if self._kind == "bare":
+                parts.append(self._text)
+            elif self._kind == "string":
+                parts.append(_unquote(self._text))
+            else:
+                raise _ScanError
+            self._next()
+            if not self._accept("."):
+                return parts
+
+    def _scan_value(self, path: KeyPath, depth: int) -> None:
+        if depth > _MAX_DEPTH:
+            raise _ScanError
+        if self._accept("{"):
+            self._skip_newlines()
+            while not self._accept("}"):
+                self._scan_pair(path, depth + 1)
+                self._scan_separator("}")
+        elif self._accept("["):
+            self._skip_newlines()
+            index = 0
+            while not self._accept("]"):
+                self.lines.setdefault((*path, index), self._line)
+                self._scan_value((*path, index), depth + 1)
+                self._scan_separator("]")
+                index += 1
+        elif self._kind == "string":
+            self._next()
+        elif self._kind == "bare":  # a number, date or word; values such as 1.5 and 07:32:00 consist of several tokens
+            while self._kind == "bare" or self._is_at("."):
+                self._next()
+        else:
+            raise _ScanError
+
+    def _scan_separator(self, closing: str) -> None:
+        self._skip_newlines()
+        if not self._is_at(closing):
+            self._expect(",")
+            self._skip_newlines()
+
+
+def _tokenize(text: str) -> Iterator[tuple[str, str, int]]:
+    """Yield kind, text and line of each token except spaces and comments, and then a token of the kind "end"."""
+    line = 1
+    for match in _TOKEN.finditer(text):
+        kind = match.lastgroup or "other"
+        if kind != "space":
+            yield kind, match.group(), line
+        line += match.group().count("\n")
+    yield "end", "", line
+
+
+def _unquote(token: str) -> str:
+    try:
+        return str(tomllib.loads(f"key = {token}")["key"])
+    except (tomllib.TOMLDecodeError, RecursionError) as error:
+        raise _ScanError from error

@@ -10,7 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
-from palaver.settings.addresses import InvalidSetting, url_host
+from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import ADMISSION_ADVICE
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.tls import read_pem
@@ -53,7 +53,7 @@ class NatsServer(Struct, frozen=True):
 
 def parse_servers(text: str) -> list[NatsServer]:
     """Parse the value of a NATS setting. Raises ValueError without the value, which can contain a password."""
-    return [_server(url.strip()) for url in text.split(",")]
+    return [_parse_server(url.strip()) for url in text.split(",")]
 
 
 def redacted_servers(text: str) -> str:
@@ -61,7 +61,7 @@ def redacted_servers(text: str) -> str:
     return ",".join(server.url for server in parse_servers(text)) if text else ""
 
 
-def _server(text: str) -> NatsServer:
+def _parse_server(text: str) -> NatsServer:
     try:
         url = urlsplit(text)
         port = url.port or DEFAULT_PORT
@@ -89,11 +89,8 @@ def broken_nats_rules(settings: Settings, files: bool) -> Iterator[InvalidSettin
     yield from _broken_cluster_rules(cluster, files)
     yield from _broken_access_rules("events", events, files)
     if not _is_subject(events.nats_subject):
-        message = (
-            "events.nats_subject must be words of ASCII characters with dots between them, without blanks, * and >, "
-            f"not {events.nats_subject!r}"
-        )
-        yield InvalidSetting(("events.nats_subject",), message)
+        rule = "words of ASCII characters with dots between them, without blanks, * and >"
+        yield invalid_value("events.nats_subject", rule, events.nats_subject)
 
 
 def _is_subject(text: str) -> bool:
@@ -101,11 +98,11 @@ def _is_subject(text: str) -> bool:
 
 
 def _broken_access_rules(group: str, access: NatsConnectionSettings, files: bool) -> Iterator[InvalidSetting]:
-    configured_files = {name: file for name in _FILES if (file := getattr(access, name))}
+    configured_files = {name: file for name in _FILE_RULES if (file := getattr(access, name))}
     if not access.nats:
         for name in configured_files:
             message = f"{group}.{name} requires {group}.nats, the servers that the setting is for"
-            yield InvalidSetting((f"{group}.{name}",), message, lacks=f"{group}.nats")
+            yield InvalidSetting((f"{group}.{name}",), message, missing=f"{group}.nats")
         return
     try:
         parse_servers(access.nats)
@@ -114,10 +111,10 @@ def _broken_access_rules(group: str, access: NatsConnectionSettings, files: bool
         return
     if files:
         for name, file in configured_files.items():
-            yield from _broken_file_rule(f"{group}.{name}", file, *_FILES[name])
+            yield from _broken_file_rule(f"{group}.{name}", file, *_FILE_RULES[name])
 
 
-_FILES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
+_FILE_RULES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
     "nats_credentials": (is_credentials, "a credentials file of NATS, with a JWT and a seed"),
     "nats_ca": (lambda text: "BEGIN CERTIFICATE" in text, "a file of certificates in PEM"),
 }
@@ -151,4 +148,4 @@ def _broken_cluster_rules(cluster: ClusterSettings, files: bool) -> Iterator[Inv
                 f"cluster.nats ({remote.url}) is not on loopback, but cluster.admission is open, so any node that "
                 f"reaches the server could join; {ADMISSION_ADVICE}"
             )
-            yield InvalidSetting(("cluster.nats",), message, lacks="cluster.invitation")
+            yield InvalidSetting(("cluster.nats",), message, missing="cluster.invitation")

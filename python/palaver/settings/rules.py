@@ -16,6 +16,7 @@ from palaver.settings.addresses import (
     ICE_URL_RULE,
     ORIGIN_RULE,
     InvalidSetting,
+    invalid_value,
     is_address,
     is_ice_url,
     is_origin_entry,
@@ -23,76 +24,10 @@ from palaver.settings.addresses import (
 )
 from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules
 from palaver.settings.groups import AuthSettings, HttpSettings, MediaSettings, Settings
-from palaver.settings.keys import MIN_SECRET_BYTES as MIN_SECRET_BYTES
-from palaver.settings.keys import is_other_key, pem_of, public_key
-from palaver.settings.keys import is_pem as is_pem
+from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key
 from palaver.settings.nats import broken_nats_rules
 from palaver.settings.tls import load_chain, mismatch_hint
 from palaver.settings.workers import broken_worker_rules, gossip_port, side_port, worker_port
-
-
-class ListenAddress(Struct, frozen=True):
-    """Address at which a node listens."""
-
-    group: str
-    """Settings group whose `host` and `port` configure this address: gateway, http, cluster or media."""
-    host: str
-    port: int
-    set_port: int
-    """Port as written in the settings. `port` is higher for the additional ports of workers."""
-
-    @property
-    def name(self) -> str:
-        return f"{self.group}.port" + (f" + {self.port - self.set_port}" if self.port > self.set_port else "")
-
-    @property
-    def is_gossip(self) -> bool:
-        """Whether the port is used for gossip, over both UDP and TCP."""
-        return self.group == "cluster"
-
-
-def listen_addresses(settings: Settings) -> Iterator[ListenAddress]:
-    """Yield the fixed ports of the gateway, side port and gossip, for all workers. Ports set to 0 are omitted."""
-    gateway, http, cluster = settings.gateway, settings.http, settings.cluster
-    workers = range(1, gateway.workers + 1)
-    found = [ListenAddress("gateway", gateway.host, gateway.port, gateway.port)]
-    if gateway.workers > 1:
-        found += [
-            ListenAddress("gateway", gateway.host, worker_port(settings, number), gateway.port) for number in workers
-        ]
-    found += [ListenAddress("http", http.host, side_port(settings, number), http.port) for number in workers]
-    if cluster.enabled and not cluster.nats:
-        found += [
-            ListenAddress("cluster", cluster.host, gossip_port(cluster, number), cluster.port) for number in workers
-        ]
-    yield from (address for address in found if address.port)
-
-
-def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
-    """Yield the addresses of the native media engine. The default port is omitted: if it is taken, the engine picks another."""
-    media = settings.media
-    if media.embedded and media.engine != "aiortc" and media.port not in (0, MediaSettings().port):
-        for host in (not media.advertise and media.addresses) or ("::",):
-            yield ListenAddress("media", host, media.port, media.port)
-
-
-def broken_port_rules(settings: Settings) -> Iterator[InvalidSetting]:
-    """Yield an error for each pair of settings groups that would listen on the same address and port."""
-    reported = set()
-    for first, second in itertools.combinations((*listen_addresses(settings), *_media_addresses(settings)), 2):
-        groups = (first.group, second.group)
-        if first.port == second.port and groups not in reported and _overlap(first.host, second.host):
-            reported.add(groups)
-            paths = tuple(f"{address.group}.{name}" for name in ("port", "host") for address in (second, first))
-            yield InvalidSetting(paths, f"{second.name} must differ from {first.name} ({first.port}) on the same host")
-
-
-def _overlap(first: str, second: str) -> bool:
-    """Return whether two hosts share at least one address."""
-    hosts = {first.strip(), second.strip()}
-    any_ipv4, any_address = ANY_ADDRESS
-    return len(hosts) == 1 or any_address in hosts or (any_ipv4 in hosts and not any(":" in host for host in hosts))
-
 
 MAX_ALTERNATIVES_BYTES = 110
 """Maximum length of a URL in gateway.alternatives, in bytes. A draining node sends these URLs in the reason of a CLOSE frame.
@@ -201,12 +136,12 @@ def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:
         for index, entry in enumerate(_value(settings, path)):
             if not is_valid(entry):
                 hint = _network_hint(entry) if path == "gateway.trusted_proxies" else ""
-                yield InvalidSetting((f"{path}.{index}", path), f"{path} must be {rule}, not {entry!r}{hint}")
+                yield invalid_value(path, rule, entry, index=index, hint=hint)
     for path in ("auth.ask", "tracing.endpoint"):
         if (url := _value(settings, path)) and not _HTTP_URL.fullmatch(url):
-            yield InvalidSetting((path,), f"{path} must be an http:// or https:// URL, not {url!r}")
+            yield invalid_value(path, "an http:// or https:// URL", url)
     if gateway.url and not _is_websocket_url(gateway.url):
-        yield InvalidSetting(("gateway.url",), f"gateway.url must be a ws:// or wss:// URL, not {gateway.url!r}")
+        yield invalid_value("gateway.url", "a ws:// or wss:// URL", gateway.url)
     for index, url in enumerate(gateway.alternatives):
         if len(url) > MAX_ALTERNATIVES_BYTES:
             message = f"gateway.alternatives must hold URLs of at most {MAX_ALTERNATIVES_BYTES} characters, not {url!r}"
@@ -232,19 +167,15 @@ def _network_hint(text: str) -> str:
 
 
 def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
-    for name, scheme, urls in (
-        ("ice_servers", "stun", media.ice_servers),
-        ("turn_servers", "turn", media.turn_servers),
-    ):
-        for index, url in enumerate(urls):
+    for name, scheme in (("ice_servers", "stun"), ("turn_servers", "turn")):
+        for index, url in enumerate(getattr(media, name)):
             if not is_ice_url(url):
-                nearest = suggest_ice_url(url, scheme)
-                hint = f"; did you mean {nearest}?" if nearest else ""
-                message = f"media.{name} must be {ICE_URL_RULE}, not {url!r}{hint}"
-                yield InvalidSetting((f"media.{name}.{index}", f"media.{name}"), message)
+                suggestion = suggest_ice_url(url, scheme)
+                hint = f"; did you mean {suggestion}?" if suggestion else ""
+                yield invalid_value(f"media.{name}", ICE_URL_RULE, url, index=index, hint=hint)
     if media.turn_servers and not media.turn_secret:
         message = "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers"
-        yield InvalidSetting(("media.turn_servers",), message, lacks="media.turn_secret")
+        yield InvalidSetting(("media.turn_servers",), message, missing="media.turn_secret")
 
 
 def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[InvalidSetting]:
@@ -253,14 +184,14 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[I
     if not certificate and not key:
         return
     if not certificate or not key:
-        have, lack = paths if certificate else reversed(paths)
-        yield InvalidSetting((have,), f"{have} also requires {lack}", lacks=lack)
+        present, missing = paths if certificate else reversed(paths)
+        yield InvalidSetting((present,), f"{present} also requires {missing}", missing=missing)
         return
     if not files:
         return
     import ssl
 
-    if unreadable := [*_unreadable(paths[0], certificate), *_unreadable(paths[1], key)]:
+    if unreadable := [*_check_readable(paths[0], certificate), *_check_readable(paths[1], key)]:
         yield from unreadable
         return
     try:
@@ -274,7 +205,7 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[I
         yield InvalidSetting(paths, f"{paths[0]} or {paths[1]} cannot be read: {_reason(error)}")
 
 
-def _unreadable(path: str, file: str) -> Iterator[InvalidSetting]:
+def _check_readable(path: str, file: str) -> Iterator[InvalidSetting]:
     """Yield an error if a TLS file cannot be opened. load_cert_chain would not say which of its two files is the problem."""
     try:
         open(file, "rb").close()
@@ -288,9 +219,8 @@ def _reason(error: Exception) -> str:
 
 def _broken_key_rules(auth: AuthSettings, dev: bool) -> Iterator[InvalidSetting]:
     if auth.weak_secrets and not dev:
-        yield InvalidSetting(
-            ("auth.weak_secrets",), "auth.weak_secrets is only for palaver dev; use keys of at least 32 bytes"
-        )
+        message = "auth.weak_secrets is only for palaver dev; use keys of at least 32 bytes"
+        yield InvalidSetting(("auth.weak_secrets",), message)
     for key_id, key in auth.keys.items():
         path = f"auth.keys.{key_id}"
         if not key_id.isprintable() or not 1 <= len(key_id) <= 128:
@@ -332,5 +262,68 @@ def _broken_signing_rules(settings: Settings, path: str, receiver: str) -> Itera
     key = settings.auth.keys.get(name)
     if key is None or is_pem(key):
         message = f"{path} must be the id of a secret in auth.keys, to sign requests to {receiver}"
-        lacks = f"auth.keys.{name}" if name else path
-        yield InvalidSetting((path, receiver), message, lacks=lacks if key is None else "")
+        missing = f"auth.keys.{name}" if name else path
+        yield InvalidSetting((path, receiver), message, missing=missing if key is None else "")
+
+
+class ListenAddress(Struct, frozen=True):
+    """Address at which a node listens."""
+
+    group: str
+    """Settings group whose `host` and `port` configure this address: gateway, http, cluster or media."""
+    host: str
+    port: int
+    set_port: int
+    """Port as written in the settings. `port` is higher for the additional ports of workers."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.group}.port" + (f" + {self.port - self.set_port}" if self.port > self.set_port else "")
+
+    @property
+    def is_gossip(self) -> bool:
+        """Whether the port is used for gossip, over both UDP and TCP."""
+        return self.group == "cluster"
+
+
+def listen_addresses(settings: Settings) -> Iterator[ListenAddress]:
+    """Yield the fixed ports of the gateway, side port and gossip, for all workers. Ports set to 0 are omitted."""
+    gateway, http, cluster = settings.gateway, settings.http, settings.cluster
+    workers = range(1, gateway.workers + 1)
+    found = [ListenAddress("gateway", gateway.host, gateway.port, gateway.port)]
+    if gateway.workers > 1:
+        found += [
+            ListenAddress("gateway", gateway.host, worker_port(settings, number), gateway.port) for number in workers
+        ]
+    found += [ListenAddress("http", http.host, side_port(settings, number), http.port) for number in workers]
+    if cluster.enabled and not cluster.nats:
+        found += [
+            ListenAddress("cluster", cluster.host, gossip_port(cluster, number), cluster.port) for number in workers
+        ]
+    yield from (address for address in found if address.port)
+
+
+def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
+    """Yield the addresses of the native media engine. The default port is omitted: if it is taken, the engine picks another."""
+    media = settings.media
+    if media.embedded and media.engine != "aiortc" and media.port not in (0, MediaSettings().port):
+        for host in (not media.advertise and media.addresses) or ("::",):
+            yield ListenAddress("media", host, media.port, media.port)
+
+
+def broken_port_rules(settings: Settings) -> Iterator[InvalidSetting]:
+    """Yield an error for each pair of settings groups that would listen on the same address and port."""
+    reported = set()
+    for first, second in itertools.combinations((*listen_addresses(settings), *_media_addresses(settings)), 2):
+        groups = (first.group, second.group)
+        if first.port == second.port and groups not in reported and _hosts_overlap(first.host, second.host):
+            reported.add(groups)
+            paths = tuple(f"{address.group}.{name}" for name in ("port", "host") for address in (second, first))
+            yield InvalidSetting(paths, f"{second.name} must differ from {first.name} ({first.port}) on the same host")
+
+
+def _hosts_overlap(first: str, second: str) -> bool:
+    """Return whether two hosts share at least one address."""
+    hosts = {first.strip(), second.strip()}
+    any_ipv4, any_address = ANY_ADDRESS
+    return len(hosts) == 1 or any_address in hosts or (any_ipv4 in hosts and not any(":" in host for host in hosts))

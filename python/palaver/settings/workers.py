@@ -9,7 +9,7 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from palaver.settings.addresses import InvalidSetting, url_host
+from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, GatewaySettings, Settings
 
@@ -44,8 +44,7 @@ def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
     """Yield the validation errors of gateway.worker_url, and of settings that conflict with several workers."""
     workers, url = settings.gateway.workers, settings.gateway.worker_url
     if url and not (url.startswith(("ws://", "wss://")) and ("{worker}" in url or "{port}" in url)):
-        message = f"gateway.worker_url must be a ws:// or wss:// URL with {{worker}} or {{port}} in it, not {url!r}"
-        yield InvalidSetting(("gateway.worker_url",), message)
+        yield invalid_value("gateway.worker_url", "a ws:// or wss:// URL with {worker} or {port} in it", url)
     if workers == 1:
         return
     if settings.cluster.invitation:
