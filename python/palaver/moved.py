@@ -100,8 +100,9 @@ client.peer_calls: Answering=CallHandler
 client.pending_requests: client.calls Call=PendingRequest Calls=PendingRequests OF_ONE_SOCKET=SOCKET_BOUND_METHODS
 client.reconnector: client.race client.way_back WayBack=Reconnector first=first_success
 client.recording: GATHER_SECONDS=TRACK_WAIT_SECONDS check=check_path
-client.session: MAX_SENT=MAX_REDIRECTS
-client.session_socket: client.line Line=SessionSocket
+client.session: BACKOFF_LIMIT_SECONDS=palaver.client.reconnector.BACKOFF_LIMIT_SECONDS
+    BACKOFF_SECONDS=palaver.client.reconnector.BACKOFF_SECONDS MAX_SENT=MAX_REDIRECTS
+client.websocket: client.line Line=SessionSocket
 core._native: ClientLink=ClientTrafficLink Dialogue=RequestTracker FastPaths=FastPathContext
     HeartbeatCache=HeartbeatReplyCache HeartbeatCaches=HeartbeatReplyContext LinkPipe=EncryptedLinkPipe
     Listener=RoomEventListener LogTail=EventLogTail RelayCopies=RelayReplicationQueue mend_text=replace_lone_surrogates
@@ -158,10 +159,9 @@ gossip.credential_keeper: cluster.credential_keeper CredentialKeeper=NodeCredent
 gossip.identity: cluster.identity CREDENTIALS=CREDENTIALS_FILE Damaged=DamagedCredentials IDENTITY=IDENTITY_FILE
 gossip.invitation: cluster.invitation MAX_TOKEN=MAX_TOKEN_CHARACTERS PREFIX=TOKEN_PREFIX
     invite_each_other=invite_founding_nodes
-gossip.journal: cluster.journal EVENTS=MAX_ENTRIES
+gossip.journal: cluster.events cluster.journal EVENTS=MAX_ENTRIES Told=LogEntry narrate=log_entries
 gossip.manager: cluster.manager shown=format_address
-gossip.member: cluster.events cluster.member BEAT_SECONDS=HEARTBEAT_SECONDS TICKET_SECONDS=TICKET_DELAY_SECONDS
-    Told=LogEntry narrate=log_entries
+gossip.member: cluster.member BEAT_SECONDS=HEARTBEAT_SECONDS TICKET_SECONDS=TICKET_DELAY_SECONDS
 gossip.memory_transport: cluster.memory_transport
 gossip.notice: cluster.notice AuthoritySet=AuthorityKeysUpdate CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
 gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEUED_PAYLOADS
@@ -262,14 +262,15 @@ rtc: Agreement=NegotiatedSections AnyCandidate=IceCandidateLike EngineSection=Me
 rtc.addresses: gathering_on=gather_on replaceable=original_function with_loopback=addresses_with_loopback
 rtc.connection: rtc.candidates rtc.task_watch AnyCandidate=IceCandidateLike Made=TaskSource tasks_watched=watch_tasks
 rtc.fanout: rtc.pictures Outlet=SenderTrack Pictures=FrameCopier
-rtc.timeline: Stamper=FrameTimestampConverter Timeline=MediaTimeline
+rtc.timeline: Stamper=FrameTimestampConverter Timeline=MediaTimeline VideoFrame=av.VideoFrame
 sdp: Agreement=NegotiatedSections EngineSection=MediaEngineSection NothingUsable=NoUsableMedia rejection=reject_all
     whole_answer=complete_answer
 sdp.agreement: rtc.agreement Agreement=NegotiatedSections EngineSection=MediaEngineSection
 sdp.answer: rtc.answer rejection=reject_all whole_answer=complete_answer
 sdp.bundle: rtc.bundle Group=BundleGroup Transport=TransportAttributes
 sdp.codecs: rtc.codecs Format=PayloadFormat
-sdp.description: rtc.description
+sdp.description: rtc.description MAX_CANDIDATES=palaver.sdp.bundle.MAX_CANDIDATES
+    MAX_SECTIONS=palaver.sdp.text.MAX_SECTIONS
 sdp.offer: rtc.offer NothingUsable=NoUsableMedia
 sdp.simulcast: rtc.simulcast
 sdp.text: rtc.sdp_text MediaText=ParsedMediaSection SdpText=ParsedSdp
@@ -284,8 +285,8 @@ settings.groups: settings.auth settings.bounds settings.cluster settings.diagnos
 settings.keys: settings.key_texts settings.node_keys settings.texts bare=palaver.shared_secrets.normalize_secret
     bare_secret=strip_secret why_no_key=public_key_error
 settings.live: LIVE=RELOADABLE
-settings.load: settings.credentials settings.lines settings.toml_file Credential=CredentialFile TomlFault=TextFileError
-    parsed=parse_toml
+settings.load: settings.credentials settings.lines settings.toml_file Credential=CredentialFile
+    MAX_FILE_BYTES=palaver.settings.keys.MAX_FILE_BYTES TomlFault=TextFileError parsed=parse_toml
 settings.nats: NatsAccess=NatsConnectionSettings addresses=redacted_servers servers_of=parse_servers
 settings.rules: settings.ports ALTERNATIVE_BYTES=MAX_ALTERNATIVES_BYTES Place=ListenAddress
     SECRET_BYTES=MIN_SECRET_BYTES places=listen_addresses

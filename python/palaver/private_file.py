@@ -59,7 +59,7 @@ def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
             if exposed := why_exposed(path, mode):
                 raise SettingsError(exposed)
             if mode & 0o070:
-                _close_to_group(path, file.fileno(), mode & 0o700)
+                _remove_group_access(path, file.fileno(), mode & 0o700)
             data = file.read(bound + 1)
     except FileNotFoundError:
         return None
@@ -91,7 +91,7 @@ def why_exposed(path: Path, mode: int) -> str:
     return ""
 
 
-def _close_to_group(path: Path, descriptor: int, mode: int) -> None:
+def _remove_group_access(path: Path, descriptor: int, mode: int) -> None:
     try:
         os.fchmod(descriptor, mode)
     except OSError as error:

@@ -87,23 +87,23 @@ def make_token(key_id: str, secret: str, identity: str, room: str = "", *, secon
         if name not in names and (suggestions := get_close_matches(name, names, 1, 0.8)):
             raise ValueError(f"there is no claim {name}; did you mean {suggestions[0]}?")
     known = {"iss": key_id, "sub": identity, "iat": now, "exp": now + seconds, "video": video}
-    signed = ".".join(_encode(_json(part)) for part in ({"alg": "HS256", "typ": "JWT"}, known | claims))
-    return f"{signed}.{_signature(signed, secret_variants(secret)[0])}"
+    signed = ".".join(_encode_base64(_encode_json(part)) for part in ({"alg": "HS256", "typ": "JWT"}, known | claims))
+    return f"{signed}.{_sign(signed, secret_variants(secret)[0])}"
 
 
 def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
     """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if the token is invalid."""
     signed, _, signature = token.strip().removeprefix("Bearer ").rpartition(".")
     try:
-        header, claims = (json.loads(_decode(part)) for part in signed.split("."))
+        header, claims = (json.loads(_decode_base64(part)) for part in signed.split("."))
         algorithm, secret = header["alg"], keys[claims["iss"]]
         # This addition raises TypeError for values that are not numbers.
-        ends, begins = claims["exp"] + 0, (claims.get("nbf") or 0) + 0
+        expiry, valid_from = claims["exp"] + 0, (claims.get("nbf") or 0) + 0
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadSignature("this is no token of a known key") from error
-    if algorithm != "HS256" or not any(_same(signature, _signature(signed, key)) for key in secret_variants(secret)):
+    if algorithm != "HS256" or not any(_equals(signature, _sign(signed, key)) for key in secret_variants(secret)):
         raise BadSignature("the signature is another key's")
-    if not begins - LEEWAY_SECONDS <= time.time() <= ends + LEEWAY_SECONDS:
+    if not valid_from - LEEWAY_SECONDS <= time.time() <= expiry + LEEWAY_SECONDS:
         raise BadSignature("the token has expired, or does not hold yet: see that both clocks are right")
     return dict(claims)
 
@@ -129,7 +129,7 @@ def read_webhook(body: bytes, authorization: str, keys: Mapping[str, str]) -> di
 def _read_signed(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
     claims = read_token(authorization, keys)
     digest = base64.b64encode(hashlib.sha256(body).digest()).decode()
-    if not _same(str(claims.get("sha256")), digest):
+    if not _equals(str(claims.get("sha256")), digest):
         raise BadSignature("the body is not the one that was signed")
     content: dict[str, Any] = json.loads(body)
     return content
@@ -155,37 +155,37 @@ class Admin:
         """
         url = f"{self._url}/v1/{path.removeprefix('/').removeprefix('v1/')}{'?' if query else ''}{urlencode(query)}"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
-        data = None if body is None else _json(body)
+        data = None if body is None else _encode_json(body)
         try:
-            with reach(Request(url, data, headers, method=method), self._timeout, self._trust) as answer:
-                result: dict[str, Any] = json.load(answer)
+            with reach(Request(url, data, headers, method=method), self._timeout, self._trust) as response:
+                result: dict[str, Any] = json.load(response)
                 return result
         except HTTPError as error:
             with error:
-                raise _refusal(self._url, error.code, error.read()) from None
+                raise _parse_error(self._url, error.code, error.read()) from None
         except OSError as error:
             raise AdminUnreachable(self._url, error) from error
         except ValueError:  # the response is a page of another server
-            raise _refusal(self._url, answer.status, b"") from None
+            raise _parse_error(self._url, response.status, b"") from None
 
     def rooms(self) -> list[dict[str, Any]]:
         """Return the rooms of the cluster."""
-        return self._all("rooms", "rooms", cluster="true")
+        return self._get_all_pages("rooms", "rooms", cluster="true")
 
     def participants(self, room: str) -> list[dict[str, Any]]:
-        return self._all(f"{_path(room)}/participants", "participants")
+        return self._get_all_pages(f"{_room_path(room)}/participants", "participants")
 
-    def kick(self, room: str, **who: Any) -> dict[str, Any]:
+    def kick(self, room: str, **options: Any) -> dict[str, Any]:
         """Remove a participant by `peer` or `identity`. `ban={"scope": "room", "ttlS": 600}` prevents a new join."""
-        return self.call("POST", f"{_path(room)}/kick", who)
+        return self.call("POST", f"{_room_path(room)}/kick", options)
 
     def bans(self) -> list[dict[str, Any]]:
         """Return the bans of the cluster."""
-        return self._all("bans", "bans")
+        return self._get_all_pages("bans", "bans")
 
-    def ban(self, identity: str, **how: Any) -> dict[str, Any]:
+    def ban(self, identity: str, **options: Any) -> dict[str, Any]:
         """Ban an identity from one `room` or from all rooms, for `ttlS` seconds or permanently, and end the affected sessions."""
-        return self.call("POST", "bans", {"identity": identity, **how})
+        return self.call("POST", "bans", {"identity": identity, **options})
 
     def unban(self, identity: str, room: str = "") -> int:
         """Lift an identity's bans from `room`, or its cluster-wide bans if `room` is empty. Return the number of lifted bans."""
@@ -194,47 +194,47 @@ class Admin:
             self.call("DELETE", f"bans/{quote(ban['id'], safe='')}")
         return len(bans)
 
-    def mute(self, room: str, **whom: Any) -> dict[str, Any]:
+    def mute(self, room: str, **target: Any) -> dict[str, Any]:
         """Mute a `peer`, a `producer`, or everybody with `allExcept=[]`. `source="microphone"` mutes only this source."""
-        return self.call("POST", f"{_path(room)}/mute", {"target": whom})
+        return self.call("POST", f"{_room_path(room)}/mute", {"target": target})
 
-    def unmute(self, room: str, **whom: Any) -> dict[str, Any]:
-        return self.call("POST", f"{_path(room)}/unmute", {"target": whom})
+    def unmute(self, room: str, **target: Any) -> dict[str, Any]:
+        return self.call("POST", f"{_room_path(room)}/unmute", {"target": target})
 
-    def lock(self, room: str, **how: Any) -> dict[str, Any]:
-        return self.call("POST", f"{_path(room)}/lock", how)
+    def lock(self, room: str, **options: Any) -> dict[str, Any]:
+        return self.call("POST", f"{_room_path(room)}/lock", options)
 
     def unlock(self, room: str) -> dict[str, Any]:
-        return self.call("POST", f"{_path(room)}/unlock", {})
+        return self.call("POST", f"{_room_path(room)}/unlock", {})
 
-    def invite(self, room: str, **how: Any) -> dict[str, Any]:
+    def invite(self, room: str, **options: Any) -> dict[str, Any]:
         """Create an invitation and return it with its `code` for guests. Options: `role`, `ttlS`, `uses`, `knock` and `name`."""
-        return self.call("POST", f"{_path(room)}/invitations", how)
+        return self.call("POST", f"{_room_path(room)}/invitations", options)
 
     def invitations(self, room: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self.call("GET", f"{_path(room)}/invitations")["invitations"]
+        found: list[dict[str, Any]] = self.call("GET", f"{_room_path(room)}/invitations")["invitations"]
         return found
 
     def revoke(self, room: str, invitation: str) -> dict[str, Any]:
         """Revoke the invitation with this `id`. Guests who have already joined stay."""
-        return self.call("DELETE", f"{_path(room)}/invitations/{quote(invitation, safe='')}")
+        return self.call("DELETE", f"{_room_path(room)}/invitations/{quote(invitation, safe='')}")
 
-    def prepare(self, room: str, **how: Any) -> dict[str, Any]:
+    def prepare(self, room: str, **options: Any) -> dict[str, Any]:
         """Create a room in advance. Options: `attributes`, `maxPeers`, `lock`, `call`, `opensAt`, `endsAt` or `emptyS`.
 
         The room persists over restarts. `update` changes it, `close` ends it.
         """
-        return self.call("POST", "rooms", {"id": room, **how})
+        return self.call("POST", "rooms", {"id": room, **options})
 
     def update(self, room: str, **changes: Any) -> dict[str, Any]:
         """Change a room's `attributes` and `maxPeers`, or any option of `prepare` if the room was created with `prepare`."""
-        return self.call("PATCH", _path(room), changes)
+        return self.call("PATCH", _room_path(room), changes)
 
     def close(self, room: str) -> dict[str, Any]:
         """Close a room and disconnect all participants."""
-        return self.call("DELETE", _path(room))
+        return self.call("DELETE", _room_path(room))
 
-    def _all(self, path: str, field: str, **query: Any) -> list[dict[str, Any]]:
+    def _get_all_pages(self, path: str, field: str, **query: Any) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = []
         while True:
             page = self.call("GET", path, **query)
@@ -244,7 +244,7 @@ class Admin:
             query["cursor"] = page["cursor"]
 
 
-def _path(room: str) -> str:
+def _room_path(room: str) -> str:
     return f"rooms/{quote(replace_surrogates(room), safe='')}"
 
 
@@ -260,7 +260,7 @@ def reach(request: Request, timeout: float, trust: ssl.SSLContext | None = None)
     return build_opener(*direct, HTTPSHandler(context=trust)).open(request, timeout=timeout)
 
 
-def _refusal(url: str, status: int, body: bytes) -> AdminError:
+def _parse_error(url: str, status: int, body: bytes) -> AdminError:
     try:
         error = json.loads(body)["error"]
         return AdminError(status, error["data"]["reason"], error["message"])
@@ -270,22 +270,22 @@ def _refusal(url: str, status: int, body: bytes) -> AdminError:
         )
 
 
-def _json(value: Mapping[str, Any]) -> bytes:
+def _encode_json(value: Mapping[str, Any]) -> bytes:
     return replace_surrogates(json.dumps(value, ensure_ascii=False)).encode()
 
 
-def _same(received: str, expected: str) -> bool:
+def _equals(received: str, expected: str) -> bool:
     """Compare two signatures in constant time. `received` is untrusted and may contain any characters."""
     return hmac.compare_digest(received.encode(errors="replace"), expected.encode())
 
 
-def _signature(signed: str, secret: str) -> str:
-    return _encode(hmac.digest(secret.encode(), signed.encode(), "sha256"))
+def _sign(signed: str, secret: str) -> str:
+    return _encode_base64(hmac.digest(secret.encode(), signed.encode(), "sha256"))
 
 
-def _encode(data: bytes) -> str:
+def _encode_base64(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def _decode(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))

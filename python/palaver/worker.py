@@ -116,11 +116,11 @@ class Job:
     def _has_joined(self) -> bool:
         return self._client is not None and self._client.has_joined
 
-    async def _report(self) -> None:
+    async def _send_heartbeats(self) -> None:
         """Send the agent's heartbeats until its session closes, for example because another agent has taken over the job."""
         while self._client is None or self._client.state != "closed":
             if self._client is not None and self._client.state == "joined":
-                await _report(self._client, seqSeen=self._client.last_seq)
+                await _send_report(self._client, seqSeen=self._client.last_seq)
             await asyncio.sleep(REPORT_SECONDS)
 
     async def _end(self, is_done: bool) -> None:
@@ -161,9 +161,9 @@ class AgentClient(Client):
     ) -> str:
         id = await super().say(data, topic=topic, to=to, keep=keep, lossy=lossy)
         if not lossy:
-            me, at = self.room.you, int(time.time() * 1000)
-            sender = {"from": me.id, "identity": me.identity}
-            self._on_sent(Event("message", {**sender, "topic": topic, "data": data, "id": id, "at": at}))
+            sender = {"from": self.room.you.id, "identity": self.room.you.identity}
+            now_ms = int(time.time() * 1000)
+            self._on_sent(Event("message", {**sender, "topic": topic, "data": data, "id": id, "at": now_ms}))
         return id
 
     async def leave(self, *, keeps_seat: bool = False) -> None:
@@ -197,7 +197,7 @@ class Worker:
         self._jobs: dict[asyncio.Task[None], Job] = {}
         self._outcomes: deque[tuple[float, Job]] = deque(maxlen=MAX_REPORTED_OFFERS)
         """Jobs whose function ended without joining the room, each with the monotonic time of the end, in seconds."""
-        self._has_news = asyncio.Event()
+        self._report_due = asyncio.Event()
         """Signal to send the next `reportAgent` heartbeat early. Set when a job starts, or ends without joining its room."""
 
     @property
@@ -228,7 +228,7 @@ class Worker:
         async with Client(self._url, self._token, **self._options) as client:
             await client.join(f"agents:{self.name}", subscribe="none")
             log.info("registered as %s at %s", self.name, client.url)
-            reports = asyncio.create_task(self._report(client), name="reports of the worker")
+            reports = asyncio.create_task(self._send_reports(client), name="reports of the worker")
             try:
                 async for event in client.events():
                     if event.name == "jobOffered":
@@ -242,34 +242,34 @@ class Worker:
         if len(self._jobs) < self._max_jobs and not is_repeat:
             task = asyncio.create_task(self._execute(job), name=f"job {job.id}")
             self._jobs[task] = job
-            task.add_done_callback(self._finish)
-            self._has_news.set()
+            task.add_done_callback(self._on_job_done)
+            self._report_due.set()
 
-    def _finish(self, task: asyncio.Task[None]) -> None:
+    def _on_job_done(self, task: asyncio.Task[None]) -> None:
         job = self._jobs.pop(task)
         if not job._has_joined:
             self._outcomes.append((time.monotonic(), job))
-            self._has_news.set()
+            self._report_due.set()
 
-    async def _report(self, client: Client) -> None:
+    async def _send_reports(self, client: Client) -> None:
         """Periodically report the worker's load to the registry, with the progress of jobs whose agent has not joined yet."""
         while True:
-            self._has_news.clear()
+            self._report_due.clear()
             if client.state == "joined":
                 ended = [job for at, job in self._outcomes if time.monotonic() < at + OUTCOME_SECONDS]
                 unjoined = [*ended, *(job for job in self._jobs.values() if not job._has_joined)]
                 newest = sorted(unjoined, key=lambda job: job._number)[-MAX_REPORTED_OFFERS:]
                 offers = [{"job": job.id, "number": job._number, "state": job._progress} for job in newest]
                 jobs = len(self._jobs)
-                await _report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
+                await _send_report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
             await asyncio.sleep(MIN_REPORT_SECONDS)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_SECONDS - MIN_REPORT_SECONDS):
-                    await self._has_news.wait()
+                    await self._report_due.wait()
 
     async def _execute(self, job: Job) -> None:
         work = asyncio.create_task(self._function(job), name=f"agent of {job.id}")
-        reports = asyncio.create_task(job._report(), name=f"reports of {job.id}")
+        reports = asyncio.create_task(job._send_heartbeats(), name=f"reports of {job.id}")
         is_done = False
         try:
             await asyncio.wait({work, reports}, return_when=asyncio.FIRST_COMPLETED)
@@ -289,7 +289,7 @@ class Worker:
             await job._end(is_done)
 
 
-async def _report(client: Client, **report: Any) -> None:
+async def _send_report(client: Client, **report: Any) -> None:
     try:
         await client.call("reportAgent", seconds=2 * REPORT_SECONDS, **report)
     except ClientError as error:  # the next report may succeed
