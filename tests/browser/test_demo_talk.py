@@ -43,7 +43,7 @@ async def test_who_speaks_stands_out(meeting: Meeting) -> None:
 async def test_no_sound_is_too_short_to_be_heard(meeting: Meeting) -> None:
     """Made-up microphones beep for 20 ms, twice a second: a multiple of the time between two looks at the level."""
     script = """async () => {
-        const { watchLevel } = await import("/palaver-voice.js");
+        const { watchLevel } = await import("/palaver-audio-level.js");
         const [microphone] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();
         const hears = () => new Promise((done) => {
             const levels = [];

@@ -1,1 +1,1 @@
-export*from"./palaver.js";export*from"./palaver-media.js";export{Viewer}from"./palaver-viewing.js";
+export*from"./palaver.js";export*from"./palaver-media.js";export{Viewer}from"./palaver-viewer.js";

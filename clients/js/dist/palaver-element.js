@@ -1,9 +1,10 @@
-import{LINK as O}from"./palaver-chat.js";import{DEVICES as w,Devices as T}from"./palaver-devices.js";import{PalaverError as _}from"./palaver-errors.js";
-import{adopt as L,control as x,CONTROL_STYLES as $,make as c,relabel as y,sheet as R}from"./palaver-look.js";import{isInvitation as N}from"./palaver-pass.js";
-import{DeviceChoice as P,explainDevices as I,fill as m,PalaverPreview as b,PREVIEW_STYLES as D}from"./palaver-preview.js";
-import{canShareScreen as M}from"./palaver-sending.js";import{store as Y,load as q}from"./palaver-storage.js";import{ElementBase as z,
-PalaverTile as k,upgradeProperty as U}from"./palaver-tile.js";import{INITIAL_VIEW as S,CallController as W}from"./palaver-visit.js";
-export{b as PalaverPreview,k as PalaverTile};const J=R(`
+import{INITIAL_VIEW as v,CallController as O}from"./palaver-call-controller.js";import{LINK as T}from"./palaver-chat.js";
+import{isInvitation as _}from"./palaver-credentials.js";import{canShareScreen as L}from"./palaver-device-publisher.js";import{
+DEVICES as x,Devices as $}from"./palaver-devices.js";import{adopt as R,CONTROL_STYLES as N,defineElement as P,ElementBase as I,
+fill as m,make as l,makeControl as y,setCaption as k,styleSheet as D,upgradeProperty as M}from"./palaver-dom.js";import{
+PalaverError as Y}from"./palaver-errors.js";import{DeviceSelectors as q,explainDeviceError as z,PalaverPreview as w,PREVIEW_STYLES as U}from"./palaver-preview.js";
+import{store as W,load as J}from"./palaver-storage.js";import{PalaverTile as S}from"./palaver-tile.js";export{w as PalaverPreview,
+S as PalaverTile};const V=D(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; paddi\
 ng: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 syst\
@@ -91,7 +92,7 @@ height: 1px;
 [part=unread] { position: absolute; top: 0; right: calc(50% - 1.7rem); min-width: 1.2rem; padding: 0.05rem 0.25rem; box-\
 sizing: border-box;
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
-`),B=640,V=4,C="palaver.name",F={...b.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
+`),B=640,F=4,C="palaver.name",H={...w.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
 are screen",sharing:"Sharing screen",chat:"Chat",unread:"{name}, {count} unread",message:"Message",send:"Send",devices:"\
 Devices",participants:"Participants",controls:"Call controls",guest:"{name} would like to come in.",admit:"Let in",dismiss:"\
 Not now",recall:"Show who waits outside",connecting:"Connecting\u2026",reconnecting:"Reconnecting\u2026",knocking:"Someb\
@@ -100,88 +101,87 @@ oin by yourself then.",alone:"Nobody else is here yet.",recorded:"This call is r
 this room.",invitation_over:"This invitation lets nobody in any more.",media_blocked:"Your network lets neither sound no\
 r pictures through. Try another one, such as that of your phone.",kicked:"A moderator removed you from the call.",replaced:"\
 You joined again in another window.",room_closed:"The call is over.",room_full:"The room is full. Try again when somebod\
-y has left.",room_locked:"The room is locked.",token_expired:"Your time in this call is over."},v=[...w,"screen"],u=["ch\
-at","devices"];export class PalaverCall extends z{static words=F;static observedAttributes=[...w,"token"];view=S;devices=new T;#i=null;#e=null;#s=!1;#r=null;#c="";#n;#p;#d;#m;#o;#h;#a;#l;constructor(){
-super(),this.devices.on("problem",({error:e,missing:t})=>this.#c=I(this.#u,e,t))}get token(){return this.#i}set token(e){
+y has left.",room_locked:"The room is locked.",token_expired:"Your time in this call is over."},b=[...x,"screen"],u=["ch\
+at","devices"];export class PalaverCall extends I{static words=H;static observedAttributes=[...x,"token"];view=v;devices=new $;#i=null;#e=null;#s=!1;#r=null;#c="";#n;#p;#h;#m;#o;#d;#a;#l;constructor(){
+super(),this.devices.on("problem",({error:e,missing:i})=>this.#c=z(this.#u,e,i))}get token(){return this.#i}set token(e){
 this.#i=e,this.#g(e)}get client(){return this.#e?.client??null}get call(){return this.#e?.call??null}get#u(){return this.
-constructor.words}connectedCallback(){U(this,"token"),this.#n||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){
-queueMicrotask(()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(e,t,s){if(e==="toke\
+constructor.words}connectedCallback(){M(this,"token"),this.#n||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){
+queueMicrotask(()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(e,i,s){if(e==="toke\
 n")return this.#g(s);if(!this.call){if(s==="off")return this.devices.close([e]);this.devices.wanted.add(e),this.devices.
-emit("change",{})}}async join(){if(this.#e)return;const[e,t,s]=["url","room","name"].map(a=>this.getAttribute(a)||void 0),
-o=s??this.#a.value.trim(),i=this.#i??this.getAttribute("token")??(()=>this.#x(o));if(!e)return this.#b({...S,state:"clos\
-ed",error:new Error("<palaver-call> needs a url")});this.#s=!1;const n=this.#e=new W({url:e,room:t,token:i,name:o},this.
-devices);n.on("view",a=>this.#b(a)),await n.join()}async leave(){await this.#e?.leave()}async toggle(e){await this.#e?.toggle(
-e)}#g(e){e&&this.#e?.setToken(e),this.#f()}async#x(e){const t=this.getAttribute("token-url");if(t===null)throw new Error(
-"<palaver-call> has neither a token nor a token-url");const s=new URL(t,document.baseURI);return s.searchParams.set("nam\
-e",e),X(s)}#b(e){const[t,{client:s,call:o}]=[this.view,this];this.#s||=e.state==="joined",this.view=e.error?.reason==="t\
-oken_expired"&&!this.#s?{...e,error:this.#y(e.error)}:e;const{state:i,error:n,problem:a}=this.view;i==="closed"&&([this.#e,
-this.#r]=[null,null]),this.#f();const l=(r,h)=>this.dispatchEvent(new CustomEvent(r,{detail:h}));i==="joined"&&!["joined",
-"reconnecting"].includes(t.state)&&l("joined",{client:s,call:o}),a&&a!==t.problem&&l("problem",{error:a}),i==="closed"&&
-t.state!=="closed"&&l("left",{error:n}),l("view",this.view)}#y({message:e}){const t=this.#i===null&&!this.hasAttribute("\
-token")&&this.getAttribute("token-url"),s=t?`${A(new URL(t,document.baseURI))} gave an old token`:"<palaver-call> has an\
- old token";return new _(`${s}: ${e}`,"token_expired")}#k(){const e=this.#u,t=r=>r?.catch(h=>this.call?.problem(h));this.#h=
-Object.assign(new b,{devices:this.devices,words:e}),this.#h.setAttribute("part","preview"),this.#h.toggleAttribute("auto",
-this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:q(
-C)});const s=c("form","door","",c("p","title",e.ready),c("label","label",e.name,this.#a),f("join",e.join,!0));s.onsubmit=
-r=>{r.preventDefault(),this.#a.disabled||Y(C,this.#a.value.trim()),this.join()},this.#p=new H(e,{admit:r=>{t(this.#e?.guests.
-admit(r))},dismiss:r=>this.#e?.guests.dismiss(r),recall:()=>this.#e?.guests.recall()}),this.#d=new K(e,async r=>{await this.#e?.
-chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#m=new P(e,(r,h)=>this.devices.choose(r,h)),this.#o=c("div",
-"tiles"),Object.assign(this.#o,{role:"group",ariaLabel:e.participants,tabIndex:0});const o=c("section","panel","",this.#d.
-element,c("div","devices-panel","",this.#m.element));o.onkeydown=({key:r})=>{r==="Escape"&&this.#r&&this.#v(this.#r)};const i=[
-...v,...u].map(r=>[r,x(r,e[r]??"")]);this.#l=Object.fromEntries(i);for(const r of v)this.#l[r].onclick=()=>{this.toggle(
-r)};for(const r of u)this.#l[r].onclick=()=>this.#v(r);const n=x("leave",e.leave??"");n.onclick=()=>{this.leave()};const a=c(
-"div","controls","",...i.map(([,r])=>r),n);Object.assign(a,{role:"group",ariaLabel:e.controls,tabIndex:-1});const l=c("p",
-"status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,c("p","recorded",e.recorded),c("div",
-"stage","",this.#o,o),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);
-for(const r of[$,D,J])L(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("narrow",(r?.contentRect.width??0)<
-B)).observe(this)}#v(e){this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[e].focus()}#t(e){
-return this.#n?.querySelector(`[part=${e}]`)}#f(){if(!this.#n)return;const{state:e,recorded:t,guests:s,messages:o,options:i}=this.
-view,[n,a]=[["idle","closed"].includes(e),["joined","reconnecting"].includes(e)],l=this.#i??this.getAttribute("token")??
-"",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&N(l));this.#a.parentElement.hidden=this.#a.disabled=!r;const h=!a&&
-this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&e==="connecting");h?this.#h.isConnected||this.#t("lob\
-by").prepend(this.#h):this.#h.remove(),this.#t("recorded").hidden=!t,this.#p.draw(s),this.#p.element.hidden||=!a,this.#j(),
-this.#d.draw(o,this.#r==="chat"),this.#m.draw(i);const p=this.#S();this.#t("status").textContent!==p&&(this.#t("status").
-textContent=p),this.#C(),this.#t("stage").hidden=!a,this.#w(this.#t("door"),!n),this.#t("lobby").hidden=!h&&!n,this.#w(this.#t(
-"controls"),n)}#w(e,t){const s=t&&!e.hidden&&e.contains(this.shadowRoot?.activeElement??null);if(e.hidden=t,!s)return;const o=e===
-this.#t("door")?this.#t("controls"):this.#t("door").querySelector("button");queueMicrotask(()=>o?.focus())}#S(){const{state:e,
-error:t,problem:s,participants:o,you:i}=this.view,n=s?.reason==="no_device"&&!i,[a,l]=[this.#u,t??(n?null:s)];if(!l)return m(
-a[e]??(o.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;if(l.reason==="token_expired"&&!this.#s)
-return l.message;if(e!=="waiting")return a[l.reason??""]??l.message;const r=a[l.reason==="room_not_open"?"room_not_open":
-"waiting"];return m(r,{reason:l.message,time:E(Number(l.data?.opensAt)*1e3)})}#C(){const{you:e}=this.view,t=this.#u;for(const r of v){
-const[h,p,g=""]=[this.#l[r],e?.on[r]??!1,t[r]];h.hidden=!this.#e?.maySend(r)||r==="screen"&&!M(),h.setAttribute("aria-pr\
-essed",String(p)),r==="screen"?y(h,p&&t.sharing||g):y(h,p?g:m(t.off,{name:g}))}const{unread:s}=this.#d,{chat:o,devices:i}=this.#l;
-o.hidden=!e||this.getAttribute("chat")==="off",i.hidden=!e||this.#m.element.hidden;const{chat:n=""}=t;o.setAttribute("ar\
-ia-label",s?m(t.unread,{name:n,count:String(s)}):n);const a=o.querySelector("[part=unread]")??o.appendChild(c("span","un\
-read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of u){const h=this.#r===r&&!this.#l[r].
-hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#t(`${r}-panel`).hidden=!h}const l=u.some(r=>!this.#t(`${r}\
--panel`).hidden);this.#t("panel").hidden=!l,this.#t("stage").classList.toggle("beside",l)}#j(){const{participants:e,screens:t}=this.
-view,s=(n,a)=>n.map(l=>({who:l,isScreen:a,id:`${a?"screen":"camera"} ${l.peer}`})),o=[...s(t,!0),...s(e,!1)];j(this.#o,o,
-()=>new k,(n,{who:a,isScreen:l})=>{n.toggleAttribute("screen",l),n.who=a});const i=Math.ceil(Math.sqrt(e.length))||1;this.#o.
-style.setProperty("--columns",String(i)),this.#o.style.setProperty("--rows",String(Math.ceil(e.length/i))),this.#o.classList.
-toggle("many",e.length>=V),this.#o.classList.toggle("presenting",t.length>0)}}class H{words;actions;element;#i=c("ul","w\
-aiting");#e;constructor(e,t){this.words=e,this.actions=t,this.#e=f("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=
-()=>{this.#e.hidden=!0,t.recall()},this.element=c("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","p\
-olite")}draw(e){const{words:t,actions:s}=this,o=(i,{identity:n})=>{const a=f(i,t[i],i==="admit");return a.onclick=()=>{i===
-"dismiss"&&(this.#e.hidden=!1),s[i](n)},a};j(this.#i,e.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",
-m(t.guest,{name:i.name})),o("admit",i),o("dismiss",i))),this.element.hidden=e.length===0&&this.#e.hidden}}class K{element;unread=0;#i=c(
-"ol","list");#e=c("div","messages","",this.#i);#s=c("input","input");#r=[];#c="";constructor(e,t){Object.assign(this.#s,
-{required:!0,autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const s=c("form","say","",this.#s,f("send",e.
-send,!0));s.onsubmit=async o=>{o.preventDefault();const i=this.#s.value.trim();i&&(this.#s.value="",await t(i).catch(()=>this.#s.
-value||=i))},this.element=c("div","chat-panel","",this.#e,s),Object.assign(this.#e,{role:"log",ariaLabel:e.chat,tabIndex:0})}focus(){
-this.#s.focus()}draw(e,t){t&&(this.#c=e.at(-1)?.id??this.#c);const s=e.findIndex(({id:n})=>n===this.#c);if(this.unread=e.
-slice(s+1).filter(({isYou:n})=>!n).length,e===this.#r)return;const o=e.slice(e.indexOf(this.#r.at(-1))+1);let i=e[e.length-
-o.length-1];for(const n of o)this.#i.append(G(n,n.identity===i?.identity)),i=n;for(;this.#i.children.length>e.length;)this.#i.
-firstChild?.remove();this.#r=e,o.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function G({name:d,text:e,at:t,isYou:s},o){const i=e.
-split(O).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),
-n=c("span","author",`${s?"":`${d} \xB7 `}${E(t)}`);return n.hidden=o,c("li",s?"message own":"message","",n,c("p","text",
-"",...i))}const f=(d,e="",t=!1)=>Object.assign(c("button",`button ${d}`,e),{className:t?"plain strong":"plain"});function j(d,e,t,s){
-const o=new Map([...d.children].map(i=>[i.id,i]));for(const i of e){const n=o.get(i.id)??Object.assign(t(i),{id:i.id});o.
-delete(i.id),s?.(n,i),n.isConnected||d.append(n)}for(const i of o.values())i.remove()}function E(d){const e=new Date(d);
-if(Number.isNaN(e.valueOf()))return"";const t=e.toDateString()===new Date().toDateString();return e.toLocaleString([],t?
-{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,pathname:e})=>d+e;async function X(d){const e=A(
-d),t=await fetch(d).catch(async()=>{const o=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(
+emit("change",{})}}async join(){if(this.#e)return;const[e,i,s]=["url","room","name"].map(n=>this.getAttribute(n)||void 0),
+o=s??this.#a.value.trim(),r=this.#i??this.getAttribute("token")??(()=>this.#x(o));if(!e)return this.#w({...v,state:"clos\
+ed",error:new Error("<palaver-call> needs a url")});this.#s=!1,this.#e=new O({url:e,room:i,token:r,name:o},this.devices),
+this.#e.on("view",n=>this.#w(n)),await this.#e.join()}async leave(){await this.#e?.leave()}async toggle(e){await this.#e?.
+toggle(e)}#g(e){e&&this.#e?.setToken(e),this.#f()}async#x(e){const i=this.getAttribute("token-url");if(i===null)throw new Error(
+"<palaver-call> has neither a token nor a token-url");const s=new URL(i,document.baseURI);return s.searchParams.set("nam\
+e",e),Q(s)}#w(e){const[i,{client:s,call:o}]=[this.view,this];this.#s||=e.state==="joined",this.view=e.error?.reason==="t\
+oken_expired"&&!this.#s?{...e,error:this.#y(e.error)}:e;const{state:r,error:n,problem:a}=this.view;r==="closed"&&([this.#e,
+this.#r]=[null,null]),this.#f();const t=(c,h)=>this.dispatchEvent(new CustomEvent(c,{detail:h}));r==="joined"&&!["joined",
+"reconnecting"].includes(i.state)&&t("joined",{client:s,call:o}),a&&a!==i.problem&&t("problem",{error:a}),r==="closed"&&
+i.state!=="closed"&&t("left",{error:n}),t("view",this.view)}#y({message:e}){const i=this.#i===null&&!this.hasAttribute("\
+token")&&this.getAttribute("token-url"),s=i?`${A(new URL(i,document.baseURI))} gave an old token`:"<palaver-call> has an\
+ old token";return new Y(`${s}: ${e}`,"token_expired")}#k(){const e=this.#u;this.#d=Object.assign(new w,{devices:this.devices,
+words:e}),this.#d.setAttribute("part","preview"),this.#d.toggleAttribute("auto",this.hasAttribute("preview")),this.#a=l(
+"input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:J(C)});const i=l("form","door","",l("p","t\
+itle",e.ready),l("label","label",e.name,this.#a),f("join",e.join,!0));i.onsubmit=t=>{t.preventDefault(),this.#a.disabled||
+W(C,this.#a.value.trim()),this.join()},this.#p=new K(e,{admit:t=>{this.#e?.guests.admit(t).catch(c=>this.call?.problem(c))},
+dismiss:t=>this.#e?.guests.dismiss(t),recall:()=>this.#e?.guests.recall()}),this.#h=new G(e,async t=>{await this.#e?.chat.
+say(t).catch(c=>{throw this.call?.problem(c),c})}),this.#m=new q(e,(t,c)=>this.devices.choose(t,c)),this.#o=l("div","til\
+es"),Object.assign(this.#o,{role:"group",ariaLabel:e.participants,tabIndex:0});const s=l("section","panel","",this.#h.element,
+l("div","devices-panel","",this.#m.element));s.onkeydown=({key:t})=>{t==="Escape"&&this.#r&&this.#b(this.#r)};const o=[...b,
+...u].map(t=>[t,y(t,e[t]??"")]);this.#l=Object.fromEntries(o);for(const t of b)this.#l[t].onclick=()=>{this.toggle(t)};for(const t of u)
+this.#l[t].onclick=()=>this.#b(t);const r=y("leave",e.leave??"");r.onclick=()=>{this.leave()};const n=l("div","controls",
+"",...o.map(([,t])=>t),r);Object.assign(n,{role:"group",ariaLabel:e.controls,tabIndex:-1});const a=l("p","status");a.setAttribute(
+"role","status"),this.#n=l("div","frame","",this.#p.element,l("p","recorded",e.recorded),l("div","stage","",this.#o,s),l(
+"div","lobby","",i),a,n),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);for(const t of[N,U,V])
+R(this.#n,t);new ResizeObserver(([t])=>this.#n?.classList.toggle("narrow",(t?.contentRect.width??0)<B)).observe(this)}#b(e){
+this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#h.focus():this.#r||this.#l[e].focus()}#t(e){return this.#n?.
+querySelector(`[part=${e}]`)}#f(){if(!this.#n)return;const{state:e,recorded:i,guests:s,messages:o,options:r}=this.view,[
+n,a]=[["idle","closed"].includes(e),["joined","reconnecting"].includes(e)],t=this.#i??this.getAttribute("token")??"",c=!this.
+hasAttribute("name")&&(!t||typeof t=="string"&&_(t));this.#a.parentElement.hidden=this.#a.disabled=!c;const h=!a&&this.getAttribute(
+"preview")!=="off"&&!(this.hasAttribute("auto")&&e==="connecting");h?this.#d.isConnected||this.#t("lobby").prepend(this.#d):
+this.#d.remove(),this.#t("recorded").hidden=!i,this.#p.draw(s),this.#p.element.hidden||=!a,this.#j(),this.#h.draw(o,this.#r===
+"chat"),this.#m.draw(r);const p=this.#S();this.#t("status").textContent!==p&&(this.#t("status").textContent=p),this.#C(),
+this.#t("stage").hidden=!a,this.#v(this.#t("door"),!n),this.#t("lobby").hidden=!h&&!n,this.#v(this.#t("controls"),n)}#v(e,i){
+const s=i&&!e.hidden&&e.contains(this.shadowRoot?.activeElement??null);if(e.hidden=i,!s)return;const o=e===this.#t("door")?
+this.#t("controls"):this.#t("door").querySelector("button");queueMicrotask(()=>o?.focus())}#S(){const{state:e,error:i,problem:s,
+participants:o,you:r}=this.view,n=s?.reason==="no_device"&&!r,[a,t]=[this.#u,i??(n?null:s)];if(!t)return m(a[e]??(o.length===
+1?a.alone:""),{});if(t.reason==="no_device"&&this.#c)return this.#c;if(t.reason==="token_expired"&&!this.#s)return t.message;
+if(e!=="waiting")return a[t.reason??""]??t.message;const c=a[t.reason==="room_not_open"?"room_not_open":"waiting"];return m(
+c,{reason:t.message,time:E(Number(t.data?.opensAt)*1e3)})}#C(){const{you:e}=this.view,i=this.#u;for(const c of b){const[
+h,p,g=""]=[this.#l[c],e?.on[c]??!1,i[c]];h.hidden=!this.#e?.maySend(c)||c==="screen"&&!L(),h.setAttribute("aria-pressed",
+String(p)),c==="screen"?k(h,p&&i.sharing||g):k(h,p?g:m(i.off,{name:g}))}const{unread:s}=this.#h,{chat:o,devices:r}=this.#l;
+o.hidden=!e||this.getAttribute("chat")==="off",r.hidden=!e||this.#m.element.hidden;const{chat:n=""}=i;o.setAttribute("ar\
+ia-label",s?m(i.unread,{name:n,count:String(s)}):n);const a=o.querySelector("[part=unread]")??o.appendChild(l("span","un\
+read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const c of u){const h=this.#r===c&&!this.#l[c].
+hidden;this.#l[c].setAttribute("aria-expanded",String(h)),this.#t(`${c}-panel`).hidden=!h}const t=u.some(c=>!this.#t(`${c}\
+-panel`).hidden);this.#t("panel").hidden=!t,this.#t("stage").classList.toggle("beside",t)}#j(){const{participants:e,screens:i}=this.
+view,s=(n,a)=>n.map(t=>({who:t,isScreen:a,id:`${a?"screen":"camera"} ${t.peer}`})),o=[...s(i,!0),...s(e,!1)];j(this.#o,o,
+()=>new S,(n,{who:a,isScreen:t})=>{n.toggleAttribute("screen",t),n.who=a});const r=Math.ceil(Math.sqrt(e.length))||1;this.#o.
+style.setProperty("--columns",String(r)),this.#o.style.setProperty("--rows",String(Math.ceil(e.length/r))),this.#o.classList.
+toggle("many",e.length>=F),this.#o.classList.toggle("presenting",i.length>0)}}class K{words;actions;element;#i=l("ul","w\
+aiting");#e;constructor(e,i){this.words=e,this.actions=i,this.#e=f("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=
+()=>{this.#e.hidden=!0,i.recall()},this.element=l("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","p\
+olite")}draw(e){const{words:i,actions:s}=this,o=(r,{identity:n})=>{const a=f(r,i[r],r==="admit");return a.onclick=()=>{r===
+"dismiss"&&(this.#e.hidden=!1),s[r](n)},a};j(this.#i,e.map(r=>({...r,id:r.identity})),r=>l("li","guest","",l("span","who",
+m(i.guest,{name:r.name})),o("admit",r),o("dismiss",r))),this.element.hidden=e.length===0&&this.#e.hidden}}class G{element;unread=0;#i=l(
+"ol","list");#e=l("div","messages","",this.#i);#s=l("input","input");#r=[];#c="";constructor(e,i){Object.assign(this.#s,
+{required:!0,autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const s=l("form","say","",this.#s,f("send",e.
+send,!0));s.onsubmit=async o=>{o.preventDefault();const r=this.#s.value.trim();r&&(this.#s.value="",await i(r).catch(()=>this.#s.
+value||=r))},this.element=l("div","chat-panel","",this.#e,s),Object.assign(this.#e,{role:"log",ariaLabel:e.chat,tabIndex:0})}focus(){
+this.#s.focus()}draw(e,i){i&&(this.#c=e.at(-1)?.id??this.#c);const s=e.findIndex(({id:n})=>n===this.#c);if(this.unread=e.
+slice(s+1).filter(({isYou:n})=>!n).length,e===this.#r)return;const o=e.slice(e.indexOf(this.#r.at(-1))+1);let r=e[e.length-
+o.length-1];for(const n of o)this.#i.append(X(n,n.identity===r?.identity)),r=n;for(;this.#i.children.length>e.length;)this.#i.
+firstChild?.remove();this.#r=e,o.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function X({name:d,text:e,at:i,isYou:s},o){const r=e.
+split(T).map((a,t)=>t%2===0?new Text(a):Object.assign(l("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),
+n=l("span","author",`${s?"":`${d} \xB7 `}${E(i)}`);return n.hidden=o,l("li",s?"message own":"message","",n,l("p","text",
+"",...r))}const f=(d,e="",i=!1)=>Object.assign(l("button",`button ${d}`,e),{className:i?"plain strong":"plain"});function j(d,e,i,s){
+const o=new Map([...d.children].map(r=>[r.id,r]));for(const r of e){const n=o.get(r.id)??Object.assign(i(r),{id:r.id});o.
+delete(r.id),s?.(n,r),n.isConnected||d.append(n)}for(const r of o.values())r.remove()}function E(d){const e=new Date(d);
+if(Number.isNaN(e.valueOf()))return"";const i=e.toDateString()===new Date().toDateString();return e.toLocaleString([],i?
+{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,pathname:e})=>d+e;async function Q(d){const e=A(
+d),i=await fetch(d).catch(async()=>{const o=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(
 o?`${e} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`:`nobod\
-y answers at ${e}, which should give a token`)});if(!t.ok)throw new Error(`${e} gave no token, but HTTP ${t.status}`);const s=(await t.
+y answers at ${e}, which should give a token`)});if(!i.ok)throw new Error(`${e} gave no token, but HTTP ${i.status}`);const s=(await i.
 text()).trim();if(/^[\w.~-]+$/.test(s))return s;throw new Error(`${e} has to answer with a token as plain text, and noth\
-ing else; it sent ${JSON.stringify(s.slice(0,40))}`)}globalThis.customElements?.get("palaver-call")??globalThis.customElements?.
-define("palaver-call",PalaverCall);
+ing else; it sent ${JSON.stringify(s.slice(0,40))}`)}P("palaver-call",PalaverCall);

@@ -1,6 +1,6 @@
-import{Devices as v,DEVICES as h}from"./palaver-devices.js";import{adopt as m,control as f,CONTROL_STYLES as u,make as n,
-relabel as w,sheet as g}from"./palaver-look.js";import{ElementBase as b,upgradeProperty as x}from"./palaver-tile.js";import{
-createMeter as y}from"./palaver-voice.js";const p=[...h,"speaker"];export const PREVIEW_STYLES=g(`
+import{createMeter as m}from"./palaver-audio-level.js";import{DEVICE_KINDS as c,Devices as f,DEVICES as v}from"./palaver-devices.js";
+import{adopt as u,CONTROL_STYLES as w,defineElement as b,ElementBase as g,fill as p,make as n,makeControl as y,setCaption as x,
+styleSheet as k,upgradeProperty as E}from"./palaver-dom.js";export const PREVIEW_STYLES=k(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center;\
@@ -36,36 +36,35 @@ or 45%, transparent);
 :where(.palaver-choices option) { background: Canvas; color: CanvasText }
 :where(palaver-preview :focus-visible) { outline: 3px solid currentColor; outline-offset: 2px }
 :where(palaver-preview [hidden], .palaver-choices [hidden]) { display: none }
-`);const k={microphone:"Microphone",camera:"Camera",speaker:"Speaker",off:"{name} off",look:"Start preview",later:"Your \
+`);const C={microphone:"Microphone",camera:"Camera",speaker:"Speaker",off:"{name} off",look:"Start preview",later:"Your \
 devices turn on when you join.",camera_off:"Your camera is off.",all_off:"Your camera and microphone are off.",level:"Le\
 vel of your microphone",insecure:"Browsers give a camera only to pages whose address begins with https.",both:"{first} a\
 nd {second}",denied:"The browser does not let this page use your {devices}. Allow it beside the address of the page, and\
  try again.",missing:"The browser finds no {devices}. Plug one in, and try again.",busy:"Another program may be using yo\
-ur {devices}. Close it, and try again."},E={NotAllowedError:"denied",NotFoundError:"missing",OverconstrainedError:"missi\
-ng",NotReadableError:"busy",AbortError:"busy"};export const fill=(o="",e)=>o.replace(/\{(\w+)\}/g,(t,i)=>e[i]??"");export function explainDevices(o,{
-name:e,message:t},i){const[s="",r]=i.map(c=>o[c]?.toLocaleLowerCase()),a=r?fill(o.both,{first:s,second:r}):s,l=navigator.
-mediaDevices?E[e]:"insecure";return l?fill(o[l],{devices:a}):t}export const followChoice=o=>o.on("chosen",({source:e})=>{
-o.tracks[e]&&(o.close([e]),o.open([e]))});export class DeviceChoice{element;#r;#t;constructor(e,t){const i=p.map(s=>{const r=n(
-"select","select");return r.onchange=()=>t(s,r.value),[s,r]});this.#r=Object.fromEntries(i),this.element=n("div","choice\
-s","",...i.map(([s,r])=>n("label","choice",e[s],r))),this.element.className="palaver-choices"}draw(e){if(e!==this.#t){this.#t=
-e;for(const t of p){const i=this.#r[t];i.replaceChildren(...e[t].map(({id:s,label:r,isChosen:a})=>new Option(r,s,a,a))),
-i.parentElement.hidden=e[t].length===0}this.element.hidden=p.every(t=>e[t].length===0)}}}export class PalaverPreview extends b{static words=k;words=this.
-constructor.words;#r;#t;#e;#s;#o;#a;#i;#p;#n=!1;#d=[];get devices(){return this.#r??=new v}set devices(e){e!==this.#r&&(this.#l(),
-this.#r=e,this.isConnected&&this.#v())}connectedCallback(){x(this,"devices"),this.#t||this.#m();for(const e of[u,PREVIEW_STYLES])
-m(this,e);this.#v()}disconnectedCallback(){this.#l()}async open(){this.#n=!0,this.#h(""),await this.devices.open([...this.
-devices.wanted])}async toggle(e){const{devices:t}=this;if(t.wanted.has(e))return t.close([e]);this.#n=!0,this.#h(""),await t.
-open([e])}#v(){const{devices:e,words:t}=this;this.#l(),this.#d=[e.on("change",()=>this.#c()),e.on("options",()=>this.#c()),
-e.on("problem",({error:i,missing:s})=>this.#h(explainDevices(t,i,s))),followChoice(e),e.watch()],this.#c(),this.hasAttribute(
-"auto")&&!this.#n&&this.open()}#l(){for(const e of this.#d.splice(0))e();this.#a?.(),this.#e&&(this.#e.srcObject=null)}#m(){
-const{words:e}=this;this.#e=n("video","video"),Object.assign(this.#e,{autoplay:!0,playsInline:!0,muted:!0}),this.#s=n("p",
-"hint"),this.#o=n("button","button look",e.look),Object.assign(this.#o,{type:"button",onclick:()=>{this.open()}});const t=h.
-map(r=>{const a=f(r,e[r]??"");return a.onclick=()=>{this.toggle(r)},[r,a]});this.#p=Object.fromEntries(t);const i=n("div",
-"level");this.#a=y(i),Object.assign(i,{role:"meter",ariaLabel:e.level,ariaValueMin:"0",ariaValueMax:"100"}),this.#i=n("p",
-"fault"),this.#i.hidden=!0,this.#i.setAttribute("aria-live","polite"),this.#t=new DeviceChoice(e,(r,a)=>this.devices.choose(
-r,a));const s=n("div","switches","",...t.map(([,r])=>r));this.append(n("div","mirror","",this.#e,this.#s,this.#o,s,i),this.#i,
-this.#t.element)}#c(){const{devices:e,words:t}=this,{camera:i,microphone:s}=e.tracks,r=l=>!e.wanted.has(l),a=!i&&!s&&e.wanted.
-size>0;this.#e.srcObject?.getTracks()[0]!==i&&(this.#e.srcObject=i?new MediaStream([i]):null),this.#e.hidden=!i,this.#s.
-hidden=!!i,this.#o.hidden=!a,this.#s.textContent=t[a?"later":r("microphone")?"all_off":"camera_off"]??"";for(const l of h){
-const[c,d=""]=[this.#p[l],t[l]];c.setAttribute("aria-pressed",String(!r(l))),w(c,r(l)?fill(t.off,{name:d}):d)}this.#t?.draw(
-e.options),this.#a?.(s)}#h(e){this.#i.textContent=e,this.#i.hidden=!e}}globalThis.customElements?.get("palaver-preview")??
-globalThis.customElements?.define("palaver-preview",PalaverPreview);
+ur {devices}. Close it, and try again."},O={NotAllowedError:"denied",NotFoundError:"missing",OverconstrainedError:"missi\
+ng",NotReadableError:"busy",AbortError:"busy"};export function explainDeviceError(a,{name:e,message:r},i){const[s="",t]=i.
+map(h=>a[h]?.toLocaleLowerCase()),o=t?p(a.both,{first:s,second:t}):s,l=navigator.mediaDevices?O[e]:"insecure";return l?p(
+a[l],{devices:o}):r}export const reopenWhenChosen=a=>a.on("chosen",({source:e})=>{a.tracks[e]&&(a.close([e]),a.open([e]))});
+export class DeviceSelectors{element;#r;#t;constructor(e,r){const i=c.map(s=>{const t=n("select","select");return t.onchange=
+()=>r(s,t.value),[s,t]});this.#r=Object.fromEntries(i),this.element=n("div","choices","",...i.map(([s,t])=>n("label","ch\
+oice",e[s],t))),this.element.className="palaver-choices"}draw(e){if(e!==this.#t){this.#t=e;for(const r of c){const i=this.#r[r];
+i.replaceChildren(...e[r].map(({id:s,label:t,isChosen:o})=>new Option(t,s,o,o))),i.parentElement.hidden=e[r].length===0}
+this.element.hidden=c.every(r=>e[r].length===0)}}}export class PalaverPreview extends g{static words=C;words=this.constructor.
+words;#r;#t;#e;#s;#o;#a;#i;#p;#n=!1;#d=[];get devices(){return this.#r??=new f}set devices(e){e!==this.#r&&(this.#l(),this.#r=
+e,this.isConnected&&this.#v())}connectedCallback(){E(this,"devices"),this.#t||this.#m();for(const e of[w,PREVIEW_STYLES])
+u(this,e);this.#v()}disconnectedCallback(){this.#l()}async open(){this.#n=!0,this.#c(""),await this.devices.open([...this.
+devices.wanted])}async toggle(e){const{devices:r}=this;if(r.wanted.has(e))return r.close([e]);this.#n=!0,this.#c(""),await r.
+open([e])}#v(){const{devices:e,words:r}=this;this.#l(),this.#d=[e.on("change",()=>this.#h()),e.on("options",()=>this.#h()),
+e.on("problem",({error:i,missing:s})=>this.#c(explainDeviceError(r,i,s))),reopenWhenChosen(e),e.watch()],this.#h(),this.
+hasAttribute("auto")&&!this.#n&&this.open()}#l(){for(const e of this.#d.splice(0))e();this.#a?.(),this.#e&&(this.#e.srcObject=
+null)}#m(){const{words:e}=this;this.#e=n("video","video"),Object.assign(this.#e,{autoplay:!0,playsInline:!0,muted:!0}),this.#s=
+n("p","hint"),this.#o=n("button","button look",e.look),Object.assign(this.#o,{type:"button",onclick:()=>{this.open()}});
+const r=v.map(t=>{const o=y(t,e[t]??"");return o.onclick=()=>{this.toggle(t)},[t,o]});this.#p=Object.fromEntries(r);const i=n(
+"div","level");this.#a=m(i),Object.assign(i,{role:"meter",ariaLabel:e.level,ariaValueMin:"0",ariaValueMax:"100"}),this.#i=
+n("p","fault"),this.#i.hidden=!0,this.#i.setAttribute("aria-live","polite"),this.#t=new DeviceSelectors(e,(t,o)=>this.devices.
+choose(t,o));const s=n("div","switches","",...r.map(([,t])=>t));this.append(n("div","mirror","",this.#e,this.#s,this.#o,
+s,i),this.#i,this.#t.element)}#h(){const{devices:e,words:r}=this,{camera:i,microphone:s}=e.tracks,t=l=>!e.wanted.has(l),
+o=!i&&!s&&e.wanted.size>0;this.#e.srcObject?.getTracks()[0]!==i&&(this.#e.srcObject=i?new MediaStream([i]):null),this.#e.
+hidden=!i,this.#s.hidden=!!i,this.#o.hidden=!o,this.#s.textContent=r[o?"later":t("microphone")?"all_off":"camera_off"]??
+"";for(const l of v){const[h,d=""]=[this.#p[l],r[l]];h.setAttribute("aria-pressed",String(!t(l))),x(h,t(l)?p(r.off,{name:d}):
+d)}this.#t?.draw(e.options),this.#a?.(s)}#c(e){this.#i.textContent=e,this.#i.hidden=!e}}b("palaver-preview",PalaverPreview);

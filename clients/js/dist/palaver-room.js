@@ -1,45 +1,48 @@
-import{Leases as g}from"./palaver-leases.js";const b=1e3,k=["microphone","camera"],f=(n,e)=>n.peer===e?.peer&&n.kind===e.
-kind&&n.source===e.source,h=(n,e)=>{if(typeof n!="object"||typeof e!="object"||!n||!e)return n===e;const t=Object.keys(n);
-return t.length===Object.keys(e).length&&t.every(r=>h(n[r],e[r]))},a=n=>({attributes:{},suspended:!1,muted:[],...n,id:n.
-peer});export class Room{you=null;head=null;peers=new Map;producers=new Map;leases=new g;#e=new Set;#s=new Set;applyReply(e,t,r){
-if(e==="createProducer")this.#e.add(r.id);else if(e==="closeProducer")this.#e.delete(t.id)||this.producers.delete(t.id);else if(e===
-"sendMessage")this.#r(r.id);else if(e==="updatePeer")this.apply("peerUpdated",{...r,peer:t.peer??this.you?.peer});else if(e===
-"updateRoom"&&this.head){const i=Object.entries({...this.head.attributes,...t.attributes}).filter(([,l])=>l!==null),s=(t.
-maxPeers??this.head.maxPeers)||void 0;this.apply("roomUpdated",{attributes:Object.fromEntries(i),maxPeers:s})}else if(e===
-"mute"||e==="unmute")this.#t(t.target,e==="mute");else if(e==="pauseProducer"||e==="resumeProducer"){const i=this.producers.
-get(t.id);i&&(i.paused=r.paused.self||r.paused.moderator)}else e==="setRole"?this.apply("peerRole",{...t,role:r.role}):e===
-"claim"&&this.you?this.leases.set(t.name,{peer:this.you.peer,number:r.number}):e==="release"&&r.changed?this.leases.delete(
-t.name):e==="lockRoom"?this.apply("roomLocked",{mode:t.mode??"closed"}):e==="unlockRoom"&&this.apply("roomUnlocked",{})}acceptsMessage(e){
-return(!e||e==="moderators"||[...e].some(r=>this.peers.has(r)||r===this.you?.peer))&&this.you?.grants.canPublishData!==!1}#t(e,t){
-if(e==="self")return;const r=e.producer?this.producers.get(e.producer):void 0,[i,s]=[r?.peer??e.peer,r?.source??e.source],
-l=({peer:d,identity:o})=>i?i===d:!e.producer&&![d,o].some(u=>e.allExcept?.includes(u));for(const d of[...this.peers.values()].
-filter(l)){const o=k.filter(u=>(s??u)===u);this.apply(t?"mediaMuted":"mediaUnmuted",{peer:d.peer,sources:o});for(const u of t?
-r?[r]:this.producers.values():[])u.peer===d.peer&&(s??u.source)===u.source&&(u.paused=!0)}}apply(e,{epoch:t,seq:r,prev:i,
-...s}){const l=s.peer===this.you?.peer,d=this.peers.get(s.peer),o=this.producers.get(s.id),u=this.peers.get(s.from);return e===
-"message"?this.#r(s.id):(e==="peerJoined"&&!l?this.peers.set(s.peer,a(s)):e==="peerLeft"?this.peers.delete(s.peer):e==="\
-peerSuspended"&&d?d.suspended=!0:e==="peerResumed"&&d?d.suspended=!1:e==="peerRole"&&d?d.role=s.role:e==="mediaMuted"&&d?
-d.muted=[...new Set([...d.muted,...s.sources??[]])]:e==="mediaUnmuted"&&d?d.muted=d.muted.filter(p=>!s.sources?.includes(
-p)):(e==="transportOffer"||e==="transportAnswer")&&u?u.muted=s.muted??[]:e==="peerUpdated"&&(d??l)?Object.assign(d??this.
-you??{},{name:s.name??"",attributes:s.attributes??{}}):e==="roomUpdated"&&this.head?Object.assign(this.head,{attributes:s.
-attributes??{},maxPeers:s.maxPeers}):e==="producerAdded"&&!l?this.producers.set(s.id,{paused:!1,...s}):e==="producerClos\
-ed"?(this.producers.delete(s.id),this.#e.delete(s.id)):e==="producerPaused"&&o?o.paused=s.paused??!0:e==="producerResume\
-d"&&o?o.paused=!1:e==="leaseTaken"?this.leases.set(s.name,s):e==="leaseEnded"?this.leases.delete(s.name):e==="roomLocked"&&
-this.head?this.head.locked=s.mode??!0:e==="roomUnlocked"&&this.head?this.head.locked=!1:(e==="recordingStarted"||e==="re\
-cordingEnded")&&this.head?this.head.recorded=e==="recordingStarted":e==="youRole"&&this.you&&Object.assign(this.you,{role:s.
-role,grants:s.grants}),!0)}replace(e,t){const[r,i,s,l]=[this.peers,this.producers,this.#e,this.#o()];[this.you,this.head]=
-[{...e.you,id:e.you.peer},e.room],this.peers=new Map(e.peers.map(o=>[o.peer,a(o)])),this.producers=new Map(e.producers.filter(
-({peer:o})=>o!==e.you.peer).map(o=>[o.id,{...o}])),this.#e=new Set((e.you.producers??[]).map(({id:o})=>o));const d=[];if(!t&&
-e.you.producers)for(const o of s)this.#e.has(o)||d.push(["producerClosed",{id:o,peer:e.you.peer,reason:"missed"}]);d.push(
-...this.#d(r,i),...this.leases.replace(e.room.leases),...this.#i(l));for(const o of e.messages??[])this.#r(o.id)&&d.push(
-["message",o]);return d}#r(e){return this.#s.has(e)?!1:(this.#s.add(e),this.#s.size>b&&this.#s.delete(this.#s.keys().next().
-value??""),!0)}#o(){const{you:e,head:t}=this;if(!e||!t)return new Map;const{attributes:r,maxPeers:i,locked:s,lock:l,recorded:d}=t,
-o="hidden",u=[["youRole",{role:e.role,grants:e.grants,by:o}],["roomUpdated",{attributes:r,...i&&{maxPeers:i},by:o}],s?["\
-roomLocked",{mode:l??"closed",by:o}]:["roomUnlocked",{by:o}],[d?"recordingStarted":"recordingEnded",{}]];for(const c of[
-e,...this.peers.values()])u.push(["peerUpdated",{peer:c.peer,name:c.name??"",attributes:c.attributes??{},by:o}]);for(const{
-peer:c,role:m}of this.peers.values())u.push(["peerRole",{peer:c,role:m,by:o}]);const p=c=>"peer"in c&&c.peer!==e.peer?c.
-peer:"";return new Map(u.map(c=>[`${c[0]} ${p(c[1])}`,c]))}*#i(e){for(const[t,r]of e.size?this.#o():[]){const i=e.get(t),
-s=t.endsWith(" ");(i?!h({...i[1],peer:""},{...r[1],peer:""}):s)&&(yield r)}}*#d(e,t){for(const[r,i]of t)f(i,this.producers.
-get(r))||(yield["producerClosed",{id:r,peer:i.peer}]);for(const r of e.keys())this.peers.has(r)||(yield["peerLeft",{peer:r,
-reason:"timeout"}]);for(const[r,i]of this.peers)e.has(r)||(yield["peerJoined",i]),i.suspended!==(e.get(r)?.suspended??!1)&&
-(yield[i.suspended?"peerSuspended":"peerResumed",{peer:r}]);for(const[r,i]of this.producers){const s=t.get(r);f(i,s)?s?.
+const b=1e3,g=["microphone","camera"],f=(u,e)=>u.peer===e?.peer&&u.kind===e.kind&&u.source===e.source,a=(u,e)=>{if(typeof u!=
+"object"||typeof e!="object"||!u||!e)return u===e;const r=Object.keys(u);return r.length===Object.keys(e).length&&r.every(
+s=>a(u[s],e[s]))},h=u=>({attributes:{},suspended:!1,muted:[],...u,id:u.peer});export class Leases extends Map{#e=0;set(e,{
+peer:r,number:s}){return this.#e=Math.max(this.#e,s),super.set(e,{peer:r,number:s})}holds(e,r){return r>=(this.get(e)?.number??
+this.#e+1)}*replace(e={}){const r=new Map(Object.entries(e));for(const[s,i]of[...this])r.get(s)?.number!==i.number&&(this.
+delete(s),yield["leaseEnded",{name:s,...i,reason:"disconnected"}]);for(const[s,i]of r)this.has(s)||(this.set(s,i),yield[
+"leaseTaken",{name:s,...i}])}}export class Room{you=null;details=null;peers=new Map;producers=new Map;leases=new Leases;#e=new Set;#s=new Set;applyReply(e,r,s){
+if(e==="createProducer")this.#e.add(s.id);else if(e==="closeProducer")this.#e.delete(r.id)||this.producers.delete(r.id);else if(e===
+"sendMessage")this.#t(s.id);else if(e==="updatePeer")this.apply("peerUpdated",{...s,peer:r.peer??this.you?.peer});else if(e===
+"updateRoom"&&this.details){const i=Object.entries({...this.details.attributes,...r.attributes}).filter(([,c])=>c!==null),
+t=(r.maxPeers??this.details.maxPeers)||void 0;this.apply("roomUpdated",{attributes:Object.fromEntries(i),maxPeers:t})}else if(e===
+"mute"||e==="unmute")this.#i(r.target,e==="mute");else if(e==="pauseProducer"||e==="resumeProducer"){const i=this.producers.
+get(r.id);i&&(i.paused=s.paused.self||s.paused.moderator)}else e==="setRole"?this.apply("peerRole",{...r,role:s.role}):e===
+"claim"&&this.you?this.leases.set(r.name,{peer:this.you.peer,number:s.number}):e==="release"&&s.changed?this.leases.delete(
+r.name):e==="lockRoom"?this.apply("roomLocked",{mode:r.mode??"closed"}):e==="unlockRoom"&&this.apply("roomUnlocked",{})}acceptsMessage(e){
+return(!e||e==="moderators"||[...e].some(s=>this.peers.has(s)||s===this.you?.peer))&&this.you?.grants.canPublishData!==!1}#i(e,r){
+if(e==="self")return;const s=e.producer?this.producers.get(e.producer):void 0,[i,t]=[s?.peer??e.peer,s?.source??e.source],
+c=({peer:d,identity:o})=>i?i===d:!e.producer&&![d,o].some(n=>e.allExcept?.includes(n));for(const d of[...this.peers.values()].
+filter(c)){const o=g.filter(n=>(t??n)===n);this.apply(r?"mediaMuted":"mediaUnmuted",{peer:d.peer,sources:o});for(const n of r?
+s?[s]:this.producers.values():[])n.peer===d.peer&&(t??n.source)===n.source&&(n.paused=!0)}}apply(e,{epoch:r,seq:s,prev:i,
+...t}){const c=t.peer===this.you?.peer,d=this.peers.get(t.peer),o=this.producers.get(t.id),n=this.peers.get(t.from);return e===
+"message"?this.#t(t.id):(e==="peerJoined"&&!c?this.peers.set(t.peer,h(t)):e==="peerLeft"?this.peers.delete(t.peer):e==="\
+peerSuspended"&&d?d.suspended=!0:e==="peerResumed"&&d?d.suspended=!1:e==="peerRole"&&d?d.role=t.role:e==="mediaMuted"&&d?
+d.muted=[...new Set([...d.muted,...t.sources??[]])]:e==="mediaUnmuted"&&d?d.muted=d.muted.filter(p=>!t.sources?.includes(
+p)):(e==="transportOffer"||e==="transportAnswer")&&n?n.muted=t.muted??[]:e==="peerUpdated"&&(d??c)?Object.assign(d??this.
+you??{},{name:t.name??"",attributes:t.attributes??{}}):e==="roomUpdated"&&this.details?Object.assign(this.details,{attributes:t.
+attributes??{},maxPeers:t.maxPeers}):e==="producerAdded"&&!c?this.producers.set(t.id,{paused:!1,...t}):e==="producerClos\
+ed"?(this.producers.delete(t.id),this.#e.delete(t.id)):e==="producerPaused"&&o?o.paused=t.paused??!0:e==="producerResume\
+d"&&o?o.paused=!1:e==="leaseTaken"?this.leases.set(t.name,t):e==="leaseEnded"?this.leases.delete(t.name):e==="roomLocked"&&
+this.details?this.details.locked=t.mode??!0:e==="roomUnlocked"&&this.details?this.details.locked=!1:(e==="recordingStart\
+ed"||e==="recordingEnded")&&this.details?this.details.recorded=e==="recordingStarted":e==="youRole"&&this.you&&Object.assign(
+this.you,{role:t.role,grants:t.grants}),!0)}replace(e,r){const[s,i,t,c]=[this.peers,this.producers,this.#e,this.#r()];[this.
+you,this.details]=[{...e.you,id:e.you.peer},e.room],this.peers=new Map(e.peers.map(o=>[o.peer,h(o)])),this.producers=new Map(
+e.producers.filter(({peer:o})=>o!==e.you.peer).map(o=>[o.id,{...o}])),this.#e=new Set((e.you.producers??[]).map(({id:o})=>o));
+const d=[];if(!r&&e.you.producers)for(const o of t)this.#e.has(o)||d.push(["producerClosed",{id:o,peer:e.you.peer,reason:"\
+missed"}]);d.push(...this.#d(s,i),...this.leases.replace(e.room.leases),...this.#o(c));for(const o of e.messages??[])this.#t(
+o.id)&&d.push(["message",o]);return d}#t(e){return this.#s.has(e)?!1:(this.#s.add(e),this.#s.size>1e3&&this.#s.delete(this.#s.
+keys().next().value??""),!0)}#r(){const{you:e,details:r}=this;if(!e||!r)return new Map;const{attributes:s,maxPeers:i,locked:t,
+lock:c,recorded:d}=r,o="hidden",n=[["youRole",{role:e.role,grants:e.grants,by:o}],["roomUpdated",{attributes:s,...i&&{maxPeers:i},
+by:o}],t?["roomLocked",{mode:c??"closed",by:o}]:["roomUnlocked",{by:o}],[d?"recordingStarted":"recordingEnded",{}]];for(const l of[
+e,...this.peers.values()])n.push(["peerUpdated",{peer:l.peer,name:l.name??"",attributes:l.attributes??{},by:o}]);for(const{
+peer:l,role:m}of this.peers.values())n.push(["peerRole",{peer:l,role:m,by:o}]);const p=l=>"peer"in l&&l.peer!==e.peer?l.
+peer:"";return new Map(n.map(l=>[`${l[0]} ${p(l[1])}`,l]))}*#o(e){for(const[r,s]of e.size?this.#r():[]){const i=e.get(r),
+t=r.endsWith(" ");(i?!a({...i[1],peer:""},{...s[1],peer:""}):t)&&(yield s)}}*#d(e,r){for(const[s,i]of r)f(i,this.producers.
+get(s))||(yield["producerClosed",{id:s,peer:i.peer}]);for(const s of e.keys())this.peers.has(s)||(yield["peerLeft",{peer:s,
+reason:"timeout"}]);for(const[s,i]of this.peers)e.has(s)||(yield["peerJoined",i]),i.suspended!==(e.get(s)?.suspended??!1)&&
+(yield[i.suspended?"peerSuspended":"peerResumed",{peer:s}]);for(const[s,i]of this.producers){const t=r.get(s);f(i,t)?t?.
 paused!==i.paused&&(yield[i.paused?"producerPaused":"producerResumed",{...i}]):yield["producerAdded",i]}}}

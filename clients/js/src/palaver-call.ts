@@ -4,10 +4,10 @@
  */
 
 import { preferRedundancy, withStereo } from "./palaver-audio.js";
+import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { LiveState, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-state.js";
 import { StatsMeter, type CallStats } from "./palaver-stats.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
@@ -139,7 +139,7 @@ export class Transport {
   }
 
   /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
-  refresh(): void {
+  updateIceServers(): void {
     this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
   }
 
@@ -152,9 +152,9 @@ export class Transport {
     this.hold();
     const iceRestart = this.needsRestart || options?.iceRestart === true;
     this.needsRestart = false;
-    if (iceRestart) this.refresh();
+    if (iceRestart) this.updateIceServers();
     preferRedundancy(this.pc);
-    await this.describe(await this.pc.createOffer({ ...options, iceRestart }));
+    await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
     const generation = ++this.generation;
     const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
     this.release();
@@ -168,7 +168,7 @@ export class Transport {
   }
 
   /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
-  protected async describe({ type, sdp = "" }: RTCSessionDescriptionInit): Promise<void> {
+  protected async setLocalDescription({ type, sdp = "" }: RTCSessionDescriptionInit): Promise<void> {
     const marked = withStereo(sdp, (_, index) => this.isStereo(index));
     // A browser may reject munged SDP. The call then continues in mono.
     const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
@@ -238,7 +238,7 @@ export class Transport {
    * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already
    * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
    */
-  async isCut(isSilent: boolean): Promise<boolean> {
+  async isPathLost(isSilent: boolean): Promise<boolean> {
     if (!this.isAnswered || this.pc.signalingState !== "stable") return false;
     if (isSilent || this.pc.connectionState !== "connected") return true;
     const before = await this.#receivedBytes();
@@ -276,7 +276,7 @@ export class Call extends Emitter<CallEvents> {
 
   constructor(readonly client: Palaver) {
     super();
-    this.state = new LiveState(this);
+    this.state = new CallStateTracker(this);
     this.listen({
       youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
       producerResumed: ({ id }) => this.#setModeratorMute([id], false),

@@ -1,12 +1,22 @@
-/** Credentials of a client and their renewal: the access token, and the user names and passwords of the TURN servers. */
+/** Credentials of a client and their renewal: the access token or guest pass, and the user names and passwords for TURN. */
 
 import { RequestRefused } from "./palaver-errors.js";
-import { isInvitation, takePass, type Pass } from "./palaver-pass.js";
+import { newId } from "./palaver-requests.js";
+import { store, load } from "./palaver-storage.js";
 import { decodeJwtPart } from "./palaver-text.js";
 import type { Palaver } from "./palaver.js";
 
 /** A JWT, an invitation code, or a function that returns either. The client calls a function for each join, reconnect and renewal. */
 export type Token = string | (() => string | Promise<string>);
+
+/** Format of an invitation code. Applications pass the code to the client as its token. */
+const INVITATION_CODE = /^\w{18}$/;
+/** Prefix of the Web Storage key under which the browser keeps its guest id for an invitation. The invitation code completes the key. */
+const GUEST_KEY_PREFIX = "palaver.guest.";
+/** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
+const LOCK_TIMEOUT_MS = 500;
+
+export const isInvitation = (token: string): boolean => INVITATION_CODE.test(token);
 
 /** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export function holderOf(token: string): string {
@@ -20,8 +30,8 @@ export class Credentials {
   /** Token that the application supplied last, kept to ignore a repeated `setToken`. `#token` differs after a renewal or refusal. */
   #supplied: Token = "";
   #token: Token = "";
-  /** Guest passes (invitation code plus guest id) by invitation code. */
-  readonly #passes = new Map<string, Promise<Pass>>();
+  /** Guest passes by invitation code. */
+  readonly #passes = new Map<string, Promise<GuestPass>>();
   #latest = { text: "", at: -Infinity };
   #servers: readonly RTCIceServer[] | null = null;
   #renewAt = Infinity;
@@ -45,7 +55,7 @@ export class Credentials {
     if (this.isUnsent || now - this.#latest.at >= maxAgeMs) {
       this.isUnsent = false;
       const token = typeof this.#token === "function" ? await this.#token() : this.#token;
-      if (isInvitation(token) && !this.#passes.has(token)) this.#passes.set(token, takePass(token));
+      if (isInvitation(token) && !this.#passes.has(token)) this.#passes.set(token, acquirePass(token));
       this.#latest = { text: (await this.#passes.get(token))?.text ?? token, at: now };
     }
     return this.#latest.text;
@@ -57,13 +67,13 @@ export class Credentials {
   }
 
   /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
-  store(token?: string): void {
+  storeRenewed(token?: string): void {
     if (token && typeof this.#token === "string") this.#token = token;
   }
 
   /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
   async handleExpiry(client: Palaver, token?: string): Promise<void> {
-    if (token || typeof this.#token === "string") this.store(token);
+    if (token || typeof this.#token === "string") this.storeRenewed(token);
     else await this.renew(client);
   }
 
@@ -90,3 +100,37 @@ export class Credentials {
 
 /** Return the expiry of TURN credentials in Unix seconds, which is the prefix of the user name (draft-uberti-behave-turn-rest-00). */
 const expiryOf = ({ username }: RTCIceServer): number => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);
+
+/** An invitation code plus a random guest id, which the client sends to the node in place of a token. */
+interface GuestPass {
+  text: string;
+  /** Release the Web Lock that reserves the guest id for this client, so that the next client in this browser joins as the same guest. */
+  release: () => void;
+}
+
+/**
+ * Return this browser's pass for an invitation code. The pass is stored, so that the guest keeps the identity after a reload or on another
+ * day. Concurrent clients, as in two tabs, get different passes.
+ */
+async function acquirePass(code: string): Promise<GuestPass> {
+  const key = GUEST_KEY_PREFIX + code;
+  let guest = load(key, "sessionStorage") || (globalThis.navigator?.locks ? load(key) : "");
+  let release = guest && (await acquireLock(key + guest));
+  if (!release) {
+    guest = newId();
+    release = await acquireLock(key + guest);
+  }
+  if (globalThis.document) {
+    store(key, guest, "sessionStorage");
+    if (!load(key)) store(key, guest);
+  }
+  return { text: `${code}~${guest}`, release: release || (() => {}) };
+}
+
+/** Acquire a Web Lock and return the function that releases the lock, or null if another client holds the lock. */
+const acquireLock = (name: string): Promise<(() => void) | null> =>
+  new Promise((settle) => {
+    if (!globalThis.document || !navigator.locks) return settle(() => {});
+    const hold = () => new Promise<void>((release) => settle(release));
+    navigator.locks.request(name, { signal: AbortSignal.timeout(LOCK_TIMEOUT_MS) }, hold).catch(() => settle(null));
+  });

@@ -2,13 +2,14 @@
 
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
-import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-layers.js";
-import { canChooseSpeaker, chooseSpeaker } from "./palaver-speaker.js";
+import { canChooseSpeaker, chooseSpeaker } from "./palaver-playback.js";
+import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-simulcast.js";
 import { store, load } from "./palaver-storage.js";
 
 export const DEVICES = ["microphone", "camera"] as const;
 export type Device = (typeof DEVICES)[number];
-export type DeviceKind = Device | "speaker";
+export const DEVICE_KINDS = [...DEVICES, "speaker"] as const;
+export type DeviceKind = (typeof DEVICE_KINDS)[number];
 
 /** A microphone, camera or speaker that the user can choose. */
 export interface DeviceOption {
@@ -20,7 +21,7 @@ export interface DeviceOption {
 export type DeviceOptions = Readonly<Record<DeviceKind, readonly DeviceOption[]>>;
 
 /** `MediaDeviceInfo.kind` of each kind of device. */
-const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" } as const;
+const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" } as const;
 /** Key of the chosen devices in localStorage. */
 const STORAGE_KEY = "palaver.devices";
 
@@ -48,16 +49,16 @@ export class Devices extends Emitter<DeviceEvents> {
   /** Return the label for the nth device of a kind while the browser hides the real name. */
   nameOf = (kind: DeviceKind, n: number): string => `${kind} ${n}`;
   #queue: Promise<void> = Promise.resolve();
-  readonly #list = () => void this.list();
+  readonly #updateOptions = () => void this.list();
 
   /** Keep `options` up to date. Return a function that stops the updates. */
   watch(): () => void {
     if (this.chosen.speaker) chooseSpeaker(this.chosen.speaker);
-    globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-    const unsubscribe = this.on("change", this.#list);
-    this.#list();
+    globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#updateOptions);
+    const unsubscribe = this.on("change", this.#updateOptions);
+    this.#updateOptions();
     return () => {
-      navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
+      navigator.mediaDevices?.removeEventListener?.("devicechange", this.#updateOptions);
       unsubscribe();
     };
   }
@@ -67,7 +68,7 @@ export class Devices extends Emitter<DeviceEvents> {
     const found = (await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(() => [])) ?? [];
     const optionsOf = (kind: DeviceKind): DeviceOption[] => {
       const current = (kind !== "speaker" && this.tracks[kind]?.getSettings().deviceId) || this.chosen[kind];
-      const devices = found.filter((device) => device.kind === KINDS[kind] && device.deviceId);
+      const devices = found.filter((device) => device.kind === BROWSER_KINDS[kind] && device.deviceId);
       return devices.map(({ deviceId: id, label }, n) =>
         ({ id, label: label || this.nameOf(kind, n + 1), isChosen: current ? id === current : n === 0 }));
     };
@@ -83,7 +84,7 @@ export class Devices extends Emitter<DeviceEvents> {
     store(STORAGE_KEY, JSON.stringify(this.chosen));
     if (kind === "speaker") chooseSpeaker(id);
     else this.emit("chosen", { source: kind });
-    this.#list();
+    this.#updateOptions();
   }
 
   /**

@@ -7,23 +7,24 @@
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
 
+import { INITIAL_VIEW, CallController, type View } from "./palaver-call-controller.js";
+import type { Participant } from "./palaver-call-state.js";
 import { LINK, type ChatMessage } from "./palaver-chat.js";
-import type { Token } from "./palaver-credentials.js";
+import { isInvitation, type Token } from "./palaver-credentials.js";
+import { canShareScreen } from "./palaver-device-publisher.js";
 import { DEVICES, Devices, type Device } from "./palaver-devices.js";
+import {
+  adopt, CONTROL_STYLES, defineElement, ElementBase, fill, make, makeControl, setCaption, styleSheet, upgradeProperty,
+} from "./palaver-dom.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { Guest } from "./palaver-guests.js";
-import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
-import { isInvitation } from "./palaver-pass.js";
-import { DeviceChoice, explainDevices, fill, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
-import { canShareScreen } from "./palaver-sending.js";
-import type { Participant } from "./palaver-state.js";
+import { DeviceSelectors, explainDeviceError, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
 import { store, load } from "./palaver-storage.js";
-import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
-import { INITIAL_VIEW, CallController, type View } from "./palaver-visit.js";
+import { PalaverTile } from "./palaver-tile.js";
 
 export { PalaverPreview, PalaverTile };
 
-const STYLES = sheet(`
+const STYLES = styleSheet(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -105,7 +106,7 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 const NARROW_PX = 640;
 /** Minimum number of participants for two columns of tiles in the narrow layout. */
 const TWO_COLUMNS_FROM = 4;
-/** Storage key of the visitor's name, shared with the meeting page. */
+/** Storage key of the user's name, shared with the meeting page. */
 const NAME_KEY = "palaver.name";
 
 /** User-visible texts of the element by key, which pages may replace. The key of an error text is the `reason` of the error. */
@@ -162,7 +163,7 @@ export class PalaverCall extends ElementBase {
   /** Devices of this element, before and during a call. */
   readonly devices = new Devices();
   #token: Token | null = null;
-  #visit: CallController | null = null;
+  #controller: CallController | null = null;
   /** Whether the latest `join` succeeded. An expired token gets a different error message before and after the join. */
   #hasJoined = false;
   #panel: Panel | null = null;
@@ -171,7 +172,7 @@ export class PalaverCall extends ElementBase {
   #frame: HTMLElement | undefined;
   #guests!: GuestList;
   #chat!: ChatPanel;
-  #choice!: DeviceChoice;
+  #selectors!: DeviceSelectors;
   #tiles!: HTMLElement;
   #preview!: PalaverPreview;
   #name!: HTMLInputElement;
@@ -179,7 +180,7 @@ export class PalaverCall extends ElementBase {
 
   constructor() {
     super();
-    this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDevices(this.#words, error, missing)));
+    this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDeviceError(this.#words, error, missing)));
   }
 
   /**
@@ -196,11 +197,11 @@ export class PalaverCall extends ElementBase {
 
   /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
   get client(): CallController["client"] | null {
-    return this.#visit?.client ?? null;
+    return this.#controller?.client ?? null;
   }
 
   get call(): CallController["call"] | null {
-    return this.#visit?.call ?? null;
+    return this.#controller?.call ?? null;
   }
 
   get #words(): Words {
@@ -235,28 +236,28 @@ export class PalaverCall extends ElementBase {
   }
 
   async join(): Promise<void> {
-    if (this.#visit) return;
+    if (this.#controller) return;
     const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
     const displayName = name ?? this.#name.value.trim();
     const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
-    if (!url) return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
+    if (!url) return this.#onView({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
     this.#hasJoined = false;
-    const visit = (this.#visit = new CallController({ url, room, token, name: displayName }, this.devices));
-    visit.on("view", (view) => this.#changed(view));
-    await visit.join();
+    this.#controller = new CallController({ url, room, token, name: displayName }, this.devices);
+    this.#controller.on("view", (view) => this.#onView(view));
+    await this.#controller.join();
   }
 
   async leave(): Promise<void> {
-    await this.#visit?.leave();
+    await this.#controller?.leave();
   }
 
   /** Turn your microphone or camera on or off, or start or stop sharing your screen, as the buttons do. */
   async toggle(source: Source): Promise<void> {
-    await this.#visit?.toggle(source);
+    await this.#controller?.toggle(source);
   }
 
   #applyToken(token: Token | null): void {
-    if (token) this.#visit?.setToken(token);
+    if (token) this.#controller?.setToken(token);
     this.#draw();
   }
 
@@ -268,12 +269,12 @@ export class PalaverCall extends ElementBase {
     return fetchToken(url);
   }
 
-  #changed(view: View): void {
+  #onView(view: View): void {
     const [before, { client, call }] = [this.view, this];
     this.#hasJoined ||= view.state === "joined";
     this.view = view.error?.reason === "token_expired" && !this.#hasJoined ? { ...view, error: this.#explainExpired(view.error) } : view;
     const { state, error, problem } = this.view;
-    if (state === "closed") [this.#visit, this.#panel] = [null, null];
+    if (state === "closed") [this.#controller, this.#panel] = [null, null];
     this.#draw();
     const dispatch = (type: string, detail: object) => this.dispatchEvent(new CustomEvent(type, { detail }));
     if (state === "joined" && !["joined", "reconnecting"].includes(before.state)) dispatch("joined", { client, call });
@@ -291,7 +292,6 @@ export class PalaverCall extends ElementBase {
 
   #build(): void {
     const words = this.#words;
-    const attempt = (work: Promise<unknown> | undefined) => work?.catch((error) => this.call?.problem(error));
     this.#preview = Object.assign(new PalaverPreview(), { devices: this.devices, words });
     this.#preview.setAttribute("part", "preview");
     this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
@@ -305,28 +305,28 @@ export class PalaverCall extends ElementBase {
       void this.join();
     };
     this.#guests = new GuestList(words, {
-      admit: (identity) => void attempt(this.#visit?.guests.admit(identity)),
-      dismiss: (identity) => this.#visit?.guests.dismiss(identity),
-      recall: () => this.#visit?.guests.recall(),
+      admit: (identity) => void this.#controller?.guests.admit(identity).catch((error) => this.call?.problem(error)),
+      dismiss: (identity) => this.#controller?.guests.dismiss(identity),
+      recall: () => this.#controller?.guests.recall(),
     });
     this.#chat = new ChatPanel(words, async (text) => {
-      await this.#visit?.chat.say(text).catch((error) => {
+      await this.#controller?.chat.say(text).catch((error) => {
         this.call?.problem(error);
         throw error;
       });
     });
-    this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
+    this.#selectors = new DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
     this.#tiles = make("div", "tiles");
     Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 }); // allows keyboard users to scroll
-    const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#choice.element));
+    const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#selectors.element));
     panel.onkeydown = ({ key }) => {
       if (key === "Escape" && this.#panel) this.#togglePanel(this.#panel);
     };
-    const controls = [...SOURCES, ...PANELS].map((name) => [name, control(name, words[name] ?? "")] as const);
+    const controls = [...SOURCES, ...PANELS].map((name) => [name, makeControl(name, words[name] ?? "")] as const);
     this.#controls = Object.fromEntries(controls) as Record<Source | Panel, HTMLButtonElement>;
     for (const source of SOURCES) this.#controls[source].onclick = () => void this.toggle(source);
     for (const name of PANELS) this.#controls[name].onclick = () => this.#togglePanel(name);
-    const leave = control("leave", words["leave"] ?? "");
+    const leave = makeControl("leave", words["leave"] ?? "");
     leave.onclick = () => void this.leave();
     const bar = make("div", "controls", "", ...controls.map(([, button]) => button), leave);
     Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
@@ -367,8 +367,8 @@ export class PalaverCall extends ElementBase {
     this.#guests.element.hidden ||= !isJoined;
     this.#drawTiles();
     this.#chat.draw(messages, this.#panel === "chat");
-    this.#choice.draw(options);
-    const text = this.#status();
+    this.#selectors.draw(options);
+    const text = this.#statusText();
     if (this.#part("status").textContent !== text) this.#part("status").textContent = text;
     this.#drawControls();
     this.#part("stage").hidden = !isJoined;
@@ -387,7 +387,7 @@ export class PalaverCall extends ElementBase {
   }
 
   /** Return the text of the status line: an error, the reason for waiting, or a note that nobody else has joined. */
-  #status(): string {
+  #statusText(): string {
     const { state, error, problem, participants, you } = this.view;
     const isInPreview = problem?.reason === "no_device" && !you; // the preview shows this error
     const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
@@ -404,15 +404,15 @@ export class PalaverCall extends ElementBase {
     const words = this.#words;
     for (const source of SOURCES) {
       const [button, isOn, name = ""] = [this.#controls[source], you?.on[source] ?? false, words[source]];
-      button.hidden = !this.#visit?.maySend(source) || (source === "screen" && !canShareScreen());
+      button.hidden = !this.#controller?.maySend(source) || (source === "screen" && !canShareScreen());
       button.setAttribute("aria-pressed", String(isOn));
-      if (source === "screen") relabel(button, (isOn && words["sharing"]) || name);
-      else relabel(button, isOn ? name : fill(words["off"], { name }));
+      if (source === "screen") setCaption(button, (isOn && words["sharing"]) || name);
+      else setCaption(button, isOn ? name : fill(words["off"], { name }));
     }
     const { unread } = this.#chat;
     const { chat, devices } = this.#controls;
     chat.hidden = !you || this.getAttribute("chat") === "off";
-    devices.hidden = !you || this.#choice.element.hidden;
+    devices.hidden = !you || this.#selectors.element.hidden;
     const { chat: name = "" } = words;
     chat.setAttribute("aria-label", unread ? fill(words["unread"], { name, count: String(unread) }) : name);
     const mark = chat.querySelector("[part=unread]") ?? chat.appendChild(make("span", "unread"));
@@ -615,4 +615,4 @@ declare global {
   }
 }
 
-globalThis.customElements?.get("palaver-call") ?? globalThis.customElements?.define("palaver-call", PalaverCall);
+defineElement("palaver-call", PalaverCall);

@@ -22,7 +22,7 @@ export interface Socket {
 /** The browser's `WebSocket`, or a class with the same interface. */
 export type SocketClass = new (url: string, protocols: string[]) => Socket;
 
-export interface Opened {
+export interface OpenSocket {
   url: string;
   socket: Socket;
 }
@@ -37,7 +37,7 @@ function createSocket(url: string, Socket: SocketClass): Socket {
 }
 
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Opened> {
+function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
     const socket = createSocket(url, Socket);
     const settle = () => {
@@ -67,7 +67,7 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Op
  */
 export function openFirst(
   urls: Iterator<string, unknown>, race: AbortController, Socket: SocketClass = WebSocket,
-): Promise<Opened> {
+): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
     let running = 0;
     let timer: ReturnType<typeof setTimeout> | undefined;

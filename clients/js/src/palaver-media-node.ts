@@ -3,10 +3,9 @@
 import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, type Local, type Source, type Tracks } from "./palaver-call.js";
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
-import { setEncodings, encodingsOf, sendUpTo, SentLayers, canReuse } from "./palaver-layers.js";
-import { LayerRequester } from "./palaver-preference.js";
 import type { Producer } from "./palaver-room.js";
-import { unwatchSize, watchSize } from "./palaver-viewing.js";
+import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
+import { unwatchSize, watchSize, type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
 import type { CreateConsumerResult } from "./protocol.js";
 
@@ -19,6 +18,12 @@ const MAX_RECEIVED = 32;
 const BLOCKED_MS = 12_000;
 /** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
 const SHARPNESS: Record<string, number> = { screen: 1.5 };
+/** Debounce time for a changed display size, in ms. Resizing a window causes many changes. */
+const SETTLE_MS = 200;
+/** Time that a video stays active after it became invisible, in ms. A user who scrolls away often scrolls back. */
+const HIDDEN_MS = 2000;
+/** Multiple to which the video width and height requested from the SFU are rounded up, in pixels, so that small resizes send no request. */
+const SIZE_STEP = 64;
 
 /** Subscription to one producer. */
 interface Consumer {
@@ -27,12 +32,19 @@ interface Consumer {
   /** Connection that carries the media; null if the node has refused the subscription. */
   recv: Transport | null;
   /** Whether the call has emitted `track` for this subscription, and so must emit `trackEnded` when the subscription ends. */
-  live: boolean;
+  isEmitted: boolean;
   /** Received video track, and the controller that requests the simulcast layer for its displayed size. */
-  video?: { preference: LayerRequester; track: MediaStreamTrack };
+  video?: { requester: LayerRequester; track: MediaStreamTrack };
 }
 
-const trackOf = ({ peer, source, kind, id: producer }: Producer) => ({ peer, source, kind, producer });
+const originOf = ({ peer, source, kind, id: producer }: Producer) => ({ peer, source, kind, producer });
+
+/** Return `items` without one occurrence of each element of `removed`. */
+function subtract(items: readonly string[], removed: readonly string[]): string[] {
+  const rest = [...items];
+  for (const item of removed) if (rest.includes(item)) rest.splice(rest.indexOf(item), 1);
+  return rest;
+}
 
 /** Yield a transceiver for each local track: the transceiver that already sends the track, an idle one, or a new one. */
 function* sectionsFor(pc: RTCPeerConnection, locals: Local[]): Generator<{ local: Local; transceiver: RTCRtpTransceiver }> {
@@ -66,9 +78,9 @@ export class MediaNodeCall extends Call {
   #recv: Transport[] = [];
   /** Subscriptions by the id of their producer. */
   #consumers = new Map<string, Consumer>();
-  #consuming = false;
+  #isConsuming = false;
   #publishing: Promise<void> = Promise.resolve();
-  readonly #layers = new SentLayers(this.client);
+  readonly #simulcast = new SimulcastState(this.client);
   #blockedTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(client: Palaver) {
@@ -92,13 +104,13 @@ export class MediaNodeCall extends Call {
     this.listen({
       snapshot: ({ fresh }) => fresh && this.#restart(true),
       producerAdded: () => this.#consume(),
-      producerClosed: ({ id }) => (this.#drop(id), this.closedByOther(id)),
-      consumerClosed: ({ producer }) => this.#drop(producer),
+      producerClosed: ({ id }) => (this.#dropConsumer(id), this.closedByOther(id)),
+      consumerClosed: ({ producer }) => this.#dropConsumer(producer),
       producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
-      producerLayers: ({ id }) => this.#consumers.get(id)?.video?.preference.repeat(),
+      producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
       consumerLayers: ({ id, spatial, reason }) => {
         const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
-        if (consumer) this.emit("layers", { ...trackOf(consumer.producer), spatial, reason: reason ?? "asked" });
+        if (consumer) this.emit("layers", { ...originOf(consumer.producer), spatial, reason: reason ?? "asked" });
       },
       // The SFU has lost a connection, for example because the room has moved to another node.
       transportState: ({ transport, state }) => {
@@ -121,13 +133,13 @@ export class MediaNodeCall extends Call {
   override async replace(source: Source, track: MediaStreamTrack): Promise<void> {
     await super.replace(source, track);
     const local = this.local.get(source);
-    if (local) await this.#enlarge(local);
+    if (local) await this.#raiseResolution(local);
   }
 
   /** Raise a published video to the highest resolution that the SFU can use. */
-  async #enlarge(local: Local): Promise<void> {
+  async #raiseResolution(local: Local): Promise<void> {
     const sender = this.#senderOf(local.track);
-    if (local.producer && sender) await this.#layers.enlarge(local, sender);
+    if (local.producer && sender) await this.#simulcast.raiseResolution(local, sender);
   }
 
   #senderOf(track: MediaStreamTrack): RTCRtpSender | undefined {
@@ -151,7 +163,7 @@ export class MediaNodeCall extends Call {
   override async restoreMedia(): Promise<void> {
     if (this.connections.some(({ connectionState }) => connectionState === "failed")) return this.#restart(false);
     await Promise.all(this.#transports.map(async (transport) => {
-      if (await transport.isCut(this.isSilent)) this.#restartIce(transport);
+      if (await transport.isPathLost(this.isSilent)) this.#restartIce(transport);
     }));
   }
 
@@ -166,26 +178,26 @@ export class MediaNodeCall extends Call {
     const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
     const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
     if (isDone || epoch !== this.#epoch || this.closed) return;
-    const send = (this.#send ??= this.#createTransport(this.#nameOf("send")));
+    const send = (this.#send ??= this.#createTransport(this.#uniqueName("send")));
     const parts = [...sectionsFor(send.pc, unannounced)];
     const { sdp } = await send.offer({ direction: "send" });
     if (epoch !== this.#epoch) return;
     await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
     this.#startBlockedTimer();
-    this.#layers.readAnswer(sdp);
+    this.#simulcast.readAnswer(sdp);
     for (const { local, transceiver } of parts) {
       if (epoch !== this.#epoch) return;
       if (this.local.get(local.source) !== local) continue; // unpublished in the meantime
       const { sender, mid } = transceiver;
       try {
-        await this.produce(local, { transport: send.name, mid, encodings: this.#layers.describe(local, sender) });
+        await this.produce(local, { transport: send.name, mid, encodings: this.#simulcast.encodingsToAnnounce(local, sender) });
       } catch (error) {
         if (!(error instanceof RequestRefused && error.retry === "never")) throw error;
         this.problem(error); // the remaining tracks can still be announced
         this.mutedChanged();
       }
     }
-    for (const local of this.local.values()) void this.#enlarge(local); // also earlier tracks, because the SFU may have changed
+    for (const local of this.local.values()) void this.#raiseResolution(local); // also earlier tracks, because the SFU may have changed
   }
 
   /** Return the SFU's answer with stereo enabled for the audio of your shared screen, which the browser would otherwise send in mono. */
@@ -203,7 +215,7 @@ export class MediaNodeCall extends Call {
   }
 
   /** Return a connection name that this client has not used before. */
-  #nameOf(prefix: string): string {
+  #uniqueName(prefix: string): string {
     return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
   }
 
@@ -266,7 +278,7 @@ export class MediaNodeCall extends Call {
   #restart(fresh: boolean): void {
     if (this.closed || this.client.state === "closed") return;
     if (fresh) for (const local of this.local.values()) local.producer = "";
-    const send = this.#send && this.#replacement(this.#send);
+    const send = this.#send && this.#createReplacement(this.#send);
     if (this.#transports.length > 0) this.#reset(fresh);
     this.#send = send;
     if (send) this.#carryLossy(send);
@@ -275,7 +287,7 @@ export class MediaNodeCall extends Call {
   }
 
   /** Create a sending connection with the name and media sections of `old`, because the node identifies producers by name and `mid`. */
-  #replacement(old: Transport): Transport {
+  #createReplacement(old: Transport): Transport {
     const transport = this.#createTransport(old.name);
     transport.generation = old.generation;
     const tracks = old.pc.getTransceivers().map(({ sender, receiver }) =>
@@ -290,9 +302,9 @@ export class MediaNodeCall extends Call {
   /** Close all connections to the SFU and drop all subscriptions. With `fresh` (a new session), the node has no consumers to close. */
   #reset(fresh: boolean): void {
     this.#epoch++;
-    this.#consuming = false;
+    this.#isConsuming = false;
     for (const [producer, { id, recv }] of [...this.#consumers]) {
-      this.#drop(producer);
+      this.#dropConsumer(producer);
       if (recv && !fresh) this.client.call("closeConsumer", { id }).catch(() => {});
     }
     for (const transport of this.#transports) transport.close();
@@ -301,8 +313,8 @@ export class MediaNodeCall extends Call {
 
   /** Subscribe to every producer without a consumer, and restart ICE for connections that need it. Only one run is active at a time. */
   async #consume(): Promise<void> {
-    if (this.#consuming || this.closed) return;
-    this.#consuming = true;
+    if (this.#isConsuming || this.closed) return;
+    this.#isConsuming = true;
     const epoch = this.#epoch;
     try {
       for (;;) {
@@ -316,7 +328,7 @@ export class MediaNodeCall extends Call {
     } catch (error) {
       this.#onError(error, epoch);
     }
-    if (epoch === this.#epoch) this.#consuming = false;
+    if (epoch === this.#epoch) this.#isConsuming = false;
   }
 
   #unsubscribed(): Producer[] {
@@ -325,22 +337,22 @@ export class MediaNodeCall extends Call {
   }
 
   /** Return the number of subscriptions on a connection. */
-  #load(recv: Transport): number {
+  #subscriptionCount(recv: Transport): number {
     return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
   }
 
   /** Return the kind, `audio` or `video`, of each receiving transceiver that no subscription uses. */
   #freeSections({ pc }: Transport): string[] {
-    const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind as string] : []));
+    const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
     const sections = pc.getTransceivers().filter(({ direction }) => direction === "recvonly").map(({ receiver }) => receiver.track.kind);
-    return sections.filter((kind) => !used.includes(kind) || !used.splice(used.indexOf(kind), 1));
+    return subtract(sections, used);
   }
 
   /** Return the first receiving connection with capacity for another track, or create a connection. */
-  #receiver(): Transport {
-    const free = this.#recv.find((recv) => this.#load(recv) < MAX_RECEIVED);
+  #receivingTransport(): Transport {
+    const free = this.#recv.find((recv) => this.#subscriptionCount(recv) < MAX_RECEIVED);
     if (free) return free;
-    const next = this.#createTransport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
+    const next = this.#createTransport(this.#uniqueName(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
     this.#recv.push(next);
     return next;
   }
@@ -350,15 +362,14 @@ export class MediaNodeCall extends Call {
    * which saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
    */
   async #subscribe(wanted: Producer[], epoch: number): Promise<void> {
-    const recv = this.#receiver();
-    const free = this.#freeSections(recv);
-    const items = wanted.slice(0, MAX_RECEIVED - this.#load(recv)).map((producer) => {
-      const consumer: Consumer = { id: newId(), producer, recv, live: false };
+    const recv = this.#receivingTransport();
+    const producers = wanted.slice(0, MAX_RECEIVED - this.#subscriptionCount(recv));
+    const missing = subtract(producers.map(({ kind }) => kind), this.#freeSections(recv));
+    const items = producers.map((producer) => {
+      const consumer: Consumer = { id: newId(), producer, recv, isEmitted: false };
       this.#consumers.set(producer.id, consumer);
       return { id: consumer.id, producer: producer.id, transport: recv.name };
     });
-    const kinds = items.map(({ producer }) => this.#consumers.get(producer)?.producer.kind ?? "");
-    const missing = kinds.filter((kind) => !free.includes(kind) || !free.splice(free.indexOf(kind), 1));
     for (const kind of missing) recv.pc.addTransceiver(kind, { direction: "recvonly" });
     const [reply, offered] = await Promise.all([
       this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
@@ -366,17 +377,17 @@ export class MediaNodeCall extends Call {
     if (epoch !== this.#epoch) return;
     /** Media section (`mid`) by consumer id. */
     const mids = new Map<string, string>(Object.entries(offered));
-    let sections = 0;
+    let needsOffer = false;
     const results = "items" in reply ? (reply.items as (CreateConsumerResult & { error?: WireError })[]) : [];
     for (const [index, result] of results.entries()) {
       if (result.error) this.#onRefused(items[index]?.producer ?? "", result.error);
       else if (result.mid != null) mids.set(result.id, result.mid);
       else if (!mids.has(result.id)) {
         recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
-        sections++;
+        needsOffer = true;
       }
     }
-    if (sections > 0) {
+    if (needsOffer) {
       const consumers = await this.#offerToReceive(recv, epoch);
       if (epoch !== this.#epoch) return;
       for (const [id, mid] of Object.entries(consumers)) mids.set(id, mid);
@@ -387,14 +398,14 @@ export class MediaNodeCall extends Call {
       const mid = consumer && mids.get(consumer.id);
       const transceiver = recv.pc.getTransceivers().find((transceiver) => transceiver.mid !== null && transceiver.mid === mid);
       if (!consumer || !transceiver) continue; // closed in the meantime
-      consumer.live = true;
+      consumer.isEmitted = true;
       ids.push(consumer.id);
       const { track } = transceiver.receiver;
-      this.emit("track", { ...trackOf(consumer.producer), track });
+      this.emit("track", { ...originOf(consumer.producer), track });
       if (track.kind === "audio") continue;
-      const preference = new LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
-      consumer.video = { preference, track };
-      watchSize(track, (size) => preference.setSize(size));
+      const requester = new LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
+      consumer.video = { requester, track };
+      watchSize(track, (size) => requester.setSize(size));
     }
     if (ids.length > 0) await this.client.call("resumeConsumer", { ids });
   }
@@ -415,10 +426,55 @@ export class MediaNodeCall extends Call {
     if (error.data?.reason !== "not_found") this.problem(new RequestRefused("createConsumer", error));
   }
 
-  #drop(id: string): void {
+  #dropConsumer(id: string): void {
     const consumer = this.#consumers.get(id);
     this.#consumers.delete(id);
-    if (consumer?.video) (consumer.video.preference.end(), unwatchSize(consumer.video.track));
-    if (consumer?.live) this.emit("trackEnded", trackOf(consumer.producer));
+    if (consumer?.video) (consumer.video.requester.end(), unwatchSize(consumer.video.track));
+    if (consumer?.isEmitted) this.emit("trackEnded", originOf(consumer.producer));
+  }
+}
+
+/** Adaptive subscription of one video: requests the simulcast layer that fits the displayed size, and pauses an invisible video. */
+export class LayerRequester {
+  #requested: DisplaySize = null;
+  #isPaused = false;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  /** `id` names a video consumer that is not paused. `sharpness` is the number of video pixels to request per displayed pixel. */
+  constructor(private readonly client: Palaver, private readonly id: string, private readonly sharpness = 1) {}
+
+  setSize(size: DisplaySize): void {
+    clearTimeout(this.#timer);
+    const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
+    this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);
+  }
+
+  /** Send the last requested size again. Needed after the publisher's layers have changed, because another layer may fit now. */
+  repeat(): void {
+    if (this.#requested) this.#sendRequest();
+  }
+
+  end(): void {
+    clearTimeout(this.#timer);
+  }
+
+  #apply(size: DisplaySize): void {
+    if (size) {
+      const [width = 1, height = 1] = [size.width, size.height].map((side) => SIZE_STEP * Math.ceil((side * this.sharpness) / SIZE_STEP));
+      const isNew = width !== this.#requested?.width || height !== this.#requested.height;
+      this.#requested = { width, height };
+      if (isNew) this.#sendRequest();
+    }
+    if (this.#isPaused === !size) return;
+    this.#isPaused = !size;
+    this.#call(size ? "resumeConsumer" : "pauseConsumer", {});
+  }
+
+  #sendRequest(): void {
+    this.#call("preferredLayers", { ...this.#requested });
+  }
+
+  #call(method: "preferredLayers" | "resumeConsumer" | "pauseConsumer", params: object): void {
+    this.client.call(method, { id: this.id, ...params }).catch(() => {}); // the consumer was closed, or the whole call restarts
   }
 }

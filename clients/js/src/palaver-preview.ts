@@ -1,14 +1,13 @@
 /** `<palaver-preview>`: preview of your camera and microphone before a call, with a choice of devices. */
 
-import { Devices, DEVICES, type Device, type DeviceKind, type DeviceOptions } from "./palaver-devices.js";
-import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
-import { ElementBase, upgradeProperty } from "./palaver-tile.js";
-import { createMeter } from "./palaver-voice.js";
+import { createMeter } from "./palaver-audio-level.js";
+import { DEVICE_KINDS, Devices, DEVICES, type Device, type DeviceKind, type DeviceOptions } from "./palaver-devices.js";
+import {
+  adopt, CONTROL_STYLES, defineElement, ElementBase, fill, make, makeControl, setCaption, styleSheet, upgradeProperty,
+} from "./palaver-dom.js";
 
-const KINDS = [...DEVICES, "speaker"] as const;
-
-/** Style sheet for `<palaver-preview>` and `DeviceChoice`. */
-export const PREVIEW_STYLES = sheet(`
+/** Style sheet for `<palaver-preview>` and `DeviceSelectors`. */
+export const PREVIEW_STYLES = styleSheet(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center; gap: 0.75rem;
@@ -59,11 +58,8 @@ const ERROR_KEYS: Record<string, string> = {
   NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };
 
-/** Replace each `{name}` placeholder in a text with its value. */
-export const fill = (text = "", values: Record<string, string>): string => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
-
 /** Return a message for the user that explains a `getUserMedia` error and how to fix the cause. */
-export function explainDevices(words: typeof WORDS, { name, message }: Error, missing: readonly Device[]): string {
+export function explainDeviceError(words: typeof WORDS, { name, message }: Error, missing: readonly Device[]): string {
   const [first = "", second] = missing.map((device) => words[device]?.toLocaleLowerCase());
   const devices = second ? fill(words["both"], { first, second }) : first;
   const key = navigator.mediaDevices ? ERROR_KEYS[name] : "insecure";
@@ -71,7 +67,7 @@ export function explainDevices(words: typeof WORDS, { name, message }: Error, mi
 }
 
 /** Reopen an open microphone or camera whenever the user chooses another device. Return a function that removes the listener. */
-export const followChoice = (devices: Devices): (() => void) =>
+export const reopenWhenChosen = (devices: Devices): (() => void) =>
   devices.on("chosen", ({ source }) => {
     if (!devices.tracks[source]) return;
     devices.close([source]);
@@ -79,13 +75,13 @@ export const followChoice = (devices: Devices): (() => void) =>
   });
 
 /** Selection lists for microphone, camera and speaker. Empty lists are hidden. */
-export class DeviceChoice {
+export class DeviceSelectors {
   readonly element: HTMLElement;
   readonly #lists: Record<DeviceKind, HTMLSelectElement>;
   #drawn: DeviceOptions | undefined;
 
   constructor(words: typeof WORDS, choose: (kind: DeviceKind, id: string) => void) {
-    const lists = KINDS.map((kind) => {
+    const lists = DEVICE_KINDS.map((kind) => {
       const list = make("select", "select");
       list.onchange = () => choose(kind, list.value);
       return [kind, list] as const;
@@ -98,12 +94,12 @@ export class DeviceChoice {
   draw(options: DeviceOptions): void {
     if (options === this.#drawn) return; // redrawing would close an open drop-down list
     this.#drawn = options;
-    for (const kind of KINDS) {
+    for (const kind of DEVICE_KINDS) {
       const list = this.#lists[kind];
       list.replaceChildren(...options[kind].map(({ id, label, isChosen }) => new Option(label, id, isChosen, isChosen)));
       (list.parentElement as HTMLElement).hidden = options[kind].length === 0;
     }
-    this.element.hidden = KINDS.every((kind) => options[kind].length === 0);
+    this.element.hidden = DEVICE_KINDS.every((kind) => options[kind].length === 0);
   }
 }
 
@@ -117,7 +113,7 @@ export class PalaverPreview extends ElementBase {
   /** User-visible texts by key. Must be set before the element is inserted into a page. */
   words = (this.constructor as typeof PalaverPreview).words;
   #devices: Devices | undefined;
-  #choice: DeviceChoice | undefined;
+  #selectors: DeviceSelectors | undefined;
   #video!: HTMLVideoElement;
   #hint!: HTMLElement;
   #startButton!: HTMLElement;
@@ -141,7 +137,7 @@ export class PalaverPreview extends ElementBase {
 
   connectedCallback(): void {
     upgradeProperty(this, "devices");
-    if (!this.#choice) this.#build();
+    if (!this.#selectors) this.#build();
     for (const styles of [CONTROL_STYLES, PREVIEW_STYLES]) adopt(this, styles);
     this.#start();
   }
@@ -172,8 +168,8 @@ export class PalaverPreview extends ElementBase {
     this.#cleanups = [
       devices.on("change", () => this.#draw()),
       devices.on("options", () => this.#draw()),
-      devices.on("problem", ({ error, missing }) => this.#showError(explainDevices(words, error, missing))),
-      followChoice(devices),
+      devices.on("problem", ({ error, missing }) => this.#showError(explainDeviceError(words, error, missing))),
+      reopenWhenChosen(devices),
       devices.watch(),
     ];
     this.#draw();
@@ -194,7 +190,7 @@ export class PalaverPreview extends ElementBase {
     this.#startButton = make("button", "button look", words["look"]);
     Object.assign(this.#startButton, { type: "button", onclick: () => void this.open() });
     const switches = DEVICES.map((device) => {
-      const button = control(device, words[device] ?? "");
+      const button = makeControl(device, words[device] ?? "");
       button.onclick = () => void this.toggle(device);
       return [device, button] as const;
     });
@@ -205,10 +201,10 @@ export class PalaverPreview extends ElementBase {
     this.#error = make("p", "fault");
     this.#error.hidden = true;
     this.#error.setAttribute("aria-live", "polite");
-    this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
+    this.#selectors = new DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
     const buttons = make("div", "switches", "", ...switches.map(([, button]) => button));
     this.append(
-      make("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#choice.element,
+      make("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#selectors.element,
     );
   }
 
@@ -226,9 +222,9 @@ export class PalaverPreview extends ElementBase {
     for (const device of DEVICES) {
       const [button, name = ""] = [this.#switches[device], words[device]];
       button.setAttribute("aria-pressed", String(!isOff(device)));
-      relabel(button, isOff(device) ? fill(words["off"], { name }) : name);
+      setCaption(button, isOff(device) ? fill(words["off"], { name }) : name);
     }
-    this.#choice?.draw(devices.options);
+    this.#selectors?.draw(devices.options);
     this.#meter?.(microphone);
   }
 
@@ -238,4 +234,4 @@ export class PalaverPreview extends ElementBase {
   }
 }
 
-globalThis.customElements?.get("palaver-preview") ?? globalThis.customElements?.define("palaver-preview", PalaverPreview);
+defineElement("palaver-preview", PalaverPreview);

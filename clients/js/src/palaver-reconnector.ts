@@ -1,7 +1,7 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 
 import { RequestRefused, type ConnectionLost } from "./palaver-errors.js";
-import { openFirst, type Opened, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { openFirst, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { Route } from "./palaver-route.js";
 
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
@@ -25,7 +25,7 @@ export function joinRetryMs({ reason, status, data }: any): number | null {
 }
 
 /** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
-export interface Attempt {
+export interface ReconnectAttempt {
   attempt: number;
   waitMs: number;
   error: Error;
@@ -42,7 +42,7 @@ export class Reconnector {
   #attempt = 0;
   #round = 0;
 
-  constructor(loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: Attempt) => void) {
+  constructor(loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: ReconnectAttempt) => void) {
     route.lost(loss);
   }
 
@@ -50,8 +50,8 @@ export class Reconnector {
    * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
    * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
    */
-  async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened> {
-    const isNewRound = !this.route.left.length;
+  async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<OpenSocket> {
+    const isNewRound = !this.route.untried.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
     const url = this.#next(cause, waitMs);
     if (isNewRound) {
@@ -78,6 +78,6 @@ export class Reconnector {
 
   *#urls(first: string, cause: Error): Generator<string, void> {
     yield first;
-    while (this.route.left.length) yield this.#next(cause, 0);
+    while (this.route.untried.length) yield this.#next(cause, 0);
   }
 }

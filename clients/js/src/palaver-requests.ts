@@ -21,8 +21,8 @@ export interface Saying extends Pick<SendMessage, "to" | "keep" | "lossy"> {
   topic?: string | undefined;
 }
 
-/** An encoded request, which may be sent more than once. */
-export interface Message {
+/** A request as JSON text, which may be sent more than once. */
+export interface EncodedRequest {
   id: number;
   method: string;
   text: string;
@@ -34,8 +34,8 @@ export interface Reply {
   error?: WireError;
 }
 
-interface Request {
-  message: Message;
+interface PendingRequest {
+  message: EncodedRequest;
   resolve: (result: unknown) => void;
   reject: (error: Error) => void;
   cancelTimeout: () => void;
@@ -46,11 +46,11 @@ export const newId = (): string =>
   [...crypto.getRandomValues(new Uint8Array(12))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 
 export class PendingRequests {
-  #pending = new Map<number, Request>();
+  #pending = new Map<number, PendingRequest>();
   #lastId = 0;
 
   /** Pending requests in the order of their creation. */
-  get messages(): Message[] {
+  get messages(): EncodedRequest[] {
     return [...this.#pending.values()].map(({ message }) => message);
   }
 
@@ -60,7 +60,7 @@ export class PendingRequests {
    */
   create<Result>(
     method: string, params: object, timeoutMs: number, onResult: (result: any) => Result,
-  ): { message: Message; reply: Promise<Result> } {
+  ): { message: EncodedRequest; reply: Promise<Result> } {
     const id = ++this.#lastId;
     const message = { id, method, text: toJson({ jsonrpc: "2.0", id, method, params }) };
     const reply = new Promise<Result>((resolve, reject) => {
@@ -91,7 +91,7 @@ export class PendingRequests {
     for (const { id, method } of this.messages) if (matches(method)) this.#take(id)?.reject(error);
   }
 
-  #take(id: number): Request | undefined {
+  #take(id: number): PendingRequest | undefined {
     const request = this.#pending.get(id);
     this.#pending.delete(id);
     request?.cancelTimeout();

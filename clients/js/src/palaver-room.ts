@@ -1,18 +1,20 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 
-import { Leases } from "./palaver-leases.js";
-import type { Events, JoinResult, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
+import type { Events, JoinResult, Lease, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
  */
 export type Peer = PeerInfo & { id: string; attributes: Record<string, string>; suspended: boolean; muted: Source[] };
 /** The local participant. `peer` is an alias of `id`. */
-export type Myself = OwnPeerInfo & { id: string };
+export type LocalPeer = OwnPeerInfo & { id: string };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
 /** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
-export type Head = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & { locked: boolean | "closed" | "knock"; maxPeers?: number | null };
+export type RoomDetails = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & {
+  locked: boolean | "closed" | "knock";
+  maxPeers?: number | null;
+};
 
 /** Name and params of an event that the client synthesizes by comparing a snapshot with the previous state. */
 type RoomEvent = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[keyof Events];
@@ -36,10 +38,48 @@ const isDeepEqual = (value: any, other: any): boolean => {
 
 const peerOf = (info: PeerInfo): Peer => ({ attributes: {}, suspended: false, muted: [], ...info, id: info.peer });
 
+/**
+ * Map from the name of each lease to its holder and its fencing token, `number`. A lease is a named lock in a room, such as the control of
+ * a robot, that one participant holds at a time.
+ */
+export class Leases extends Map<string, Lease> {
+  /** Highest fencing token seen so far. The room assigns a higher token to each new holder of any lease. */
+  #newest = 0;
+
+  override set(name: string, { peer, number }: Lease): this {
+    this.#newest = Math.max(this.#newest, number);
+    return super.set(name, { peer, number });
+  }
+
+  /**
+   * Check the fencing token `number` that came with a command: return false if the sender has since lost the lease `name`.
+   *
+   * A token newer than the known ones is accepted, because the command may have overtaken the event `leaseTaken`.
+   */
+  holds(name: string, number: number): boolean {
+    return number >= (this.get(name)?.number ?? this.#newest + 1);
+  }
+
+  /** Replace all leases with the leases of a room snapshot. Yield the differences as `leaseEnded` and `leaseTaken` events. */
+  *replace(leases: Record<string, Lease> = {}): Generator<RoomEvent, void> {
+    const current = new Map(Object.entries(leases));
+    for (const [name, lease] of [...this]) {
+      if (current.get(name)?.number === lease.number) continue;
+      this.delete(name);
+      yield ["leaseEnded", { name, ...lease, reason: "disconnected" }];
+    }
+    for (const [name, lease] of current) {
+      if (this.has(name)) continue;
+      this.set(name, lease);
+      yield ["leaseTaken", { name, ...lease }];
+    }
+  }
+}
+
 /** Mirror of the room state. `peers` and `producers` contain only other participants and their producers. */
 export class Room {
-  you: Myself | null = null;
-  head: Head | null = null;
+  you: LocalPeer | null = null;
+  details: RoomDetails | null = null;
   peers = new Map<string, Peer>();
   producers = new Map<string, Producer>();
   readonly leases = new Leases();
@@ -52,9 +92,9 @@ export class Room {
     else if (method === "closeProducer") this.#ownProducers.delete(params.id) || this.producers.delete(params.id);
     else if (method === "sendMessage") this.#recordMessage(result.id);
     else if (method === "updatePeer") this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
-    else if (method === "updateRoom" && this.head) {
-      const attributes = Object.entries({ ...this.head.attributes, ...params.attributes }).filter(([, text]) => text !== null);
-      const maxPeers = (params.maxPeers ?? this.head.maxPeers) || undefined; // 0 removes the limit
+    else if (method === "updateRoom" && this.details) {
+      const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
+      const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined; // 0 removes the limit
       this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
     } else if (method === "mute" || method === "unmute") this.#applyMute(params.target, method === "mute");
     else if (method === "pauseProducer" || method === "resumeProducer") {
@@ -109,17 +149,17 @@ export class Room {
     else if ((type === "transportOffer" || type === "transportAnswer") && sender) sender.muted = params.muted ?? [];
     else if (type === "peerUpdated" && (peer ?? isYou))
       Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
-    else if (type === "roomUpdated" && this.head)
-      Object.assign(this.head, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
+    else if (type === "roomUpdated" && this.details)
+      Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
     else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
     else if (type === "producerClosed") (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
     else if (type === "producerPaused" && producer) producer.paused = params.paused ?? true;
     else if (type === "producerResumed" && producer) producer.paused = false;
     else if (type === "leaseTaken") this.leases.set(params.name, params);
     else if (type === "leaseEnded") this.leases.delete(params.name);
-    else if (type === "roomLocked" && this.head) this.head.locked = params.mode ?? true;
-    else if (type === "roomUnlocked" && this.head) this.head.locked = false;
-    else if ((type === "recordingStarted" || type === "recordingEnded") && this.head) this.head.recorded = type === "recordingStarted";
+    else if (type === "roomLocked" && this.details) this.details.locked = params.mode ?? true;
+    else if (type === "roomUnlocked" && this.details) this.details.locked = false;
+    else if ((type === "recordingStarted" || type === "recordingEnded") && this.details) this.details.recorded = type === "recordingStarted";
     else if (type === "youRole" && this.you) Object.assign(this.you, { role: params.role, grants: params.grants });
     return true;
   }
@@ -130,7 +170,7 @@ export class Room {
    */
   replace(reply: JoinResult, fresh: boolean): RoomEvent[] {
     const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
-    [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
+    [this.you, this.details] = [{ ...reply.you, id: reply.you.peer }, reply.room];
     this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
     this.producers = new Map(
       reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]),
@@ -155,9 +195,9 @@ export class Room {
 
   /** Express the current roles, names, attributes, lock and recording state as events, keyed by event name and peer id for comparison. */
   #propertyEvents(): Map<string, RoomEvent> {
-    const { you, head } = this;
-    if (!you || !head) return new Map();
-    const { attributes, maxPeers, locked, lock, recorded } = head;
+    const { you, details } = this;
+    if (!you || !details) return new Map();
+    const { attributes, maxPeers, locked, lock, recorded } = details;
     const by = "hidden"; // a snapshot does not say who made the change
     const events: RoomEvent[] = [
       ["youRole", { role: you.role, grants: you.grants, by }],

@@ -1,12 +1,12 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
 
 /** WebSocket close code and close reason of a lost connection. */
-interface Cause {
+interface CloseCause {
   code?: number;
   message: string;
 }
 
-const allowed = (urls: readonly string[], home: string): string[] =>
+const allowedUrls = (urls: readonly string[], home: string): string[] =>
   urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 
 /**
@@ -14,11 +14,12 @@ const allowed = (urls: readonly string[], home: string): string[] =>
  * drop unencrypted addresses, so that tokens are never sent in the clear.
  */
 export function alternatives(reason: string, home: string): string[] {
-  return allowed(reason.split(" "), home);
+  return allowedUrls(reason.split(" "), home);
 }
 
 /**
- * Selector of the node for each reconnection attempt. Call `lost` after a connection is lost, then `next` before each attempt.
+ * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,
+ * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
  * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
@@ -28,7 +29,7 @@ export class Route {
   readonly home: string;
   current: string;
   /** Node addresses not yet tried in the current round of reconnection attempts. */
-  left: string[] = [];
+  untried: string[] = [];
   #candidates: string[];
   /** Addresses of the node that has the session and of the other nodes in its cluster. */
   #cluster: string[];
@@ -40,27 +41,27 @@ export class Route {
   }
 
   /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
-  know(nodes: readonly string[]): void {
-    this.#cluster = [this.current, ...allowed(nodes, this.home)];
+  setClusterUrls(nodes: readonly string[]): void {
+    this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
   }
 
-  lost({ code, message }: Cause): void {
+  lost({ code, message }: CloseCause): void {
     const suggested = code === 4001 ? alternatives(message, this.home) : [];
     const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
     this.#candidates = [...new Set([...order, ...this.#cluster])];
-    this.left = [];
+    this.untried = [];
   }
 
   /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
-  sent(error: Cause): boolean {
+  sent(error: CloseCause): boolean {
     if (error.code !== 4001 || !alternatives(error.message, this.home).length) return false;
     this.lost(error);
     return true;
   }
 
   next(): string {
-    if (!this.left.length) this.left = [...this.#candidates];
-    this.current = this.left.shift() ?? this.home;
+    if (!this.untried.length) this.untried = [...this.#candidates];
+    this.current = this.untried.shift() ?? this.home;
     return this.current;
   }
 
@@ -73,7 +74,7 @@ export class Route {
     const others = this.#candidates.filter((url) => !excluded.includes(url));
     if (!this.#candidates.includes(this.current) || !others.length) return false;
     this.#candidates = others;
-    this.left = this.left.filter((url) => !excluded.includes(url));
+    this.untried = this.untried.filter((url) => !excluded.includes(url));
     return true;
   }
 }

@@ -1,19 +1,15 @@
 /** `<palaver-tile>`: one participant with video, audio, name and mute state, or the screen that a participant shares. */
 
-import { onGesture } from "./palaver-gesture.js";
-import { adopt, make, sheet } from "./palaver-look.js";
-import { playThroughSpeaker } from "./palaver-speaker.js";
-import { initials, tracksOf, type Participant } from "./palaver-state.js";
-import { Viewer } from "./palaver-viewing.js";
-
-/** Base class of custom elements. Servers have no HTMLElement, but may import this module. */
-export const ElementBase = globalThis.HTMLElement ?? (class {} as typeof HTMLElement);
+import { initials, tracksOf, type Participant } from "./palaver-call-state.js";
+import { adopt, defineElement, ElementBase, make, styleSheet, upgradeProperty } from "./palaver-dom.js";
+import { onGesture, playThroughSpeaker } from "./palaver-playback.js";
+import { Viewer } from "./palaver-viewer.js";
 
 /** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */
 const WORDS = {
   muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
 };
-const STYLES = sheet(`
+const STYLES = styleSheet(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
   border-radius: var(--palaver-radius, 0.5rem); font: 1rem system-ui, sans-serif;
   background: var(--palaver-tile, color-mix(in srgb, var(--palaver-text, #fff) 14%, var(--palaver-background, #12181f))) }
@@ -33,12 +29,6 @@ const STYLES = sheet(`
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
 :where(palaver-tile [hidden]) { display: none }
 `);
-
-/** Run the setter for a property that the page assigned before the custom element was defined, and that therefore hides the setter. */
-export function upgradeProperty<Name extends string>(element: { [Key in Name]: unknown }, name: Name): void {
-  const descriptor = Object.getOwnPropertyDescriptor(element, name);
-  if (descriptor && Reflect.deleteProperty(element, name)) element[name] = descriptor.value;
-}
 
 /**
  * `<palaver-tile>` element, which plays one participant's video and audio and shows the name. Set the property `who` to the participant
@@ -143,4 +133,4 @@ export class PalaverTile extends ElementBase {
   }
 }
 
-globalThis.customElements?.get("palaver-tile") ?? globalThis.customElements?.define("palaver-tile", PalaverTile);
+defineElement("palaver-tile", PalaverTile);

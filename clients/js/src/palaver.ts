@@ -16,21 +16,41 @@
 import { Credentials, type Token } from "./palaver-credentials.js";
 import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import type { ClientEvents, State, StateChange } from "./palaver-events.js";
-import { openFirst, type Opened, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { openFirst, type OpenSocket, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
-import type { Leases } from "./palaver-leases.js";
 import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
-import { joinRetryMs, Reconnector } from "./palaver-reconnector.js";
+import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
-import type { CallOptions, CallArguments, Message, Result, Saying } from "./palaver-requests.js";
-import { Room, type Head, type Myself, type Peer, type Producer } from "./palaver-room.js";
+import type { CallOptions, CallArguments, EncodedRequest, Result, Saying } from "./palaver-requests.js";
+import { Room, type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
 import { Route } from "./palaver-route.js";
 import { UnreliableChannel } from "./palaver-unreliable-channel.js";
-import type { AuthResult, Join, JoinResult, Verbs } from "./protocol.js";
+import type { AuthResult, Events, Join, JoinResult, Verbs } from "./protocol.js";
 
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
-export type { Answering, CallOptions, ClientEvents, Leases, Peer, Producer, Saying, State, StateChange };
+export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
+
+/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked or no node answers. */
+export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "reconnecting" | "closed";
+
+/**
+ * Payload of the event `state`. `resumed` is set in the state `joined`; `error` in `closed`, `waiting` and `reconnecting`; `attempt`,
+ * `waitMs` and `url` in `reconnecting`.
+ */
+export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
+  state: State;
+  resumed?: boolean;
+  error?: Error & { reason?: string };
+}
+
+/** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
+export interface ClientEvents extends Events {
+  state: StateChange;
+  /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
+  snapshot: { fresh: boolean };
+  /** `you`, `room`, `peers` or `producers` may have changed, through an event or one of your requests. */
+  changed: object;
+}
 
 export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
   /** Name of the room. The default is the room of the token or invitation. */
@@ -69,7 +89,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #ticket: string | null = null;
   #ticketIssuer = "";
   #route: Route;
-  #request: Omit<JoinRequest, "token" | "wait"> | null = null;
+  #joinParams: Omit<JoinRequest, "token" | "wait"> | null = null;
   readonly #credentials = new Credentials();
   #heartbeat = new Heartbeat();
   /** Controller that aborts the connection attempts in progress. */
@@ -86,7 +106,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#sendLeave();
     this.#end(new ConnectionLost(1000, "the page was closed"));
   };
-  #endedBy: Error | null = null;
+  #closeError: Error | null = null;
   #rejectEnded: (reason: unknown) => void = () => {};
   /** Promise that rejects when the client closes. Other waits race against this promise. */
   readonly #ended = new Promise<never>((_, reject) => (this.#rejectEnded = reject));
@@ -104,12 +124,12 @@ export class Palaver extends Emitter<ClientEvents> {
     return this.#route.current;
   }
 
-  get you(): Myself | null {
+  get you(): LocalPeer | null {
     return this.#room.you;
   }
 
-  get room(): Head | null {
-    return this.#room.head;
+  get room(): RoomDetails | null {
+    return this.#room.details;
   }
 
   /** All other participants by peer id. */
@@ -132,7 +152,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * is set. A `token` that is a function is called at each attempt.
    */
   async join({ token, wait = false, ...rest }: JoinRequest): Promise<void> {
-    await this.#begin("join", token, () => this.#enter(rest, wait));
+    await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
   }
 
   /**
@@ -140,7 +160,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * after a failure, and after a lost connection before `join`.
    */
   authenticate(token: Token): Promise<AuthResult> {
-    return this.#begin("authenticate", token, async () => {
+    return this.#start("authenticate", token, async () => {
       const result = await this.#authenticate();
       this.#setState("open");
       for (const message of this.#requests.messages) this.#send(message);
@@ -166,13 +186,13 @@ export class Palaver extends Emitter<ClientEvents> {
     const expiresAt = Date.now() + timeoutMs;
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
-        const cause = this.#endedBy ? `the session has ended: ${this.#endedBy.message}` : "not in a room";
+        const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
         throw new PalaverError(`${method}: ${cause}`, "wrong_state");
       }
       try {
         return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
           this.#room.applyReply(method, params, result);
-          if (method === "refreshToken") this.#credentials.store(result.token ?? params.token);
+          if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
           if (result.iceServers) this.iceServers = result.iceServers;
           this.emit("changed", {});
           return result;
@@ -180,7 +200,7 @@ export class Palaver extends Emitter<ClientEvents> {
       } catch (error) {
         const waitMs = error instanceof RequestRefused ? error.waitMs : null;
         if (waitMs === null || Date.now() + waitMs > expiresAt) throw error;
-        await this.#pause(waitMs);
+        await this.#sleep(waitMs);
       }
     }
   }
@@ -233,7 +253,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
   #sendLeave(): void {
-    if (this.#request && this.state !== "closed") this.#call("leave", {}, REQUEST_MS, true, () => {}).catch(() => {});
+    if (this.#joinParams && this.state !== "closed") this.#call("leave", {}, REQUEST_MS, true, () => {}).catch(() => {});
   }
 
   // ---- requests
@@ -246,12 +266,12 @@ export class Palaver extends Emitter<ClientEvents> {
     return reply;
   }
 
-  #send(message: Message): void {
+  #send(message: EncodedRequest): void {
     if (this.#socket?.readyState === OPEN) this.#socket.send(message.text);
   }
 
   /** Wait for `ms`. Rejects at once when the client closes. */
-  async #pause(ms: number): Promise<void> {
+  async #sleep(ms: number): Promise<void> {
     let timer: ReturnType<typeof setTimeout> | undefined;
     const wait = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms)));
     await Promise.race([wait, this.#ended]).finally(() => clearTimeout(timer));
@@ -260,16 +280,16 @@ export class Palaver extends Emitter<ClientEvents> {
   // ---- the socket
 
   /** Run the first connection for `join` or `authenticate`, and close the client if that fails. Reject at once if `leave` is called. */
-  async #begin<Result>(verb: string, token: Token, enter: () => Promise<Result>): Promise<Result> {
+  async #start<Result>(verb: string, token: Token, connect: () => Promise<Result>): Promise<Result> {
     const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
     if (!isFirst) throw new PalaverError(`${verb} may be called once`, "wrong_state");
     if (!this.#WebSocket && !globalThis.WebSocket)
       throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
     this.#credentials.set(token);
-    this.#watch("addEventListener");
+    this.#watchPage("addEventListener");
     this.#setState("connecting");
     try {
-      return await Promise.race([enter(), this.#ended]);
+      return await Promise.race([connect(), this.#ended]);
     } catch (error) {
       this.#end(error);
       throw error;
@@ -282,12 +302,12 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
-  async #enter({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
+  async #joinFirstTime({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
     let expiresAt = Date.now() + REQUEST_MS;
     for (let redirects = 0; ; ) {
       try {
         await this.#connect();
-        this.#request ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
+        this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
         await this.#joinOrResume();
         return;
       } catch (error: any) {
@@ -295,15 +315,15 @@ export class Palaver extends Emitter<ClientEvents> {
         const quickRetryMs = error instanceof RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
         const waitMs = shouldWait ? joinRetryMs(error) : null;
         if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
-          if (this.#socket) this.#dropSocket(this.#socket, 1000);
-          await this.#pause(quickRetryMs);
+          this.#dropSocket(1000);
+          await this.#sleep(quickRetryMs);
         } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
           redirects++;
           this.#route.next();
         } else if (waitMs !== null) {
-          if (this.#socket && !error.reason.startsWith("room_")) this.#dropSocket(this.#socket, 1000); // another node may answer
+          if (!error.reason.startsWith("room_")) this.#dropSocket(1000); // another node may answer
           this.#setState("waiting", { error });
-          await this.#pause(waitMs);
+          await this.#sleep(waitMs);
           [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
         } else throw error;
       }
@@ -322,7 +342,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const ticket = this.#ticket;
     const call = this.room?.call; // a room that has to be created again keeps its kind of call
     const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
-    const params = { ...this.#request, ...(call && { call }), token };
+    const params = { ...this.#joinParams, ...(call && { call }), token };
     const join = (params: object): Promise<void> =>
       this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new ConnectionLost(1006));
     if (ticket) {
@@ -338,7 +358,7 @@ export class Palaver extends Emitter<ClientEvents> {
     return join(params);
   }
 
-  async #open(open: (race: AbortController) => Promise<Opened>): Promise<void> {
+  async #open(open: (race: AbortController) => Promise<OpenSocket>): Promise<void> {
     this.#opening = new AbortController();
     const { url, socket } = await open(this.#opening);
     if (this.state === "closed") {
@@ -348,12 +368,13 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#route.current = url;
     this.#socket = socket;
     socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-    socket.onclose = ({ code, reason }) => this.#dropSocket(socket, code, reason);
+    socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
   }
 
-  /** Close a lost or unusable socket. Then reconnect, or close the client if the loss is final. */
-  #dropSocket(socket: Socket, code: number, text = ""): void {
-    if (socket !== this.#socket) return;
+  /** Close the current socket, if any, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
+  #dropSocket(code: number, text = ""): void {
+    const socket = this.#socket;
+    if (!socket) return;
     this.#socket = null;
     this.#heartbeat.stop();
     socket.close(code >= 4000 ? code : 1000);
@@ -362,8 +383,7 @@ export class Palaver extends Emitter<ClientEvents> {
     if (code === 4501 && this.state !== "joined") Object.assign(error, { reason: "timeout", final: false });
     this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
     if (this.state === "open" || (this.state === "joined" && error.final)) this.#end(error);
-    else if (this.state !== "joined") return; // the pending join handles the error
-    else void this.#reconnect(error);
+    else if (this.state === "joined") void this.#reconnect(error); // in any other state, the pending join handles the error
   }
 
   async #reconnect(loss: ConnectionLost): Promise<void> {
@@ -381,16 +401,15 @@ export class Palaver extends Emitter<ClientEvents> {
         if ((this.state as State) === "closed") return;
         const isFull = error.reason === "limit"; // a limit of this node, not of the others
         if (error.final || (error.retry === "never" && !this.#route.refused(isFull))) return this.#end(error);
-        const socket = this.#socket;
-        if (socket) this.#dropSocket(socket, 1000);
+        this.#dropSocket(1000);
       }
     }
   }
 
   #end(error: any): void {
     if (this.state === "closed") return;
-    this.#endedBy = error;
-    this.#watch("removeEventListener");
+    this.#closeError = error;
+    this.#watchPage("removeEventListener");
     this.#setState("closed", { error });
     this.#rejectEnded(error);
     this.#wake();
@@ -405,7 +424,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Add or remove the listeners for changes of the page and its network. */
-  #watch(method: "addEventListener" | "removeEventListener"): void {
+  #watchPage(method: "addEventListener" | "removeEventListener"): void {
     for (const change of ["online", "offline", "pageshow"]) globalThis[method]?.(change, this.#onNetworkChange);
     globalThis.document?.[method]("visibilitychange", this.#onNetworkChange);
     globalThis[method]?.("pagehide", this.#onPageHide);
@@ -430,17 +449,14 @@ export class Palaver extends Emitter<ClientEvents> {
       }
     } catch (error) {
       console.error("not a message of this protocol", error);
-      this.#dropSocket(socket, 1002, "not a message of this protocol");
+      if (socket === this.#socket) this.#dropSocket(1002, "not a message of this protocol");
     }
   }
 
   #onEvent(type: string, params: any, replayed = false): void {
     if (params.seq !== undefined) {
-      const gap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
-      if (gap) {
-        if (this.#socket) this.#dropSocket(this.#socket, 4010, "an event is missing");
-        return;
-      }
+      const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
+      if (hasGap) return this.#dropSocket(4010, "an event is missing");
       this.#seq = params.seq;
     }
     if (type === "peerLeft")
@@ -454,7 +470,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   #onJoined(reply: JoinResult): void {
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-    this.#route.know(reply.nodes ?? []);
+    this.#route.setClusterUrls(reply.nodes ?? []);
     this.iceServers = (reply.iceServers ?? []) as RTCIceServer[];
     this.#hasDataChannels = reply.dataChannels ?? false;
     const hadJoined = this.you !== null;
@@ -467,7 +483,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const pending = this.#requests.messages;
     this.state = "joined"; // set before the events, because their listeners may send requests
     if (resumed && Array.isArray(reply.missed)) {
-      this.#room.head = reply.room;
+      this.#room.details = reply.room;
       for (const { method, params } of reply.missed as { method: string; params: any }[]) this.#onEvent(method, params, true);
     } else {
       const changes = this.#room.replace(reply, !resumed);
@@ -478,7 +494,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#seq = reply.seq;
     for (const message of pending) this.#send(message);
     if (this.#credentials.isUnsent) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
-    const onTimeout = () => this.#socket && this.#dropSocket(this.#socket, 4003, "the server is silent");
+    const onTimeout = () => this.#dropSocket(4003, "the server is silent");
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }
@@ -487,7 +503,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const sentAt = Date.now();
     this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
       ({ serverTime, nodes }) => {
-        if (nodes) this.#route.know(nodes);
+        if (nodes) this.#route.setClusterUrls(nodes);
         this.rttMs = Date.now() - sentAt;
         if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000)) void this.#credentials.renew(this);
       },

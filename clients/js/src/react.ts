@@ -16,9 +16,9 @@ import { holderOf } from "./palaver-credentials.js";
 import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import "./palaver-element.js";
 import type { PalaverCall, PalaverPreview, PalaverTile } from "./palaver-element.js";
-import { followChoice } from "./palaver-preview.js";
-import type { Participant } from "./palaver-state.js";
-import { INITIAL_VIEW, CallController, type View, type Where } from "./palaver-visit.js";
+import { reopenWhenChosen } from "./palaver-preview.js";
+import type { Participant } from "./palaver-call-state.js";
+import { INITIAL_VIEW, CallController, type View, type Where } from "./palaver-call-controller.js";
 
 export type { Devices, Participant, View, Where };
 
@@ -54,7 +54,7 @@ export function useDevices(): DevicesInReact {
     const draw = () => setView(({ problem }) => viewOf(devices, problem));
     for (const device of wanted.current) devices.wanted.add(device); // StrictMode has closed the devices
     const cleanups = [
-      devices.on("change", draw), devices.on("options", draw), followChoice(devices), devices.watch(),
+      devices.on("change", draw), devices.on("options", draw), reopenWhenChosen(devices), devices.watch(),
       devices.on("problem", ({ error }) => setView(viewOf(devices, error))),
     ];
     return () => {
@@ -110,7 +110,7 @@ export interface CallRequest extends Omit<Where, "token"> {
 export function useCall(options: CallRequest): CallInReact {
   const { url, room, token, devices } = options;
   const latest = useRef(options);
-  const [visit, setVisit] = useState<CallController | null>(null);
+  const [controller, setController] = useState<CallController | null>(null);
   const [view, setView] = useState(INITIAL_VIEW);
   useIsomorphicLayoutEffect(() => void (latest.current = options));
   const holder = typeof token === "string" ? holderOf(token) : token && "a function";
@@ -120,31 +120,31 @@ export function useCall(options: CallRequest): CallInReact {
       const { token } = latest.current;
       return (typeof token === "function" ? token() : token) ?? "";
     };
-    const visit = new CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
-    const unsubscribe = visit.on("view", setView);
+    const controller = new CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+    const unsubscribe = controller.on("view", setView);
     // StrictMode unmounts and remounts a new component at once. Without the delay, other participants would see a join and a leave.
-    const timer = setTimeout(() => void visit.join());
-    setVisit(visit);
+    const timer = setTimeout(() => void controller.join());
+    setController(controller);
     return () => {
       clearTimeout(timer);
       unsubscribe();
-      void visit.leave();
-      setVisit(null);
+      void controller.leave();
+      setController(null);
       setView(INITIAL_VIEW);
     };
   }, [url, room, holder, devices]);
   useEffect(() => {
-    if (token && typeof token === "string") visit?.setToken(token);
-  }, [token, visit]);
+    if (token && typeof token === "string") controller?.setToken(token);
+  }, [token, controller]);
   const actions = useMemo<Omit<CallInReact, keyof View | "client" | "call">>(() => ({
-    toggle: async (source) => visit?.toggle(source),
-    leave: async () => visit?.leave(),
-    say: async (text) => visit?.chat.say(text),
-    admit: async (identity) => visit?.guests.admit(identity),
-    dismiss: (identity) => visit?.guests.dismiss(identity),
-    choose: (kind, id) => visit?.devices.choose(kind, id),
-  }), [visit]);
-  return { ...view, ...actions, client: visit?.client ?? null, call: visit?.call ?? null };
+    toggle: async (source) => controller?.toggle(source),
+    leave: async () => controller?.leave(),
+    say: async (text) => controller?.chat.say(text),
+    admit: async (identity) => controller?.guests.admit(identity),
+    dismiss: (identity) => controller?.guests.dismiss(identity),
+    choose: (kind, id) => controller?.devices.choose(kind, id),
+  }), [controller]);
+  return { ...view, ...actions, client: controller?.client ?? null, call: controller?.call ?? null };
 }
 
 /** `useLayoutEffect` in browsers, and `useEffect` on servers, where React 18 warns about layout effects. */

@@ -115,7 +115,7 @@ export async function readToken(token: string | null | undefined, keys: Record<s
   if (parts.length !== 3 || !secret || !head.alg || typeof expiresAt !== "number" || typeof notBefore !== "number")
     throw new BadSignature("this is no token of a known key");
   const expected = await Promise.all(secretVariants(secret).map((variant) => sign(`${header}.${payload}`, variant)));
-  if (head.alg !== "HS256" || !expected.some((valid) => isEqual(signature, valid)))
+  if (head.alg !== "HS256" || !expected.some((valid) => timingSafeEqual(signature, valid)))
     throw new BadSignature("the signature is another key's");
   const now = Date.now() / 1000;
   if (now < notBefore - LEEWAY_SECONDS || now > expiresAt + LEEWAY_SECONDS)
@@ -150,7 +150,7 @@ async function readSigned(...[body, authorization, keys]: SignedRequest): Promis
   const claims = await readToken(authorization, keys);
   const bytes = typeof body === "string" ? bytesOf(body) : new Uint8Array(body);
   const digest = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))));
-  if (!isEqual(String(claims.sha256), digest)) throw new BadSignature("the body is not the one that was signed");
+  if (!timingSafeEqual(String(claims.sha256), digest)) throw new BadSignature("the body is not the one that was signed");
   return JSON.parse(new TextDecoder().decode(bytes));
 }
 
@@ -330,8 +330,7 @@ async function sign(signed: string, secret: string): Promise<string> {
   return base64url(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
 }
 
-/** Compare two texts in constant time. */
-function isEqual(one: string, other: string): boolean {
+function timingSafeEqual(one: string, other: string): boolean {
   let difference = one.length ^ other.length;
   for (let at = 0; at < other.length; at++) difference |= one.charCodeAt(at) ^ other.charCodeAt(at);
   return difference === 0;

@@ -1,8 +1,8 @@
 /** Simulcast layers: which layers a publisher sends, and which layer a subscriber requests. */
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { encodingsOf, allowUpgrade, SentLayers, sendUpTo } from "../../../clients/js/dist/palaver-layers.js";
-import { LayerRequester } from "../../../clients/js/dist/palaver-preference.js";
+import { encodingsOf, allowUpgrade, SimulcastState, sendUpTo } from "../../../clients/js/dist/palaver-simulcast.js";
+import { LayerRequester } from "../../../clients/js/dist/palaver-media-node.js";
 
 /** A camera that can do `most` lines. */
 function camera(height, most = height) {
@@ -51,14 +51,14 @@ test("the smallest encoding of a screen fits a narrow line beside a camera", () 
 test("a camera grows where the node takes all sizes, and the room knows them", async () => {
   const client = listener();
   for (const [answer, height] of [["a=simulcast:recv f\r\n", 360], ["a=simulcast:recv q;h;f\r\n", 720]]) {
-    const [track, layers] = [camera(360, 1080), new SentLayers(client)];
+    const [track, layers] = [camera(360, 1080), new SimulcastState(client)];
     allowUpgrade(track);
     const local = { kind: "video", producer: "cam", track };
     const sender = new Sender(encodingsOf("camera", track));
     layers.readAnswer(`v=0\r\n${answer}`);
-    const sizes = layers.describe(local, sender).map((one) => one.scaleResolutionDownTo.maxHeight);
+    const sizes = layers.encodingsToAnnounce(local, sender).map((one) => one.scaleResolutionDownTo.maxHeight);
     assert.deepEqual(sizes, height === 720 ? [180, 360, 720] : []);
-    await layers.enlarge(local, sender);
+    await layers.raiseResolution(local, sender);
     assert.equal(track.getSettings().height, height);
   }
   assert.deepEqual(client.heard, []);
@@ -85,14 +85,14 @@ test("encodings above what is watched end after a while, and the smallest never 
 test("a receiver asks for another size once it has settled, and for nothing while a picture is hidden", () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const client = listener();
-  const preference = new LayerRequester(client, "c");
-  for (const width of [300, 310, 640]) preference.setSize({ width, height: 180 });
+  const requester = new LayerRequester(client, "c");
+  for (const width of [300, 310, 640]) requester.setSize({ width, height: 180 });
   mock.timers.tick(200);
-  preference.setSize({ width: 630, height: 170 });
+  requester.setSize({ width: 630, height: 170 });
   mock.timers.tick(200);
-  preference.setSize(null);
+  requester.setSize(null);
   mock.timers.tick(2000);
-  preference.setSize({ width: 640, height: 180 });
+  requester.setSize({ width: 640, height: 180 });
   mock.timers.tick(0);
   assert.deepEqual(client.heard, [
     ["preferredLayers", { id: "c", width: 640, height: 192 }],

@@ -92,7 +92,7 @@ const views = cases.map(([method, params, result]) => {
   room.replace(structuredClone(joined), true);
   room.applyReply(method, params, result);
   return {
-    attributes: room.head.attributes, locked: Boolean(room.head.locked),
+    attributes: room.details.attributes, locked: Boolean(room.details.locked),
     roles: Object.fromEntries([...room.peers].map(([id, { role }]) => [id, role])),
     paused: Object.fromEntries([...room.producers].map(([id, { paused }]) => [id, paused])),
     leases: Object.fromEntries([...room.leases].map(([name, { peer, number }]) => [name, [peer, number]])),

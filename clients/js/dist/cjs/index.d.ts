@@ -4,6 +4,6 @@ export * from "./palaver.js";
 export * from "./palaver-media.js";
 export type { CallEvents, Local, Source, TrackOf, Tracks } from "./palaver-call.js";
 export type * from "./protocol.js";
-export type { CallState, Kind, Participant } from "./palaver-state.js";
-export { Viewer } from "./palaver-viewing.js";
+export type { CallState, Kind, Participant } from "./palaver-call-state.js";
+export { Viewer } from "./palaver-viewer.js";
 export type { CallStats, Line, Quality } from "./palaver-stats.js";

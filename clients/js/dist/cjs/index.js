@@ -17,5 +17,5 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Viewer = void 0;
 __exportStar(require("./palaver.js"), exports);
 __exportStar(require("./palaver-media.js"), exports);
-var palaver_viewing_js_1 = require("./palaver-viewing.js");
-Object.defineProperty(exports, "Viewer", { enumerable: true, get: function () { return palaver_viewing_js_1.Viewer; } });
+var palaver_viewer_js_1 = require("./palaver-viewer.js");
+Object.defineProperty(exports, "Viewer", { enumerable: true, get: function () { return palaver_viewer_js_1.Viewer; } });

@@ -2,9 +2,9 @@
  * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
  * local tracks and announces them in the room as producers.
  */
+import { type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
-import { type CallState, type Kind } from "./palaver-state.js";
 import { type CallStats } from "./palaver-stats.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
@@ -90,11 +90,11 @@ export declare class Transport {
     /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
     constructor(client: Palaver, name: string, to?: string, isStereo?: (_section: number) => boolean);
     /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
-    refresh(): void;
+    updateIceServers(): void;
     /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
     offer(params: Pick<SdpOffer, "direction">, options?: RTCOfferOptions): Promise<SdpOfferResult>;
     /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
-    protected describe({ type, sdp }: RTCSessionDescriptionInit): Promise<void>;
+    protected setLocalDescription({ type, sdp }: RTCSessionDescriptionInit): Promise<void>;
     /** Await an RTCPeerConnection operation, but reject when the connection closes: browsers never settle it (webrtc-pc § 4.4.1.2). */
     whileOpen<Result>(work: Promise<Result>): Promise<Result>;
     /** SDP of the local description, in the form that is sent to the remote side. */
@@ -111,7 +111,7 @@ export declare class Transport {
      * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already
      * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
      */
-    isCut(isSilent: boolean): Promise<boolean>;
+    isPathLost(isSilent: boolean): Promise<boolean>;
     close(): void;
 }
 /** Base class of calls, which manages the local tracks and their producers. The subclasses connect to the SFU or to each peer. */

@@ -4,11 +4,11 @@ exports.Call = exports.Transport = exports.retryMs = exports.assignedTrack = exp
 exports.assignTrack = assignTrack;
 exports.prepareConnections = prepareConnections;
 const palaver_audio_js_1 = require("./palaver-audio.js");
+const palaver_call_state_js_1 = require("./palaver-call-state.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
 Object.defineProperty(exports, "newId", { enumerable: true, get: function () { return palaver_requests_js_1.newId; } });
-const palaver_state_js_1 = require("./palaver-state.js");
 const palaver_stats_js_1 = require("./palaver-stats.js");
 exports.P2P = "p2p";
 const MAX_CANDIDATES = 32;
@@ -72,7 +72,7 @@ class Transport {
             this.#timer ??= setTimeout(() => this.#flush(), BURST_MS);
         };
     }
-    refresh() {
+    updateIceServers() {
         this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
     }
     offer(params, options) {
@@ -83,9 +83,9 @@ class Transport {
         const iceRestart = this.needsRestart || options?.iceRestart === true;
         this.needsRestart = false;
         if (iceRestart)
-            this.refresh();
+            this.updateIceServers();
         (0, palaver_audio_js_1.preferRedundancy)(this.pc);
-        await this.describe(await this.pc.createOffer({ ...options, iceRestart }));
+        await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
         this.release();
@@ -99,7 +99,7 @@ class Transport {
             throw error;
         }
     }
-    async describe({ type, sdp = "" }) {
+    async setLocalDescription({ type, sdp = "" }) {
         const marked = (0, palaver_audio_js_1.withStereo)(sdp, (_, index) => this.isStereo(index));
         const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
         if (refused)
@@ -154,7 +154,7 @@ class Transport {
     get isAnswered() {
         return this.pc.currentRemoteDescription !== null;
     }
-    async isCut(isSilent) {
+    async isPathLost(isSilent) {
         if (!this.isAnswered || this.pc.signalingState !== "stable")
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
@@ -191,7 +191,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     constructor(client) {
         super();
         this.client = client;
-        this.state = new palaver_state_js_1.LiveState(this);
+        this.state = new palaver_call_state_js_1.CallStateTracker(this);
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
@@ -226,7 +226,7 @@ class Call extends palaver_emitter_js_1.Emitter {
         return [];
     }
     take(tracks) {
-        for (const source of palaver_state_js_1.SOURCES) {
+        for (const source of palaver_call_state_js_1.SOURCES) {
             const track = tracks[source];
             if (!track || track === this.local.get(source)?.track)
                 continue;
@@ -261,7 +261,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     async stats() {
         const owners = new Map();
         for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
-            for (const track of palaver_state_js_1.SOURCES.flatMap((source) => (0, palaver_state_js_1.tracksOf)(participant, source)))
+            for (const track of palaver_call_state_js_1.SOURCES.flatMap((source) => (0, palaver_call_state_js_1.tracksOf)(participant, source)))
                 owners.set(track.id, participant.peer);
         return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
     }

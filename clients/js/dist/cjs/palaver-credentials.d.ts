@@ -1,7 +1,8 @@
-/** Credentials of a client and their renewal: the access token, and the user names and passwords of the TURN servers. */
+/** Credentials of a client and their renewal: the access token or guest pass, and the user names and passwords for TURN. */
 import type { Palaver } from "./palaver.js";
 /** A JWT, an invitation code, or a function that returns either. The client calls a function for each join, reconnect and renewal. */
 export type Token = string | (() => string | Promise<string>);
+export declare const isInvitation: (token: string) => boolean;
 /** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export declare function holderOf(token: string): string;
 export declare class Credentials {
@@ -16,7 +17,7 @@ export declare class Credentials {
     /** Unlock the guest ids that this client holds for invitation codes, so that the next client in this browser joins as the same guest. */
     release(): void;
     /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
-    store(token?: string): void;
+    storeRenewed(token?: string): void;
     /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
     handleExpiry(client: Palaver, token?: string): Promise<void>;
     /** Return whether the TURN credentials are due for renewal, which is at half of their remaining lifetime. `now` is in Unix seconds. */

@@ -2,7 +2,8 @@
 import { Emitter } from "./palaver-emitter.js";
 export declare const DEVICES: readonly ["microphone", "camera"];
 export type Device = (typeof DEVICES)[number];
-export type DeviceKind = Device | "speaker";
+export declare const DEVICE_KINDS: readonly ["microphone", "camera", "speaker"];
+export type DeviceKind = (typeof DEVICE_KINDS)[number];
 /** A microphone, camera or speaker that the user can choose. */
 export interface DeviceOption {
     id: string;

@@ -1,14 +1,15 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Devices = exports.DEVICES = void 0;
+exports.Devices = exports.DEVICE_KINDS = exports.DEVICES = void 0;
 exports.mediaDevices = mediaDevices;
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const palaver_layers_js_1 = require("./palaver-layers.js");
-const palaver_speaker_js_1 = require("./palaver-speaker.js");
+const palaver_playback_js_1 = require("./palaver-playback.js");
+const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
 const palaver_storage_js_1 = require("./palaver-storage.js");
 exports.DEVICES = ["microphone", "camera"];
-const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
+exports.DEVICE_KINDS = [...exports.DEVICES, "speaker"];
+const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
 const STORAGE_KEY = "palaver.devices";
 class Devices extends palaver_emitter_js_1.Emitter {
     tracks = {};
@@ -17,15 +18,15 @@ class Devices extends palaver_emitter_js_1.Emitter {
     wanted = new Set(exports.DEVICES);
     nameOf = (kind, n) => `${kind} ${n}`;
     #queue = Promise.resolve();
-    #list = () => void this.list();
+    #updateOptions = () => void this.list();
     watch() {
         if (this.chosen.speaker)
-            (0, palaver_speaker_js_1.chooseSpeaker)(this.chosen.speaker);
-        globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-        const unsubscribe = this.on("change", this.#list);
-        this.#list();
+            (0, palaver_playback_js_1.chooseSpeaker)(this.chosen.speaker);
+        globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#updateOptions);
+        const unsubscribe = this.on("change", this.#updateOptions);
+        this.#updateOptions();
         return () => {
-            navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
+            navigator.mediaDevices?.removeEventListener?.("devicechange", this.#updateOptions);
             unsubscribe();
         };
     }
@@ -33,10 +34,10 @@ class Devices extends palaver_emitter_js_1.Emitter {
         const found = (await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(() => [])) ?? [];
         const optionsOf = (kind) => {
             const current = (kind !== "speaker" && this.tracks[kind]?.getSettings().deviceId) || this.chosen[kind];
-            const devices = found.filter((device) => device.kind === KINDS[kind] && device.deviceId);
+            const devices = found.filter((device) => device.kind === BROWSER_KINDS[kind] && device.deviceId);
             return devices.map(({ deviceId: id, label }, n) => ({ id, label: label || this.nameOf(kind, n + 1), isChosen: current ? id === current : n === 0 }));
         };
-        const speaker = (0, palaver_speaker_js_1.canChooseSpeaker)() ? optionsOf("speaker") : [];
+        const speaker = (0, palaver_playback_js_1.canChooseSpeaker)() ? optionsOf("speaker") : [];
         this.options = { microphone: optionsOf("microphone"), camera: optionsOf("camera"), speaker };
         this.emit("options", this.options);
         return this.options;
@@ -45,10 +46,10 @@ class Devices extends palaver_emitter_js_1.Emitter {
         this.chosen[kind] = id;
         (0, palaver_storage_js_1.store)(STORAGE_KEY, JSON.stringify(this.chosen));
         if (kind === "speaker")
-            (0, palaver_speaker_js_1.chooseSpeaker)(id);
+            (0, palaver_playback_js_1.chooseSpeaker)(id);
         else
             this.emit("chosen", { source: kind });
-        this.#list();
+        this.#updateOptions();
     }
     open(sources) {
         for (const source of sources)
@@ -82,11 +83,11 @@ class Devices extends palaver_emitter_js_1.Emitter {
             const exact = (source) => ids[source] && { deviceId: { exact: ids[source] } };
             return mediaDevices().getUserMedia({
                 audio: sources.includes("microphone") && { ...exact("microphone") },
-                video: sources.includes("camera") && { ...exact("camera"), ...palaver_layers_js_1.CAMERA_CONSTRAINTS },
+                video: sources.includes("camera") && { ...exact("camera"), ...palaver_simulcast_js_1.CAMERA_CONSTRAINTS },
             });
         };
         const stream = await request(this.chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
-        stream.getVideoTracks().forEach(palaver_layers_js_1.allowUpgrade);
+        stream.getVideoTracks().forEach(palaver_simulcast_js_1.allowUpgrade);
         for (const track of stream.getTracks()) {
             const source = track.kind === "audio" ? "microphone" : "camera";
             if (!this.wanted.has(source))

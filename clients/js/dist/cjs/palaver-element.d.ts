@@ -6,11 +6,12 @@
  *
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
-import type { Token } from "./palaver-credentials.js";
+import { CallController, type View } from "./palaver-call-controller.js";
+import { type Token } from "./palaver-credentials.js";
 import { Devices } from "./palaver-devices.js";
+import { ElementBase } from "./palaver-dom.js";
 import { PalaverPreview } from "./palaver-preview.js";
-import { ElementBase, PalaverTile } from "./palaver-tile.js";
-import { CallController, type View } from "./palaver-visit.js";
+import { PalaverTile } from "./palaver-tile.js";
 export { PalaverPreview, PalaverTile };
 declare const SOURCES: readonly ["microphone", "camera", "screen"];
 type Source = (typeof SOURCES)[number];

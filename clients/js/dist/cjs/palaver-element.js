@@ -1,19 +1,19 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.PalaverCall = exports.PalaverTile = exports.PalaverPreview = void 0;
+const palaver_call_controller_js_1 = require("./palaver-call-controller.js");
 const palaver_chat_js_1 = require("./palaver-chat.js");
+const palaver_credentials_js_1 = require("./palaver-credentials.js");
+const palaver_device_publisher_js_1 = require("./palaver-device-publisher.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
+const palaver_dom_js_1 = require("./palaver-dom.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const palaver_look_js_1 = require("./palaver-look.js");
-const palaver_pass_js_1 = require("./palaver-pass.js");
 const palaver_preview_js_1 = require("./palaver-preview.js");
 Object.defineProperty(exports, "PalaverPreview", { enumerable: true, get: function () { return palaver_preview_js_1.PalaverPreview; } });
-const palaver_sending_js_1 = require("./palaver-sending.js");
 const palaver_storage_js_1 = require("./palaver-storage.js");
 const palaver_tile_js_1 = require("./palaver-tile.js");
 Object.defineProperty(exports, "PalaverTile", { enumerable: true, get: function () { return palaver_tile_js_1.PalaverTile; } });
-const palaver_visit_js_1 = require("./palaver-visit.js");
-const STYLES = (0, palaver_look_js_1.sheet)(`
+const STYLES = (0, palaver_dom_js_1.styleSheet)(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -131,27 +131,27 @@ const WORDS = {
 };
 const SOURCES = [...palaver_devices_js_1.DEVICES, "screen"];
 const PANELS = ["chat", "devices"];
-class PalaverCall extends palaver_tile_js_1.ElementBase {
+class PalaverCall extends palaver_dom_js_1.ElementBase {
     static words = WORDS;
     static observedAttributes = [...palaver_devices_js_1.DEVICES, "token"];
-    view = palaver_visit_js_1.INITIAL_VIEW;
+    view = palaver_call_controller_js_1.INITIAL_VIEW;
     devices = new palaver_devices_js_1.Devices();
     #token = null;
-    #visit = null;
+    #controller = null;
     #hasJoined = false;
     #panel = null;
     #deviceError = "";
     #frame;
     #guests;
     #chat;
-    #choice;
+    #selectors;
     #tiles;
     #preview;
     #name;
     #controls;
     constructor() {
         super();
-        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = (0, palaver_preview_js_1.explainDevices)(this.#words, error, missing)));
+        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = (0, palaver_preview_js_1.explainDeviceError)(this.#words, error, missing)));
     }
     get token() {
         return this.#token;
@@ -161,16 +161,16 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         this.#applyToken(token);
     }
     get client() {
-        return this.#visit?.client ?? null;
+        return this.#controller?.client ?? null;
     }
     get call() {
-        return this.#visit?.call ?? null;
+        return this.#controller?.call ?? null;
     }
     get #words() {
         return this.constructor.words;
     }
     connectedCallback() {
-        (0, palaver_tile_js_1.upgradeProperty)(this, "token");
+        (0, palaver_dom_js_1.upgradeProperty)(this, "token");
         if (!this.#frame) {
             this.#build();
             if (this.hasAttribute("auto"))
@@ -197,27 +197,27 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         this.devices.emit("change", {});
     }
     async join() {
-        if (this.#visit)
+        if (this.#controller)
             return;
         const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
         const displayName = name ?? this.#name.value.trim();
         const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
         if (!url)
-            return this.#changed({ ...palaver_visit_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
+            return this.#onView({ ...palaver_call_controller_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new palaver_visit_js_1.CallController({ url, room, token, name: displayName }, this.devices));
-        visit.on("view", (view) => this.#changed(view));
-        await visit.join();
+        this.#controller = new palaver_call_controller_js_1.CallController({ url, room, token, name: displayName }, this.devices);
+        this.#controller.on("view", (view) => this.#onView(view));
+        await this.#controller.join();
     }
     async leave() {
-        await this.#visit?.leave();
+        await this.#controller?.leave();
     }
     async toggle(source) {
-        await this.#visit?.toggle(source);
+        await this.#controller?.toggle(source);
     }
     #applyToken(token) {
         if (token)
-            this.#visit?.setToken(token);
+            this.#controller?.setToken(token);
         this.#draw();
     }
     async #requestToken(name) {
@@ -228,13 +228,13 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         url.searchParams.set("name", name);
         return fetchToken(url);
     }
-    #changed(view) {
+    #onView(view) {
         const [before, { client, call }] = [this.view, this];
         this.#hasJoined ||= view.state === "joined";
         this.view = view.error?.reason === "token_expired" && !this.#hasJoined ? { ...view, error: this.#explainExpired(view.error) } : view;
         const { state, error, problem } = this.view;
         if (state === "closed")
-            [this.#visit, this.#panel] = [null, null];
+            [this.#controller, this.#panel] = [null, null];
         this.#draw();
         const dispatch = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
         if (state === "joined" && !["joined", "reconnecting"].includes(before.state))
@@ -252,13 +252,12 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
     }
     #build() {
         const words = this.#words;
-        const attempt = (work) => work?.catch((error) => this.call?.problem(error));
         this.#preview = Object.assign(new palaver_preview_js_1.PalaverPreview(), { devices: this.devices, words });
         this.#preview.setAttribute("part", "preview");
         this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
-        this.#name = (0, palaver_look_js_1.make)("input", "input");
+        this.#name = (0, palaver_dom_js_1.make)("input", "input");
         Object.assign(this.#name, { required: true, autocomplete: "name", value: (0, palaver_storage_js_1.load)(NAME_KEY) });
-        const form = (0, palaver_look_js_1.make)("form", "door", "", (0, palaver_look_js_1.make)("p", "title", words["ready"]), (0, palaver_look_js_1.make)("label", "label", words["name"], this.#name), textButton("join", words["join"], true));
+        const form = (0, palaver_dom_js_1.make)("form", "door", "", (0, palaver_dom_js_1.make)("p", "title", words["ready"]), (0, palaver_dom_js_1.make)("label", "label", words["name"], this.#name), textButton("join", words["join"], true));
         form.onsubmit = (event) => {
             event.preventDefault();
             if (!this.#name.disabled)
@@ -266,41 +265,41 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
             void this.join();
         };
         this.#guests = new GuestList(words, {
-            admit: (identity) => void attempt(this.#visit?.guests.admit(identity)),
-            dismiss: (identity) => this.#visit?.guests.dismiss(identity),
-            recall: () => this.#visit?.guests.recall(),
+            admit: (identity) => void this.#controller?.guests.admit(identity).catch((error) => this.call?.problem(error)),
+            dismiss: (identity) => this.#controller?.guests.dismiss(identity),
+            recall: () => this.#controller?.guests.recall(),
         });
         this.#chat = new ChatPanel(words, async (text) => {
-            await this.#visit?.chat.say(text).catch((error) => {
+            await this.#controller?.chat.say(text).catch((error) => {
                 this.call?.problem(error);
                 throw error;
             });
         });
-        this.#choice = new palaver_preview_js_1.DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
-        this.#tiles = (0, palaver_look_js_1.make)("div", "tiles");
+        this.#selectors = new palaver_preview_js_1.DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
+        this.#tiles = (0, palaver_dom_js_1.make)("div", "tiles");
         Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 });
-        const panel = (0, palaver_look_js_1.make)("section", "panel", "", this.#chat.element, (0, palaver_look_js_1.make)("div", "devices-panel", "", this.#choice.element));
+        const panel = (0, palaver_dom_js_1.make)("section", "panel", "", this.#chat.element, (0, palaver_dom_js_1.make)("div", "devices-panel", "", this.#selectors.element));
         panel.onkeydown = ({ key }) => {
             if (key === "Escape" && this.#panel)
                 this.#togglePanel(this.#panel);
         };
-        const controls = [...SOURCES, ...PANELS].map((name) => [name, (0, palaver_look_js_1.control)(name, words[name] ?? "")]);
+        const controls = [...SOURCES, ...PANELS].map((name) => [name, (0, palaver_dom_js_1.makeControl)(name, words[name] ?? "")]);
         this.#controls = Object.fromEntries(controls);
         for (const source of SOURCES)
             this.#controls[source].onclick = () => void this.toggle(source);
         for (const name of PANELS)
             this.#controls[name].onclick = () => this.#togglePanel(name);
-        const leave = (0, palaver_look_js_1.control)("leave", words["leave"] ?? "");
+        const leave = (0, palaver_dom_js_1.makeControl)("leave", words["leave"] ?? "");
         leave.onclick = () => void this.leave();
-        const bar = (0, palaver_look_js_1.make)("div", "controls", "", ...controls.map(([, button]) => button), leave);
+        const bar = (0, palaver_dom_js_1.make)("div", "controls", "", ...controls.map(([, button]) => button), leave);
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
-        const status = (0, palaver_look_js_1.make)("p", "status");
+        const status = (0, palaver_dom_js_1.make)("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = (0, palaver_look_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_look_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_look_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_look_js_1.make)("div", "lobby", "", form), status, bar);
+        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
-        for (const styles of [palaver_look_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
-            (0, palaver_look_js_1.adopt)(this.#frame, styles);
+        for (const styles of [palaver_dom_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
+            (0, palaver_dom_js_1.adopt)(this.#frame, styles);
         new ResizeObserver(([entry]) => this.#frame?.classList.toggle("narrow", (entry?.contentRect.width ?? 0) < NARROW_PX)).observe(this);
     }
     #togglePanel(panel) {
@@ -320,7 +319,7 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         const { state, recorded, guests, messages, options } = this.view;
         const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
         const token = this.#token ?? this.getAttribute("token") ?? "";
-        const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && (0, palaver_pass_js_1.isInvitation)(token)));
+        const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && (0, palaver_credentials_js_1.isInvitation)(token)));
         this.#name.parentElement.hidden = this.#name.disabled = !asksName;
         const isPreviewed = !isJoined && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
         if (!isPreviewed)
@@ -332,8 +331,8 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         this.#guests.element.hidden ||= !isJoined;
         this.#drawTiles();
         this.#chat.draw(messages, this.#panel === "chat");
-        this.#choice.draw(options);
-        const text = this.#status();
+        this.#selectors.draw(options);
+        const text = this.#statusText();
         if (this.#part("status").textContent !== text)
             this.#part("status").textContent = text;
         this.#drawControls();
@@ -350,12 +349,12 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         const next = element === this.#part("door") ? this.#part("controls") : this.#part("door").querySelector("button");
         queueMicrotask(() => next?.focus());
     }
-    #status() {
+    #statusText() {
         const { state, error, problem, participants, you } = this.view;
         const isInPreview = problem?.reason === "no_device" && !you;
         const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
         if (!failure)
-            return (0, palaver_preview_js_1.fill)(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
+            return (0, palaver_dom_js_1.fill)(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
         if (failure.reason === "no_device" && this.#deviceError)
             return this.#deviceError;
         if (failure.reason === "token_expired" && !this.#hasJoined)
@@ -363,27 +362,27 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         if (state !== "waiting")
             return words[failure.reason ?? ""] ?? failure.message;
         const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
-        return (0, palaver_preview_js_1.fill)(word, { reason: failure.message, time: formatTime(Number(failure.data?.opensAt) * 1000) });
+        return (0, palaver_dom_js_1.fill)(word, { reason: failure.message, time: formatTime(Number(failure.data?.opensAt) * 1000) });
     }
     #drawControls() {
         const { you } = this.view;
         const words = this.#words;
         for (const source of SOURCES) {
             const [button, isOn, name = ""] = [this.#controls[source], you?.on[source] ?? false, words[source]];
-            button.hidden = !this.#visit?.maySend(source) || (source === "screen" && !(0, palaver_sending_js_1.canShareScreen)());
+            button.hidden = !this.#controller?.maySend(source) || (source === "screen" && !(0, palaver_device_publisher_js_1.canShareScreen)());
             button.setAttribute("aria-pressed", String(isOn));
             if (source === "screen")
-                (0, palaver_look_js_1.relabel)(button, (isOn && words["sharing"]) || name);
+                (0, palaver_dom_js_1.setCaption)(button, (isOn && words["sharing"]) || name);
             else
-                (0, palaver_look_js_1.relabel)(button, isOn ? name : (0, palaver_preview_js_1.fill)(words["off"], { name }));
+                (0, palaver_dom_js_1.setCaption)(button, isOn ? name : (0, palaver_dom_js_1.fill)(words["off"], { name }));
         }
         const { unread } = this.#chat;
         const { chat, devices } = this.#controls;
         chat.hidden = !you || this.getAttribute("chat") === "off";
-        devices.hidden = !you || this.#choice.element.hidden;
+        devices.hidden = !you || this.#selectors.element.hidden;
         const { chat: name = "" } = words;
-        chat.setAttribute("aria-label", unread ? (0, palaver_preview_js_1.fill)(words["unread"], { name, count: String(unread) }) : name);
-        const mark = chat.querySelector("[part=unread]") ?? chat.appendChild((0, palaver_look_js_1.make)("span", "unread"));
+        chat.setAttribute("aria-label", unread ? (0, palaver_dom_js_1.fill)(words["unread"], { name, count: String(unread) }) : name);
+        const mark = chat.querySelector("[part=unread]") ?? chat.appendChild((0, palaver_dom_js_1.make)("span", "unread"));
         Object.assign(mark, { hidden: !unread, textContent: unread > 99 ? "99+" : String(unread) });
         for (const name of PANELS) {
             const isOpen = this.#panel === name && !this.#controls[name].hidden;
@@ -414,7 +413,7 @@ class GuestList {
     words;
     actions;
     element;
-    #list = (0, palaver_look_js_1.make)("ul", "waiting");
+    #list = (0, palaver_dom_js_1.make)("ul", "waiting");
     #recall;
     constructor(words, actions) {
         this.words = words;
@@ -425,7 +424,7 @@ class GuestList {
             this.#recall.hidden = true;
             actions.recall();
         };
-        this.element = (0, palaver_look_js_1.make)("div", "guests", "", this.#list, this.#recall);
+        this.element = (0, palaver_dom_js_1.make)("div", "guests", "", this.#list, this.#recall);
         this.#list.setAttribute("aria-live", "polite");
     }
     draw(guests) {
@@ -439,21 +438,21 @@ class GuestList {
             };
             return button;
         };
-        reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_look_js_1.make)("li", "guest", "", (0, palaver_look_js_1.make)("span", "who", (0, palaver_preview_js_1.fill)(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
+        reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_dom_js_1.make)("li", "guest", "", (0, palaver_dom_js_1.make)("span", "who", (0, palaver_dom_js_1.fill)(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
         this.element.hidden = guests.length === 0 && this.#recall.hidden;
     }
 }
 class ChatPanel {
     element;
     unread = 0;
-    #list = (0, palaver_look_js_1.make)("ol", "list");
-    #log = (0, palaver_look_js_1.make)("div", "messages", "", this.#list);
-    #input = (0, palaver_look_js_1.make)("input", "input");
+    #list = (0, palaver_dom_js_1.make)("ol", "list");
+    #log = (0, palaver_dom_js_1.make)("div", "messages", "", this.#list);
+    #input = (0, palaver_dom_js_1.make)("input", "input");
     #drawn = [];
     #lastRead = "";
     constructor(words, say) {
         Object.assign(this.#input, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
-        const form = (0, palaver_look_js_1.make)("form", "say", "", this.#input, textButton("send", words["send"], true));
+        const form = (0, palaver_dom_js_1.make)("form", "say", "", this.#input, textButton("send", words["send"], true));
         form.onsubmit = async (event) => {
             event.preventDefault();
             const text = this.#input.value.trim();
@@ -462,7 +461,7 @@ class ChatPanel {
             this.#input.value = "";
             await say(text).catch(() => (this.#input.value ||= text));
         };
-        this.element = (0, palaver_look_js_1.make)("div", "chat-panel", "", this.#log, form);
+        this.element = (0, palaver_dom_js_1.make)("div", "chat-panel", "", this.#log, form);
         Object.assign(this.#log, { role: "log", ariaLabel: words["chat"], tabIndex: 0 });
     }
     focus() {
@@ -492,13 +491,13 @@ function messageElement({ name, text, at, isYou }, isSameAuthor) {
     const content = text.split(palaver_chat_js_1.LINK).map((piece, n) => {
         if (n % 2 === 0)
             return new Text(piece);
-        return Object.assign((0, palaver_look_js_1.make)("a", "link", piece), { href: piece, target: "_blank", rel: "noopener noreferrer" });
+        return Object.assign((0, palaver_dom_js_1.make)("a", "link", piece), { href: piece, target: "_blank", rel: "noopener noreferrer" });
     });
-    const author = (0, palaver_look_js_1.make)("span", "author", `${isYou ? "" : `${name} · `}${formatTime(at)}`);
+    const author = (0, palaver_dom_js_1.make)("span", "author", `${isYou ? "" : `${name} · `}${formatTime(at)}`);
     author.hidden = isSameAuthor;
-    return (0, palaver_look_js_1.make)("li", isYou ? "message own" : "message", "", author, (0, palaver_look_js_1.make)("p", "text", "", ...content));
+    return (0, palaver_dom_js_1.make)("li", isYou ? "message own" : "message", "", author, (0, palaver_dom_js_1.make)("p", "text", "", ...content));
 }
-const textButton = (part, text = "", isPrimary = false) => Object.assign((0, palaver_look_js_1.make)("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
+const textButton = (part, text = "", isPrimary = false) => Object.assign((0, palaver_dom_js_1.make)("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
 function reconcile(list, items, make, update) {
     const old = new Map([...list.children].map((element) => [element.id, element]));
     for (const item of items) {
@@ -534,4 +533,4 @@ async function fetchToken(url) {
         return text;
     throw new Error(`${address} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(text.slice(0, 40))}`);
 }
-globalThis.customElements?.get("palaver-call") ?? globalThis.customElements?.define("palaver-call", PalaverCall);
+(0, palaver_dom_js_1.defineElement)("palaver-call", PalaverCall);

@@ -11,7 +11,7 @@ export interface Socket {
 }
 /** The browser's `WebSocket`, or a class with the same interface. */
 export type SocketClass = new (url: string, protocols: string[]) => Socket;
-export interface Opened {
+export interface OpenSocket {
     url: string;
     socket: Socket;
 }
@@ -21,4 +21,4 @@ export interface Opened {
  *
  * `urls` must not be empty. The caller must set the listeners of the socket at once.
  */
-export declare function openFirst(urls: Iterator<string, unknown>, race: AbortController, Socket?: SocketClass): Promise<Opened>;
+export declare function openFirst(urls: Iterator<string, unknown>, race: AbortController, Socket?: SocketClass): Promise<OpenSocket>;

@@ -1,29 +1,38 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.MediaNodeCall = void 0;
+exports.LayerRequester = exports.MediaNodeCall = void 0;
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const palaver_layers_js_1 = require("./palaver-layers.js");
-const palaver_preference_js_1 = require("./palaver-preference.js");
-const palaver_viewing_js_1 = require("./palaver-viewing.js");
+const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
+const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const callCounts = new WeakMap();
 const MAX_RECEIVED = 32;
 const BLOCKED_MS = 12_000;
 const SHARPNESS = { screen: 1.5 };
-const trackOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
+const SETTLE_MS = 200;
+const HIDDEN_MS = 2000;
+const SIZE_STEP = 64;
+const originOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
+function subtract(items, removed) {
+    const rest = [...items];
+    for (const item of removed)
+        if (rest.includes(item))
+            rest.splice(rest.indexOf(item), 1);
+    return rest;
+}
 function* sectionsFor(pc, locals) {
     const sections = pc.getTransceivers();
     const free = sections.filter(({ sender }) => !(0, palaver_call_js_1.assignedTrack)(sender));
     for (const local of locals) {
-        const sendEncodings = (0, palaver_layers_js_1.encodingsOf)(local.source, local.track);
+        const sendEncodings = (0, palaver_simulcast_js_1.encodingsOf)(local.source, local.track);
         let transceiver = sections.find(({ sender }) => (0, palaver_call_js_1.assignedTrack)(sender) === local.track);
         if (!transceiver) {
-            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && (0, palaver_layers_js_1.canReuse)(sender, sendEncodings));
+            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && (0, palaver_simulcast_js_1.canReuse)(sender, sendEncodings));
             if (transceiver) {
                 free.splice(free.indexOf(transceiver), 1);
                 void (0, palaver_call_js_1.assignTrack)(transceiver.sender, local.track);
-                void (0, palaver_layers_js_1.setEncodings)(transceiver.sender, sendEncodings);
+                void (0, palaver_simulcast_js_1.setEncodings)(transceiver.sender, sendEncodings);
             }
         }
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
@@ -38,9 +47,9 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #send = null;
     #recv = [];
     #consumers = new Map();
-    #consuming = false;
+    #isConsuming = false;
     #publishing = Promise.resolve();
-    #layers = new palaver_layers_js_1.SentLayers(this.client);
+    #simulcast = new palaver_simulcast_js_1.SimulcastState(this.client);
     #blockedTimer;
     constructor(client) {
         super(client);
@@ -60,14 +69,14 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
             producerAdded: () => this.#consume(),
-            producerClosed: ({ id }) => (this.#drop(id), this.closedByOther(id)),
-            consumerClosed: ({ producer }) => this.#drop(producer),
+            producerClosed: ({ id }) => (this.#dropConsumer(id), this.closedByOther(id)),
+            consumerClosed: ({ producer }) => this.#dropConsumer(producer),
             producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
-            producerLayers: ({ id }) => this.#consumers.get(id)?.video?.preference.repeat(),
+            producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
             consumerLayers: ({ id, spatial, reason }) => {
                 const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
                 if (consumer)
-                    this.emit("layers", { ...trackOf(consumer.producer), spatial, reason: reason ?? "asked" });
+                    this.emit("layers", { ...originOf(consumer.producer), spatial, reason: reason ?? "asked" });
             },
             transportState: ({ transport, state }) => {
                 const lost = this.#transports.find(({ name }) => name === transport);
@@ -89,12 +98,12 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         await super.replace(source, track);
         const local = this.local.get(source);
         if (local)
-            await this.#enlarge(local);
+            await this.#raiseResolution(local);
     }
-    async #enlarge(local) {
+    async #raiseResolution(local) {
         const sender = this.#senderOf(local.track);
         if (local.producer && sender)
-            await this.#layers.enlarge(local, sender);
+            await this.#simulcast.raiseResolution(local, sender);
     }
     #senderOf(track) {
         return this.#send?.pc.getSenders().find((sender) => (0, palaver_call_js_1.assignedTrack)(sender) === track);
@@ -116,7 +125,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (this.connections.some(({ connectionState }) => connectionState === "failed"))
             return this.#restart(false);
         await Promise.all(this.#transports.map(async (transport) => {
-            if (await transport.isCut(this.isSilent))
+            if (await transport.isPathLost(this.isSilent))
                 this.#restartIce(transport);
         }));
     }
@@ -132,14 +141,14 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
         if (isDone || epoch !== this.#epoch || this.closed)
             return;
-        const send = (this.#send ??= this.#createTransport(this.#nameOf("send")));
+        const send = (this.#send ??= this.#createTransport(this.#uniqueName("send")));
         const parts = [...sectionsFor(send.pc, unannounced)];
         const { sdp } = await send.offer({ direction: "send" });
         if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
         this.#startBlockedTimer();
-        this.#layers.readAnswer(sdp);
+        this.#simulcast.readAnswer(sdp);
         for (const { local, transceiver } of parts) {
             if (epoch !== this.#epoch)
                 return;
@@ -147,7 +156,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 continue;
             const { sender, mid } = transceiver;
             try {
-                await this.produce(local, { transport: send.name, mid, encodings: this.#layers.describe(local, sender) });
+                await this.produce(local, { transport: send.name, mid, encodings: this.#simulcast.encodingsToAnnounce(local, sender) });
             }
             catch (error) {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused && error.retry === "never"))
@@ -157,7 +166,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             }
         }
         for (const local of this.local.values())
-            void this.#enlarge(local);
+            void this.#raiseResolution(local);
     }
     #withStereoScreen({ pc }, answer) {
         const track = this.local.get("screenAudio")?.track;
@@ -168,9 +177,9 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const local = this.localOf(producer);
         const sender = local && this.#senderOf(local.track);
         if (sender)
-            (0, palaver_layers_js_1.sendUpTo)(sender, Math.max(...layers));
+            (0, palaver_simulcast_js_1.sendUpTo)(sender, Math.max(...layers));
     }
-    #nameOf(prefix) {
+    #uniqueName(prefix) {
         return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
     }
     #createTransport(name) {
@@ -229,7 +238,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (fresh)
             for (const local of this.local.values())
                 local.producer = "";
-        const send = this.#send && this.#replacement(this.#send);
+        const send = this.#send && this.#createReplacement(this.#send);
         if (this.#transports.length > 0)
             this.#reset(fresh);
         this.#send = send;
@@ -238,7 +247,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         void this.#consume();
         void this.publish({});
     }
-    #replacement(old) {
+    #createReplacement(old) {
         const transport = this.#createTransport(old.name);
         transport.generation = old.generation;
         const tracks = old.pc.getTransceivers().map(({ sender, receiver }) => ({ track: (0, palaver_call_js_1.assignedTrack)(sender) ?? receiver.track.kind, sendEncodings: sender.getParameters().encodings }));
@@ -251,9 +260,9 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     }
     #reset(fresh) {
         this.#epoch++;
-        this.#consuming = false;
+        this.#isConsuming = false;
         for (const [producer, { id, recv }] of [...this.#consumers]) {
-            this.#drop(producer);
+            this.#dropConsumer(producer);
             if (recv && !fresh)
                 this.client.call("closeConsumer", { id }).catch(() => { });
         }
@@ -262,9 +271,9 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
     }
     async #consume() {
-        if (this.#consuming || this.closed)
+        if (this.#isConsuming || this.closed)
             return;
-        this.#consuming = true;
+        this.#isConsuming = true;
         const epoch = this.#epoch;
         try {
             for (;;) {
@@ -284,37 +293,36 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             this.#onError(error, epoch);
         }
         if (epoch === this.#epoch)
-            this.#consuming = false;
+            this.#isConsuming = false;
     }
     #unsubscribed() {
         return [...this.client.producers.values()].filter(({ id, kind, label }) => kind !== "data" && label !== palaver_call_js_1.P2P && !this.#consumers.has(id));
     }
-    #load(recv) {
+    #subscriptionCount(recv) {
         return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
     }
     #freeSections({ pc }) {
         const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
         const sections = pc.getTransceivers().filter(({ direction }) => direction === "recvonly").map(({ receiver }) => receiver.track.kind);
-        return sections.filter((kind) => !used.includes(kind) || !used.splice(used.indexOf(kind), 1));
+        return subtract(sections, used);
     }
-    #receiver() {
-        const free = this.#recv.find((recv) => this.#load(recv) < MAX_RECEIVED);
+    #receivingTransport() {
+        const free = this.#recv.find((recv) => this.#subscriptionCount(recv) < MAX_RECEIVED);
         if (free)
             return free;
-        const next = this.#createTransport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
+        const next = this.#createTransport(this.#uniqueName(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
         this.#recv.push(next);
         return next;
     }
     async #subscribe(wanted, epoch) {
-        const recv = this.#receiver();
-        const free = this.#freeSections(recv);
-        const items = wanted.slice(0, MAX_RECEIVED - this.#load(recv)).map((producer) => {
-            const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, live: false };
+        const recv = this.#receivingTransport();
+        const producers = wanted.slice(0, MAX_RECEIVED - this.#subscriptionCount(recv));
+        const missing = subtract(producers.map(({ kind }) => kind), this.#freeSections(recv));
+        const items = producers.map((producer) => {
+            const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
             return { id: consumer.id, producer: producer.id, transport: recv.name };
         });
-        const kinds = items.map(({ producer }) => this.#consumers.get(producer)?.producer.kind ?? "");
-        const missing = kinds.filter((kind) => !free.includes(kind) || !free.splice(free.indexOf(kind), 1));
         for (const kind of missing)
             recv.pc.addTransceiver(kind, { direction: "recvonly" });
         const [reply, offered] = await Promise.all([
@@ -323,7 +331,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (epoch !== this.#epoch)
             return;
         const mids = new Map(Object.entries(offered));
-        let sections = 0;
+        let needsOffer = false;
         const results = "items" in reply ? reply.items : [];
         for (const [index, result] of results.entries()) {
             if (result.error)
@@ -332,10 +340,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 mids.set(result.id, result.mid);
             else if (!mids.has(result.id)) {
                 recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
-                sections++;
+                needsOffer = true;
             }
         }
-        if (sections > 0) {
+        if (needsOffer) {
             const consumers = await this.#offerToReceive(recv, epoch);
             if (epoch !== this.#epoch)
                 return;
@@ -349,15 +357,15 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             const transceiver = recv.pc.getTransceivers().find((transceiver) => transceiver.mid !== null && transceiver.mid === mid);
             if (!consumer || !transceiver)
                 continue;
-            consumer.live = true;
+            consumer.isEmitted = true;
             ids.push(consumer.id);
             const { track } = transceiver.receiver;
-            this.emit("track", { ...trackOf(consumer.producer), track });
+            this.emit("track", { ...originOf(consumer.producer), track });
             if (track.kind === "audio")
                 continue;
-            const preference = new palaver_preference_js_1.LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
-            consumer.video = { preference, track };
-            (0, palaver_viewing_js_1.watchSize)(track, (size) => preference.setSize(size));
+            const requester = new LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
+            consumer.video = { requester, track };
+            (0, palaver_viewer_js_1.watchSize)(track, (size) => requester.setSize(size));
         }
         if (ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
@@ -377,13 +385,58 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (error.data?.reason !== "not_found")
             this.problem(new palaver_errors_js_1.RequestRefused("createConsumer", error));
     }
-    #drop(id) {
+    #dropConsumer(id) {
         const consumer = this.#consumers.get(id);
         this.#consumers.delete(id);
         if (consumer?.video)
-            (consumer.video.preference.end(), (0, palaver_viewing_js_1.unwatchSize)(consumer.video.track));
-        if (consumer?.live)
-            this.emit("trackEnded", trackOf(consumer.producer));
+            (consumer.video.requester.end(), (0, palaver_viewer_js_1.unwatchSize)(consumer.video.track));
+        if (consumer?.isEmitted)
+            this.emit("trackEnded", originOf(consumer.producer));
     }
 }
 exports.MediaNodeCall = MediaNodeCall;
+class LayerRequester {
+    client;
+    id;
+    sharpness;
+    #requested = null;
+    #isPaused = false;
+    #timer;
+    constructor(client, id, sharpness = 1) {
+        this.client = client;
+        this.id = id;
+        this.sharpness = sharpness;
+    }
+    setSize(size) {
+        clearTimeout(this.#timer);
+        const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
+        this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);
+    }
+    repeat() {
+        if (this.#requested)
+            this.#sendRequest();
+    }
+    end() {
+        clearTimeout(this.#timer);
+    }
+    #apply(size) {
+        if (size) {
+            const [width = 1, height = 1] = [size.width, size.height].map((side) => SIZE_STEP * Math.ceil((side * this.sharpness) / SIZE_STEP));
+            const isNew = width !== this.#requested?.width || height !== this.#requested.height;
+            this.#requested = { width, height };
+            if (isNew)
+                this.#sendRequest();
+        }
+        if (this.#isPaused === !size)
+            return;
+        this.#isPaused = !size;
+        this.#call(size ? "resumeConsumer" : "pauseConsumer", {});
+    }
+    #sendRequest() {
+        this.#call("preferredLayers", { ...this.#requested });
+    }
+    #call(method, params) {
+        this.client.call(method, { id: this.id, ...params }).catch(() => { });
+    }
+}
+exports.LayerRequester = LayerRequester;

@@ -4,36 +4,58 @@ exports.PeerToPeerCall = void 0;
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const palaver_sections_js_1 = require("./palaver-sections.js");
 const generations = new WeakMap();
 const RESTART_MS = 60_000;
 const ANSWERER_DELAY_MS = 5000;
-const certificateOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
+const fingerprintOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
+const SECTIONS = { audio: ["microphone", "screenAudio"], video: ["camera", "screen"] };
+const CONTENT_LABELS = ["main", "slides"];
+const SCREEN_AUDIO = 1;
+const kindOf = (source) => (SECTIONS["audio"]?.includes(source) ? "audio" : "video");
+const isScreen = (source) => source === "screen" || source === "screenAudio";
+function transceiversBySource(transceivers) {
+    const sections = new Map();
+    for (const transceiver of transceivers) {
+        if (transceiver.direction === "stopped")
+            continue;
+        const source = SECTIONS[transceiver.receiver.track.kind]?.find((source) => !sections.has(source));
+        if (source)
+            sections.set(source, transceiver);
+    }
+    return sections;
+}
+function withContentLabels(sdp) {
+    const count = {};
+    return sdp.replace(/^m=(\w+) .*\r?\n(?:[ic]=.*\r?\n)*/gm, (header, kind) => {
+        const content = CONTENT_LABELS[(count[kind] = (count[kind] ?? -1) + 1)];
+        return content ? `${header}a=content:${content}\r\n` : header;
+    });
+}
 class PeerConnection extends palaver_call_js_1.Transport {
-    offerer;
+    isOfferer;
     failures = 0;
     tracks = new Map();
     emitted = new Set();
     supportsScreens = false;
     deliveredGeneration = 0;
-    #certificate = "";
-    constructor(client, peer, offerer) {
-        super(client, palaver_call_js_1.P2P, peer, (section) => section === palaver_sections_js_1.SCREEN_AUDIO);
-        this.offerer = offerer;
+    #fingerprint = "";
+    constructor(client, peer, isOfferer) {
+        super(client, palaver_call_js_1.P2P, peer, (section) => section === SCREEN_AUDIO);
+        this.isOfferer = isOfferer;
     }
     get sdp() {
-        return (0, palaver_sections_js_1.labelled)(super.sdp);
+        return withContentLabels(super.sdp);
     }
     accept(description) {
-        this.supportsScreens = (0, palaver_sections_js_1.isLabelled)(description.sdp ?? "");
-        this.#certificate = certificateOf(description.sdp ?? "");
+        this.supportsScreens = /^a=content:main/m.test(description.sdp ?? "");
+        this.#fingerprint = fingerprintOf(description.sdp ?? "");
         return super.accept(description);
     }
     answer() {
-        return this.whileOpen(this.pc.createAnswer().then((answer) => this.describe(answer)));
+        return this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
     }
     isReplacedBy(sdp) {
-        return this.#certificate !== "" && this.#certificate !== certificateOf(sdp);
+        return this.#fingerprint !== "" && this.#fingerprint !== fingerprintOf(sdp);
     }
 }
 class PeerToPeerCall extends palaver_call_js_1.Call {
@@ -93,7 +115,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             }
         }
         for (const [peer, connection] of this.#connections) {
-            this.#attach(connection);
+            this.#assignTracks(connection);
             void this.#enqueue(peer, palaver_call_js_1.P2P, () => this.#addMissingSections(peer, connection));
         }
     }
@@ -105,7 +127,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     async restoreMedia() {
         await Promise.all([...this.#connections].map(async ([peer, connection]) => {
             const { generation } = connection;
-            if (!(await connection.isCut(this.isSilent)))
+            if (!(await connection.isPathLost(this.isSilent)))
                 return;
             await this.#enqueue(peer, palaver_call_js_1.P2P, async () => {
                 if (connection.generation !== generation)
@@ -145,17 +167,17 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         this.#queues.set(peer, done);
         await done;
     }
-    #connect(peer, offerer) {
-        const connection = new PeerConnection(this.client, peer, offerer);
+    #connect(peer, isOfferer) {
+        const connection = new PeerConnection(this.client, peer, isOfferer);
         connection.generation = generations.get(this.client)?.get(peer) ?? 0;
         this.#connections.set(peer, connection);
-        if (offerer) {
+        if (isOfferer) {
             for (const kind of ["audio", "video"])
                 connection.pc.addTransceiver(kind, { direction: "sendrecv" });
-            this.#attach(connection);
+            this.#assignTracks(connection);
         }
         connection.pc.ontrack = ({ track, transceiver }) => {
-            const negotiated = (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
+            const negotiated = transceiversBySource(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
             const assigned = [...negotiated].find(([, section]) => section === transceiver)?.[0];
             const source = connection.supportsScreens && assigned ? assigned : track.kind === "audio" ? "microphone" : "camera";
             connection.tracks.set(source, track);
@@ -167,12 +189,12 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             this.emit("connection", { peer, state });
             if (state === "connected")
                 connection.failures = 0;
-            if (state === "disconnected" && connection.offerer && this.client.state === "joined")
+            if (state === "disconnected" && connection.isOfferer && this.client.state === "joined")
                 void this.restoreMedia();
             if (state !== "failed")
                 return;
-            const isFailed = () => connection.offerer || connection.pc.connectionState === "failed";
-            const delayMs = (0, palaver_call_js_1.retryMs)(connection.failures++) + (connection.offerer ? 0 : ANSWERER_DELAY_MS);
+            const isFailed = () => connection.isOfferer || connection.pc.connectionState === "failed";
+            const delayMs = (0, palaver_call_js_1.retryMs)(connection.failures++) + (connection.isOfferer ? 0 : ANSWERER_DELAY_MS);
             setTimeout(() => this.#enqueue(peer, palaver_call_js_1.P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
         };
         return connection;
@@ -195,11 +217,11 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         else
             byPeer.delete(peer);
     }
-    #reconnect(peer, offerer) {
+    #reconnect(peer, isOfferer) {
         this.#disconnect(peer);
-        return this.#connect(peer, offerer);
+        return this.#connect(peer, isOfferer);
     }
-    #maySend(peer, source) {
+    #shouldPlay(peer, source) {
         const participant = this.client.peers.get(peer);
         if (!participant || participant.role === "observer")
             return false;
@@ -211,55 +233,57 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     }
     #emitTracks(peer) {
         const connection = this.#connections.get(peer);
+        if (!connection)
+            return;
         const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer);
-        for (const [source, track] of connection?.tracks ?? []) {
-            track.enabled = this.#maySend(peer, source);
+        for (const [source, track] of connection.tracks) {
+            track.enabled = this.#shouldPlay(peer, source);
             const isSent = source === "microphone" || source === "camera" || producers.some((producer) => producer.source === source);
-            if (isSent === connection?.emitted.has(source))
+            if (isSent === connection.emitted.has(source))
                 continue;
             if (isSent) {
-                connection?.emitted.add(source);
+                connection.emitted.add(source);
                 this.emit("track", { peer, source, kind: track.kind, producer: null, track });
             }
             else {
-                connection?.emitted.delete(source);
+                connection.emitted.delete(source);
                 this.emit("trackEnded", { peer, source, producer: null });
             }
         }
     }
-    #attach(connection) {
+    #assignTracks(connection) {
         const sending = (source) => {
             const local = this.local.get(source);
             return local?.producer && !local.muted && !local.held ? local.track : null;
         };
         const streams = (this.#streams ??= { person: new MediaStream(), screen: new MediaStream() });
-        for (const [source, transceiver] of (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers())) {
+        for (const [source, transceiver] of transceiversBySource(connection.pc.getTransceivers())) {
             transceiver.direction = "sendrecv";
-            transceiver.sender.setStreams?.(streams[(0, palaver_sections_js_1.isOfScreen)(source) ? "screen" : "person"]);
+            transceiver.sender.setStreams?.(streams[isScreen(source) ? "screen" : "person"]);
             const track = (source === "camera" && !connection.supportsScreens && sending("screen")) || sending(source);
             void (0, palaver_call_js_1.assignTrack)(transceiver.sender, track).catch(() => { });
         }
     }
     mutedChanged() {
         for (const connection of this.#connections.values())
-            this.#attach(connection);
+            this.#assignTracks(connection);
     }
     async #addMissingSections(peer, connection) {
         if (!connection.supportsScreens || connection.pc.signalingState !== "stable")
             return;
-        const sections = (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers());
+        const sections = transceiversBySource(connection.pc.getTransceivers());
         const missing = [...this.local.keys()].filter((source) => !sections.has(source));
         if (missing.length === 0)
             return;
         for (const source of missing)
-            connection.pc.addTransceiver((0, palaver_sections_js_1.kindOf)(source), { direction: "sendrecv" });
-        this.#attach(connection);
+            connection.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
+        this.#assignTracks(connection);
         await this.#offer(peer, connection);
     }
     async #offer(peer, connection) {
         if (this.#connections.get(peer) !== connection || connection.pc.signalingState !== "stable")
             return;
-        connection.offerer = true;
+        connection.isOfferer = true;
         try {
             await connection.offer({ direction: palaver_call_js_1.P2P }, { iceRestart: connection.isAnswered && connection.pc.connectionState !== "connected" });
             connection.deliveredGeneration = connection.generation;
@@ -267,7 +291,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         catch (error) {
             if (!(error instanceof palaver_errors_js_1.RequestRefused))
                 throw error;
-            connection.offerer = false;
+            connection.isOfferer = false;
             await this.#recoverOffer(peer, connection, error);
         }
     }
@@ -296,14 +320,14 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         if (connection.isReplacedBy(sdp))
             connection = this.#reconnect(peer, false);
         connection.hold();
-        connection.refresh();
+        connection.updateIceServers();
         await connection.accept({ type: "offer", sdp });
         for (const transceiver of connection.pc.getTransceivers())
             if (transceiver.mid === null)
                 transceiver.stop();
         connection.generation = generation;
-        connection.offerer = false;
-        this.#attach(connection);
+        connection.isOfferer = false;
+        this.#assignTracks(connection);
         (0, palaver_audio_js_1.preferRedundancy)(connection.pc);
         await connection.answer();
         const answer = this.client.call("sdpAnswer", { ...connection.address, sdp: connection.sdp, generation });

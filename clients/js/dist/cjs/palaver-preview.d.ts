@@ -1,17 +1,15 @@
 /** `<palaver-preview>`: preview of your camera and microphone before a call, with a choice of devices. */
 import { Devices, type Device, type DeviceKind, type DeviceOptions } from "./palaver-devices.js";
-import { ElementBase } from "./palaver-tile.js";
-/** Style sheet for `<palaver-preview>` and `DeviceChoice`. */
+import { ElementBase } from "./palaver-dom.js";
+/** Style sheet for `<palaver-preview>` and `DeviceSelectors`. */
 export declare const PREVIEW_STYLES: CSSStyleSheet | null;
 declare const WORDS: Record<string, string>;
-/** Replace each `{name}` placeholder in a text with its value. */
-export declare const fill: (text: string | undefined, values: Record<string, string>) => string;
 /** Return a message for the user that explains a `getUserMedia` error and how to fix the cause. */
-export declare function explainDevices(words: typeof WORDS, { name, message }: Error, missing: readonly Device[]): string;
+export declare function explainDeviceError(words: typeof WORDS, { name, message }: Error, missing: readonly Device[]): string;
 /** Reopen an open microphone or camera whenever the user chooses another device. Return a function that removes the listener. */
-export declare const followChoice: (devices: Devices) => (() => void);
+export declare const reopenWhenChosen: (devices: Devices) => (() => void);
 /** Selection lists for microphone, camera and speaker. Empty lists are hidden. */
-export declare class DeviceChoice {
+export declare class DeviceSelectors {
     #private;
     readonly element: HTMLElement;
     constructor(words: typeof WORDS, choose: (kind: DeviceKind, id: string) => void);

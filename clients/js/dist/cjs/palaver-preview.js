@@ -1,13 +1,11 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.PalaverPreview = exports.DeviceChoice = exports.followChoice = exports.fill = exports.PREVIEW_STYLES = void 0;
-exports.explainDevices = explainDevices;
+exports.PalaverPreview = exports.DeviceSelectors = exports.reopenWhenChosen = exports.PREVIEW_STYLES = void 0;
+exports.explainDeviceError = explainDeviceError;
+const palaver_audio_level_js_1 = require("./palaver-audio-level.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
-const palaver_look_js_1 = require("./palaver-look.js");
-const palaver_tile_js_1 = require("./palaver-tile.js");
-const palaver_voice_js_1 = require("./palaver-voice.js");
-const KINDS = [...palaver_devices_js_1.DEVICES, "speaker"];
-exports.PREVIEW_STYLES = (0, palaver_look_js_1.sheet)(`
+const palaver_dom_js_1 = require("./palaver-dom.js");
+exports.PREVIEW_STYLES = (0, palaver_dom_js_1.styleSheet)(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center; gap: 0.75rem;
@@ -54,53 +52,51 @@ const WORDS = {
 const ERROR_KEYS = {
     NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };
-const fill = (text = "", values) => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
-exports.fill = fill;
-function explainDevices(words, { name, message }, missing) {
+function explainDeviceError(words, { name, message }, missing) {
     const [first = "", second] = missing.map((device) => words[device]?.toLocaleLowerCase());
-    const devices = second ? (0, exports.fill)(words["both"], { first, second }) : first;
+    const devices = second ? (0, palaver_dom_js_1.fill)(words["both"], { first, second }) : first;
     const key = navigator.mediaDevices ? ERROR_KEYS[name] : "insecure";
-    return key ? (0, exports.fill)(words[key], { devices }) : message;
+    return key ? (0, palaver_dom_js_1.fill)(words[key], { devices }) : message;
 }
-const followChoice = (devices) => devices.on("chosen", ({ source }) => {
+const reopenWhenChosen = (devices) => devices.on("chosen", ({ source }) => {
     if (!devices.tracks[source])
         return;
     devices.close([source]);
     void devices.open([source]);
 });
-exports.followChoice = followChoice;
-class DeviceChoice {
+exports.reopenWhenChosen = reopenWhenChosen;
+class DeviceSelectors {
     element;
     #lists;
     #drawn;
     constructor(words, choose) {
-        const lists = KINDS.map((kind) => {
-            const list = (0, palaver_look_js_1.make)("select", "select");
+        const lists = palaver_devices_js_1.DEVICE_KINDS.map((kind) => {
+            const list = (0, palaver_dom_js_1.make)("select", "select");
             list.onchange = () => choose(kind, list.value);
             return [kind, list];
         });
         this.#lists = Object.fromEntries(lists);
-        this.element = (0, palaver_look_js_1.make)("div", "choices", "", ...lists.map(([kind, list]) => (0, palaver_look_js_1.make)("label", "choice", words[kind], list)));
+        this.element = (0, palaver_dom_js_1.make)("div", "choices", "", ...lists.map(([kind, list]) => (0, palaver_dom_js_1.make)("label", "choice", words[kind], list)));
         this.element.className = "palaver-choices";
     }
     draw(options) {
         if (options === this.#drawn)
             return;
         this.#drawn = options;
-        for (const kind of KINDS) {
+        for (const kind of palaver_devices_js_1.DEVICE_KINDS) {
             const list = this.#lists[kind];
             list.replaceChildren(...options[kind].map(({ id, label, isChosen }) => new Option(label, id, isChosen, isChosen)));
             list.parentElement.hidden = options[kind].length === 0;
         }
-        this.element.hidden = KINDS.every((kind) => options[kind].length === 0);
+        this.element.hidden = palaver_devices_js_1.DEVICE_KINDS.every((kind) => options[kind].length === 0);
     }
 }
-exports.DeviceChoice = DeviceChoice;
-class PalaverPreview extends palaver_tile_js_1.ElementBase {
+exports.DeviceSelectors = DeviceSelectors;
+class PalaverPreview extends palaver_dom_js_1.ElementBase {
     static words = WORDS;
     words = this.constructor.words;
     #devices;
-    #choice;
+    #selectors;
     #video;
     #hint;
     #startButton;
@@ -121,11 +117,11 @@ class PalaverPreview extends palaver_tile_js_1.ElementBase {
             this.#start();
     }
     connectedCallback() {
-        (0, palaver_tile_js_1.upgradeProperty)(this, "devices");
-        if (!this.#choice)
+        (0, palaver_dom_js_1.upgradeProperty)(this, "devices");
+        if (!this.#selectors)
             this.#build();
-        for (const styles of [palaver_look_js_1.CONTROL_STYLES, exports.PREVIEW_STYLES])
-            (0, palaver_look_js_1.adopt)(this, styles);
+        for (const styles of [palaver_dom_js_1.CONTROL_STYLES, exports.PREVIEW_STYLES])
+            (0, palaver_dom_js_1.adopt)(this, styles);
         this.#start();
     }
     disconnectedCallback() {
@@ -150,8 +146,8 @@ class PalaverPreview extends palaver_tile_js_1.ElementBase {
         this.#cleanups = [
             devices.on("change", () => this.#draw()),
             devices.on("options", () => this.#draw()),
-            devices.on("problem", ({ error, missing }) => this.#showError(explainDevices(words, error, missing))),
-            (0, exports.followChoice)(devices),
+            devices.on("problem", ({ error, missing }) => this.#showError(explainDeviceError(words, error, missing))),
+            (0, exports.reopenWhenChosen)(devices),
             devices.watch(),
         ];
         this.#draw();
@@ -167,26 +163,26 @@ class PalaverPreview extends palaver_tile_js_1.ElementBase {
     }
     #build() {
         const { words } = this;
-        this.#video = (0, palaver_look_js_1.make)("video", "video");
+        this.#video = (0, palaver_dom_js_1.make)("video", "video");
         Object.assign(this.#video, { autoplay: true, playsInline: true, muted: true });
-        this.#hint = (0, palaver_look_js_1.make)("p", "hint");
-        this.#startButton = (0, palaver_look_js_1.make)("button", "button look", words["look"]);
+        this.#hint = (0, palaver_dom_js_1.make)("p", "hint");
+        this.#startButton = (0, palaver_dom_js_1.make)("button", "button look", words["look"]);
         Object.assign(this.#startButton, { type: "button", onclick: () => void this.open() });
         const switches = palaver_devices_js_1.DEVICES.map((device) => {
-            const button = (0, palaver_look_js_1.control)(device, words[device] ?? "");
+            const button = (0, palaver_dom_js_1.makeControl)(device, words[device] ?? "");
             button.onclick = () => void this.toggle(device);
             return [device, button];
         });
         this.#switches = Object.fromEntries(switches);
-        const level = (0, palaver_look_js_1.make)("div", "level");
-        this.#meter = (0, palaver_voice_js_1.createMeter)(level);
+        const level = (0, palaver_dom_js_1.make)("div", "level");
+        this.#meter = (0, palaver_audio_level_js_1.createMeter)(level);
         Object.assign(level, { role: "meter", ariaLabel: words["level"], ariaValueMin: "0", ariaValueMax: "100" });
-        this.#error = (0, palaver_look_js_1.make)("p", "fault");
+        this.#error = (0, palaver_dom_js_1.make)("p", "fault");
         this.#error.hidden = true;
         this.#error.setAttribute("aria-live", "polite");
-        this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
-        const buttons = (0, palaver_look_js_1.make)("div", "switches", "", ...switches.map(([, button]) => button));
-        this.append((0, palaver_look_js_1.make)("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#choice.element);
+        this.#selectors = new DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
+        const buttons = (0, palaver_dom_js_1.make)("div", "switches", "", ...switches.map(([, button]) => button));
+        this.append((0, palaver_dom_js_1.make)("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#selectors.element);
     }
     #draw() {
         const { devices, words } = this;
@@ -202,9 +198,9 @@ class PalaverPreview extends palaver_tile_js_1.ElementBase {
         for (const device of palaver_devices_js_1.DEVICES) {
             const [button, name = ""] = [this.#switches[device], words[device]];
             button.setAttribute("aria-pressed", String(!isOff(device)));
-            (0, palaver_look_js_1.relabel)(button, isOff(device) ? (0, exports.fill)(words["off"], { name }) : name);
+            (0, palaver_dom_js_1.setCaption)(button, isOff(device) ? (0, palaver_dom_js_1.fill)(words["off"], { name }) : name);
         }
-        this.#choice?.draw(devices.options);
+        this.#selectors?.draw(devices.options);
         this.#meter?.(microphone);
     }
     #showError(message) {
@@ -213,4 +209,4 @@ class PalaverPreview extends palaver_tile_js_1.ElementBase {
     }
 }
 exports.PalaverPreview = PalaverPreview;
-globalThis.customElements?.get("palaver-preview") ?? globalThis.customElements?.define("palaver-preview", PalaverPreview);
+(0, palaver_dom_js_1.defineElement)("palaver-preview", PalaverPreview);

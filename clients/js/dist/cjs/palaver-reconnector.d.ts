@@ -1,11 +1,11 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 import { type ConnectionLost } from "./palaver-errors.js";
-import { type Opened, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { Route } from "./palaver-route.js";
 /** Return the delay before a failed join is repeated, in ms, or null if the error is permanent. */
 export declare function joinRetryMs({ reason, status, data }: any): number | null;
 /** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
-export interface Attempt {
+export interface ReconnectAttempt {
     attempt: number;
     waitMs: number;
     error: Error;
@@ -21,10 +21,10 @@ export declare class Reconnector {
     private readonly onAttempt;
     /** End the current backoff delay early, as after a network change. */
     wake: () => void;
-    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: Attempt) => void);
+    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void);
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
      * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
      */
-    open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened>;
+    open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<OpenSocket>;
 }

@@ -30,7 +30,7 @@ class Reconnector {
         route.lost(loss);
     }
     async open(cause, race, Socket) {
-        const isNewRound = !this.route.left.length;
+        const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
         if (isNewRound) {
@@ -54,7 +54,7 @@ class Reconnector {
     }
     *#urls(first, cause) {
         yield first;
-        while (this.route.left.length)
+        while (this.route.untried.length)
             yield this.#next(cause, 0);
     }
 }

@@ -13,8 +13,8 @@ export interface Saying extends Pick<SendMessage, "to" | "keep" | "lossy"> {
     /** Topic of the message. The default is `chat`. */
     topic?: string | undefined;
 }
-/** An encoded request, which may be sent more than once. */
-export interface Message {
+/** A request as JSON text, which may be sent more than once. */
+export interface EncodedRequest {
     id: number;
     method: string;
     text: string;
@@ -29,13 +29,13 @@ export declare const newId: () => string;
 export declare class PendingRequests {
     #private;
     /** Pending requests in the order of their creation. */
-    get messages(): Message[];
+    get messages(): EncodedRequest[];
     /**
      * Register a request, which the caller must send. `onResult` runs synchronously with the reply, because an event in the same batch may
      * refer to the result. Throw a TypeError for params that JSON cannot represent.
      */
     create<Result>(method: string, params: object, timeoutMs: number, onResult: (result: any) => Result): {
-        message: Message;
+        message: EncodedRequest;
         reply: Promise<Result>;
     };
     /** Resolve or reject the request that a reply belongs to. Ignore a reply to a request that is no longer pending. */

@@ -1,6 +1,5 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
-import { Leases } from "./palaver-leases.js";
-import type { Events, JoinResult, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
+import type { Events, JoinResult, Lease, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
  */
@@ -11,13 +10,13 @@ export type Peer = PeerInfo & {
     muted: Source[];
 };
 /** The local participant. `peer` is an alias of `id`. */
-export type Myself = OwnPeerInfo & {
+export type LocalPeer = OwnPeerInfo & {
     id: string;
 };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
 /** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
-export type Head = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & {
+export type RoomDetails = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & {
     locked: boolean | "closed" | "knock";
     maxPeers?: number | null;
 };
@@ -25,11 +24,27 @@ export type Head = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & {
 type RoomEvent = {
     [Name in keyof Events]: [type: Name, params: Events[Name]];
 }[keyof Events];
+/**
+ * Map from the name of each lease to its holder and its fencing token, `number`. A lease is a named lock in a room, such as the control of
+ * a robot, that one participant holds at a time.
+ */
+export declare class Leases extends Map<string, Lease> {
+    #private;
+    set(name: string, { peer, number }: Lease): this;
+    /**
+     * Check the fencing token `number` that came with a command: return false if the sender has since lost the lease `name`.
+     *
+     * A token newer than the known ones is accepted, because the command may have overtaken the event `leaseTaken`.
+     */
+    holds(name: string, number: number): boolean;
+    /** Replace all leases with the leases of a room snapshot. Yield the differences as `leaseEnded` and `leaseTaken` events. */
+    replace(leases?: Record<string, Lease>): Generator<RoomEvent, void>;
+}
 /** Mirror of the room state. `peers` and `producers` contain only other participants and their producers. */
 export declare class Room {
     #private;
-    you: Myself | null;
-    head: Head | null;
+    you: LocalPeer | null;
+    details: RoomDetails | null;
     peers: Map<string, Peer>;
     producers: Map<string, ProducerInfo>;
     readonly leases: Leases;

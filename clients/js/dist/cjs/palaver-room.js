@@ -1,7 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Room = void 0;
-const palaver_leases_js_1 = require("./palaver-leases.js");
+exports.Room = exports.Leases = void 0;
 const MAX_MESSAGE_IDS = 1000;
 const UNANNOUNCED = ["microphone", "camera"];
 const isSame = (producer, other) => producer.peer === other?.peer && producer.kind === other.kind && producer.source === other.source;
@@ -12,12 +11,38 @@ const isDeepEqual = (value, other) => {
     return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], ...info, id: info.peer });
+class Leases extends Map {
+    #newest = 0;
+    set(name, { peer, number }) {
+        this.#newest = Math.max(this.#newest, number);
+        return super.set(name, { peer, number });
+    }
+    holds(name, number) {
+        return number >= (this.get(name)?.number ?? this.#newest + 1);
+    }
+    *replace(leases = {}) {
+        const current = new Map(Object.entries(leases));
+        for (const [name, lease] of [...this]) {
+            if (current.get(name)?.number === lease.number)
+                continue;
+            this.delete(name);
+            yield ["leaseEnded", { name, ...lease, reason: "disconnected" }];
+        }
+        for (const [name, lease] of current) {
+            if (this.has(name))
+                continue;
+            this.set(name, lease);
+            yield ["leaseTaken", { name, ...lease }];
+        }
+    }
+}
+exports.Leases = Leases;
 class Room {
     you = null;
-    head = null;
+    details = null;
     peers = new Map();
     producers = new Map();
-    leases = new palaver_leases_js_1.Leases();
+    leases = new Leases();
     #ownProducers = new Set();
     #messageIds = new Set();
     applyReply(method, params, result) {
@@ -29,9 +54,9 @@ class Room {
             this.#recordMessage(result.id);
         else if (method === "updatePeer")
             this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
-        else if (method === "updateRoom" && this.head) {
-            const attributes = Object.entries({ ...this.head.attributes, ...params.attributes }).filter(([, text]) => text !== null);
-            const maxPeers = (params.maxPeers ?? this.head.maxPeers) || undefined;
+        else if (method === "updateRoom" && this.details) {
+            const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
+            const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined;
             this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
         }
         else if (method === "mute" || method === "unmute")
@@ -95,8 +120,8 @@ class Room {
             sender.muted = params.muted ?? [];
         else if (type === "peerUpdated" && (peer ?? isYou))
             Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
-        else if (type === "roomUpdated" && this.head)
-            Object.assign(this.head, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
+        else if (type === "roomUpdated" && this.details)
+            Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
         else if (type === "producerClosed")
@@ -109,19 +134,19 @@ class Room {
             this.leases.set(params.name, params);
         else if (type === "leaseEnded")
             this.leases.delete(params.name);
-        else if (type === "roomLocked" && this.head)
-            this.head.locked = params.mode ?? true;
-        else if (type === "roomUnlocked" && this.head)
-            this.head.locked = false;
-        else if ((type === "recordingStarted" || type === "recordingEnded") && this.head)
-            this.head.recorded = type === "recordingStarted";
+        else if (type === "roomLocked" && this.details)
+            this.details.locked = params.mode ?? true;
+        else if (type === "roomUnlocked" && this.details)
+            this.details.locked = false;
+        else if ((type === "recordingStarted" || type === "recordingEnded") && this.details)
+            this.details.recorded = type === "recordingStarted";
         else if (type === "youRole" && this.you)
             Object.assign(this.you, { role: params.role, grants: params.grants });
         return true;
     }
     replace(reply, fresh) {
         const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
-        [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
+        [this.you, this.details] = [{ ...reply.you, id: reply.you.peer }, reply.room];
         this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
         this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]));
         this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
@@ -145,10 +170,10 @@ class Room {
         return true;
     }
     #propertyEvents() {
-        const { you, head } = this;
-        if (!you || !head)
+        const { you, details } = this;
+        if (!you || !details)
             return new Map();
-        const { attributes, maxPeers, locked, lock, recorded } = head;
+        const { attributes, maxPeers, locked, lock, recorded } = details;
         const by = "hidden";
         const events = [
             ["youRole", { role: you.role, grants: you.grants, by }],

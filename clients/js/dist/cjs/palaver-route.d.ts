@@ -1,6 +1,6 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
 /** WebSocket close code and close reason of a lost connection. */
-interface Cause {
+interface CloseCause {
     code?: number;
     message: string;
 }
@@ -10,7 +10,8 @@ interface Cause {
  */
 export declare function alternatives(reason: string, home: string): string[];
 /**
- * Selector of the node for each reconnection attempt. Call `lost` after a connection is lost, then `next` before each attempt.
+ * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,
+ * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
  * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
@@ -21,14 +22,14 @@ export declare class Route {
     readonly home: string;
     current: string;
     /** Node addresses not yet tried in the current round of reconnection attempts. */
-    left: string[];
+    untried: string[];
     /** `home` is the address of the gateway, with the scheme ws, wss, http or https. */
     constructor(home: string);
     /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
-    know(nodes: readonly string[]): void;
-    lost({ code, message }: Cause): void;
+    setClusterUrls(nodes: readonly string[]): void;
+    lost({ code, message }: CloseCause): void;
     /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
-    sent(error: Cause): boolean;
+    sent(error: CloseCause): boolean;
     next(): string;
     /**
      * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless

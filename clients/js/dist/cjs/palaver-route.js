@@ -2,28 +2,28 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Route = void 0;
 exports.alternatives = alternatives;
-const allowed = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
+const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 function alternatives(reason, home) {
-    return allowed(reason.split(" "), home);
+    return allowedUrls(reason.split(" "), home);
 }
 class Route {
     home;
     current;
-    left = [];
+    untried = [];
     #candidates;
     #cluster;
     constructor(home) {
         this.home = this.current = home.replace(/^\w+:/, (scheme) => scheme.toLowerCase().replace("http", "ws"));
         this.#candidates = this.#cluster = [this.home];
     }
-    know(nodes) {
-        this.#cluster = [this.current, ...allowed(nodes, this.home)];
+    setClusterUrls(nodes) {
+        this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
     }
     lost({ code, message }) {
         const suggested = code === 4001 ? alternatives(message, this.home) : [];
         const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
         this.#candidates = [...new Set([...order, ...this.#cluster])];
-        this.left = [];
+        this.untried = [];
     }
     sent(error) {
         if (error.code !== 4001 || !alternatives(error.message, this.home).length)
@@ -32,9 +32,9 @@ class Route {
         return true;
     }
     next() {
-        if (!this.left.length)
-            this.left = [...this.#candidates];
-        this.current = this.left.shift() ?? this.home;
+        if (!this.untried.length)
+            this.untried = [...this.#candidates];
+        this.current = this.untried.shift() ?? this.home;
         return this.current;
     }
     refused(alone = false) {
@@ -43,7 +43,7 @@ class Route {
         if (!this.#candidates.includes(this.current) || !others.length)
             return false;
         this.#candidates = others;
-        this.left = this.left.filter((url) => !excluded.includes(url));
+        this.untried = this.untried.filter((url) => !excluded.includes(url));
         return true;
     }
 }

@@ -1,19 +1,15 @@
 "use strict";
 var _a;
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.PalaverTile = exports.ElementBase = void 0;
-exports.upgradeProperty = upgradeProperty;
-const palaver_gesture_js_1 = require("./palaver-gesture.js");
-const palaver_look_js_1 = require("./palaver-look.js");
-const palaver_speaker_js_1 = require("./palaver-speaker.js");
-const palaver_state_js_1 = require("./palaver-state.js");
-const palaver_viewing_js_1 = require("./palaver-viewing.js");
-exports.ElementBase = globalThis.HTMLElement ?? class {
-};
+exports.PalaverTile = void 0;
+const palaver_call_state_js_1 = require("./palaver-call-state.js");
+const palaver_dom_js_1 = require("./palaver-dom.js");
+const palaver_playback_js_1 = require("./palaver-playback.js");
+const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const WORDS = {
     muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
 };
-const STYLES = (0, palaver_look_js_1.sheet)(`
+const STYLES = (0, palaver_dom_js_1.styleSheet)(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
   border-radius: var(--palaver-radius, 0.5rem); font: 1rem system-ui, sans-serif;
   background: var(--palaver-tile, color-mix(in srgb, var(--palaver-text, #fff) 14%, var(--palaver-background, #12181f))) }
@@ -33,12 +29,7 @@ const STYLES = (0, palaver_look_js_1.sheet)(`
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
 :where(palaver-tile [hidden]) { display: none }
 `);
-function upgradeProperty(element, name) {
-    const descriptor = Object.getOwnPropertyDescriptor(element, name);
-    if (descriptor && Reflect.deleteProperty(element, name))
-        element[name] = descriptor.value;
-}
-class PalaverTile extends exports.ElementBase {
+class PalaverTile extends palaver_dom_js_1.ElementBase {
     static words = WORDS;
     #who = null;
     #video;
@@ -54,8 +45,8 @@ class PalaverTile extends exports.ElementBase {
         this.#draw();
     }
     connectedCallback() {
-        (0, palaver_look_js_1.adopt)(this, STYLES);
-        upgradeProperty(this, "who");
+        (0, palaver_dom_js_1.adopt)(this, STYLES);
+        (0, palaver_dom_js_1.upgradeProperty)(this, "who");
         this.#draw();
         void this.#play();
     }
@@ -72,7 +63,7 @@ class PalaverTile extends exports.ElementBase {
         const { words } = this.constructor;
         const isScreen = this.hasAttribute("screen");
         const video = (this.#video ??= this.#build());
-        this.#part("face").textContent = isScreen ? "" : (0, palaver_state_js_1.initials)(who.name);
+        this.#part("face").textContent = isScreen ? "" : (0, palaver_call_state_js_1.initials)(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const reduced = who.reduced?.[isScreen ? "screen" : "camera"];
@@ -85,9 +76,9 @@ class PalaverTile extends exports.ElementBase {
         };
         for (const [part, isPresent] of Object.entries(parts))
             this.part.toggle(part, isPresent);
-        const tracks = isScreen ? [screen, ...(0, palaver_state_js_1.tracksOf)(who, "screenAudio")] : [camera, ...(0, palaver_state_js_1.tracksOf)(who, "microphone")];
-        this.#unregisterSpeaker ??= (0, palaver_speaker_js_1.playThroughSpeaker)(video);
-        const hasNewTrack = (this.#viewer ??= new palaver_viewing_js_1.Viewer(video)).put(tracks);
+        const tracks = isScreen ? [screen, ...(0, palaver_call_state_js_1.tracksOf)(who, "screenAudio")] : [camera, ...(0, palaver_call_state_js_1.tracksOf)(who, "microphone")];
+        this.#unregisterSpeaker ??= (0, palaver_playback_js_1.playThroughSpeaker)(video);
+        const hasNewTrack = (this.#viewer ??= new palaver_viewer_js_1.Viewer(video)).put(tracks);
         if (hasNewTrack)
             void this.#play();
     }
@@ -95,11 +86,11 @@ class PalaverTile extends exports.ElementBase {
         return this.querySelector(`[part=${name}]`);
     }
     #build() {
-        const video = (0, palaver_look_js_1.make)("video", "video");
+        const video = (0, palaver_dom_js_1.make)("video", "video");
         Object.assign(video, { autoplay: true, playsInline: true });
-        const name = (0, palaver_look_js_1.make)("span", "name");
+        const name = (0, palaver_dom_js_1.make)("span", "name");
         name.dir = "auto";
-        this.prepend((0, palaver_look_js_1.make)("span", "face"), video, (0, palaver_look_js_1.make)("span", "plate", "", name, (0, palaver_look_js_1.make)("span", "muted", _a.words.muted), (0, palaver_look_js_1.make)("span", "line")));
+        this.prepend((0, palaver_dom_js_1.make)("span", "face"), video, (0, palaver_dom_js_1.make)("span", "plate", "", name, (0, palaver_dom_js_1.make)("span", "muted", _a.words.muted), (0, palaver_dom_js_1.make)("span", "line")));
         return video;
     }
     async #play() {
@@ -113,7 +104,7 @@ class PalaverTile extends exports.ElementBase {
             if (error.name !== "NotAllowedError" || this.#isAudioBlocked || !this.isConnected)
                 return;
             this.#setAudioBlocked(true);
-            this.#stopWaiting ??= (0, palaver_gesture_js_1.onGesture)(() => {
+            this.#stopWaiting ??= (0, palaver_playback_js_1.onGesture)(() => {
                 this.#setAudioBlocked(false);
                 void this.#play();
             });
@@ -132,4 +123,4 @@ class PalaverTile extends exports.ElementBase {
 }
 exports.PalaverTile = PalaverTile;
 _a = PalaverTile;
-globalThis.customElements?.get("palaver-tile") ?? globalThis.customElements?.define("palaver-tile", PalaverTile);
+(0, palaver_dom_js_1.defineElement)("palaver-tile", PalaverTile);

@@ -15,15 +15,37 @@
 import { type Token } from "./palaver-credentials.js";
 import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import type { ClientEvents, State, StateChange } from "./palaver-events.js";
 import { type SocketClass } from "./palaver-happy-eyeballs.js";
-import type { Leases } from "./palaver-leases.js";
 import { type Answering } from "./palaver-peer-requests.js";
+import { type ReconnectAttempt } from "./palaver-reconnector.js";
 import type { CallOptions, CallArguments, Result, Saying } from "./palaver-requests.js";
-import { type Head, type Myself, type Peer, type Producer } from "./palaver-room.js";
-import type { AuthResult, Join, Verbs } from "./protocol.js";
+import { type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
+import type { AuthResult, Events, Join, Verbs } from "./protocol.js";
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
-export type { Answering, CallOptions, ClientEvents, Leases, Peer, Producer, Saying, State, StateChange };
+export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
+/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked or no node answers. */
+export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "reconnecting" | "closed";
+/**
+ * Payload of the event `state`. `resumed` is set in the state `joined`; `error` in `closed`, `waiting` and `reconnecting`; `attempt`,
+ * `waitMs` and `url` in `reconnecting`.
+ */
+export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
+    state: State;
+    resumed?: boolean;
+    error?: Error & {
+        reason?: string;
+    };
+}
+/** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
+export interface ClientEvents extends Events {
+    state: StateChange;
+    /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
+    snapshot: {
+        fresh: boolean;
+    };
+    /** `you`, `room`, `peers` or `producers` may have changed, through an event or one of your requests. */
+    changed: object;
+}
 export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
     /** Name of the room. The default is the room of the token or invitation. */
     room?: string | undefined;
@@ -45,8 +67,8 @@ export declare class Palaver extends Emitter<ClientEvents> {
     });
     /** Address of the current node: the one given to the constructor, or another one after a redirect or reconnect. */
     get url(): string;
-    get you(): Myself | null;
-    get room(): Head | null;
+    get you(): LocalPeer | null;
+    get room(): RoomDetails | null;
     /** All other participants by peer id. */
     get peers(): Map<string, Peer>;
     /** Published tracks of all other participants, by producer id. */

@@ -37,7 +37,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #ticket = null;
     #ticketIssuer = "";
     #route;
-    #request = null;
+    #joinParams = null;
     #credentials = new palaver_credentials_js_1.Credentials();
     #heartbeat = new palaver_heartbeat_js_1.Heartbeat();
     #opening = null;
@@ -52,7 +52,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#sendLeave();
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "the page was closed"));
     };
-    #endedBy = null;
+    #closeError = null;
     #rejectEnded = () => { };
     #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
     constructor(url, { WebSocket } = {}) {
@@ -68,7 +68,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return this.#room.you;
     }
     get room() {
-        return this.#room.head;
+        return this.#room.details;
     }
     get peers() {
         return this.#room.peers;
@@ -80,10 +80,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return this.#room.leases;
     }
     async join({ token, wait = false, ...rest }) {
-        await this.#begin("join", token, () => this.#enter(rest, wait));
+        await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
     }
     authenticate(token) {
-        return this.#begin("authenticate", token, async () => {
+        return this.#start("authenticate", token, async () => {
             const result = await this.#authenticate();
             this.#setState("open");
             for (const message of this.#requests.messages)
@@ -98,14 +98,14 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const expiresAt = Date.now() + timeoutMs;
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
-                const cause = this.#endedBy ? `the session has ended: ${this.#endedBy.message}` : "not in a room";
+                const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
                 throw new palaver_errors_js_1.PalaverError(`${method}: ${cause}`, "wrong_state");
             }
             try {
                 return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
-                        this.#credentials.store(result.token ?? params.token);
+                        this.#credentials.storeRenewed(result.token ?? params.token);
                     if (result.iceServers)
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
@@ -116,7 +116,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 const waitMs = error instanceof palaver_errors_js_1.RequestRefused ? error.waitMs : null;
                 if (waitMs === null || Date.now() + waitMs > expiresAt)
                     throw error;
-                await this.#pause(waitMs);
+                await this.#sleep(waitMs);
             }
         }
     }
@@ -149,7 +149,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "you left"));
     }
     #sendLeave() {
-        if (this.#request && this.state !== "closed")
+        if (this.#joinParams && this.state !== "closed")
             this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
     }
     #call(method, params, timeoutMs, send, onResult) {
@@ -162,22 +162,22 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#socket?.readyState === OPEN)
             this.#socket.send(message.text);
     }
-    async #pause(ms) {
+    async #sleep(ms) {
         let timer;
         const wait = new Promise((resolve) => (timer = setTimeout(resolve, ms)));
         await Promise.race([wait, this.#ended]).finally(() => clearTimeout(timer));
     }
-    async #begin(verb, token, enter) {
+    async #start(verb, token, connect) {
         const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
         if (!isFirst)
             throw new palaver_errors_js_1.PalaverError(`${verb} may be called once`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
             throw new palaver_errors_js_1.PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);
-        this.#watch("addEventListener");
+        this.#watchPage("addEventListener");
         this.#setState("connecting");
         try {
-            return await Promise.race([enter(), this.#ended]);
+            return await Promise.race([connect(), this.#ended]);
         }
         catch (error) {
             this.#end(error);
@@ -188,12 +188,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         await this.#connect();
         return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
     }
-    async #enter({ room, ...request }, shouldWait) {
+    async #joinFirstTime({ room, ...request }, shouldWait) {
         let expiresAt = Date.now() + REQUEST_MS;
         for (let redirects = 0;;) {
             try {
                 await this.#connect();
-                this.#request ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
+                this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
                 await this.#joinOrResume();
                 return;
             }
@@ -201,19 +201,18 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 const quickRetryMs = error instanceof palaver_errors_js_1.RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
                 const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
                 if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
-                    if (this.#socket)
-                        this.#dropSocket(this.#socket, 1000);
-                    await this.#pause(quickRetryMs);
+                    this.#dropSocket(1000);
+                    await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
                     redirects++;
                     this.#route.next();
                 }
                 else if (waitMs !== null) {
-                    if (this.#socket && !error.reason.startsWith("room_"))
-                        this.#dropSocket(this.#socket, 1000);
+                    if (!error.reason.startsWith("room_"))
+                        this.#dropSocket(1000);
                     this.#setState("waiting", { error });
-                    await this.#pause(waitMs);
+                    await this.#sleep(waitMs);
                     [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
                 }
                 else
@@ -232,7 +231,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const ticket = this.#ticket;
         const call = this.room?.call;
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
-        const params = { ...this.#request, ...(call && { call }), token };
+        const params = { ...this.#joinParams, ...(call && { call }), token };
         const join = (params) => this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new palaver_errors_js_1.ConnectionLost(1006));
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -258,10 +257,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => this.#dropSocket(socket, code, reason);
+        socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
     }
-    #dropSocket(socket, code, text = "") {
-        if (socket !== this.#socket)
+    #dropSocket(code, text = "") {
+        const socket = this.#socket;
+        if (!socket)
             return;
         this.#socket = null;
         this.#heartbeat.stop();
@@ -272,9 +272,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method));
         if (this.state === "open" || (this.state === "joined" && error.final))
             this.#end(error);
-        else if (this.state !== "joined")
-            return;
-        else
+        else if (this.state === "joined")
             void this.#reconnect(error);
     }
     async #reconnect(loss) {
@@ -295,17 +293,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 const isFull = error.reason === "limit";
                 if (error.final || (error.retry === "never" && !this.#route.refused(isFull)))
                     return this.#end(error);
-                const socket = this.#socket;
-                if (socket)
-                    this.#dropSocket(socket, 1000);
+                this.#dropSocket(1000);
             }
         }
     }
     #end(error) {
         if (this.state === "closed")
             return;
-        this.#endedBy = error;
-        this.#watch("removeEventListener");
+        this.#closeError = error;
+        this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
         this.#rejectEnded(error);
         this.#wake();
@@ -318,7 +314,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#peerRequests.fail(error);
         this.#credentials.release();
     }
-    #watch(method) {
+    #watchPage(method) {
         for (const change of ["online", "offline", "pageshow"])
             globalThis[method]?.(change, this.#onNetworkChange);
         globalThis.document?.[method]("visibilitychange", this.#onNetworkChange);
@@ -345,17 +341,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         }
         catch (error) {
             console.error("not a message of this protocol", error);
-            this.#dropSocket(socket, 1002, "not a message of this protocol");
+            if (socket === this.#socket)
+                this.#dropSocket(1002, "not a message of this protocol");
         }
     }
     #onEvent(type, params, replayed = false) {
         if (params.seq !== undefined) {
-            const gap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
-            if (gap) {
-                if (this.#socket)
-                    this.#dropSocket(this.#socket, 4010, "an event is missing");
-                return;
-            }
+            const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
+            if (hasGap)
+                return this.#dropSocket(4010, "an event is missing");
             this.#seq = params.seq;
         }
         if (type === "peerLeft")
@@ -371,7 +365,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     #onJoined(reply) {
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-        this.#route.know(reply.nodes ?? []);
+        this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
         const hadJoined = this.you !== null;
@@ -384,7 +378,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const pending = this.#requests.messages;
         this.state = "joined";
         if (resumed && Array.isArray(reply.missed)) {
-            this.#room.head = reply.room;
+            this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
                 this.#onEvent(method, params, true);
         }
@@ -401,7 +395,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#send(message);
         if (this.#credentials.isUnsent)
             void this.#credentials.renew(this);
-        const onTimeout = () => this.#socket && this.#dropSocket(this.#socket, 4003, "the server is silent");
+        const onTimeout = () => this.#dropSocket(4003, "the server is silent");
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
@@ -409,7 +403,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const sentAt = Date.now();
         this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
-                this.#route.know(nodes);
+                this.#route.setClusterUrls(nodes);
             this.rttMs = Date.now() - sentAt;
             if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000))
                 void this.#credentials.renew(this);

@@ -2,8 +2,8 @@ import type { ComponentType, HTMLAttributes } from "react";
 import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import "./palaver-element.js";
 import type { PalaverCall } from "./palaver-element.js";
-import type { Participant } from "./palaver-state.js";
-import { CallController, type View, type Where } from "./palaver-visit.js";
+import type { Participant } from "./palaver-call-state.js";
+import { CallController, type View, type Where } from "./palaver-call-controller.js";
 export type { Devices, Participant, View, Where };
 /** Result of `useDevices`: the state of the local devices before a call, and the actions for the buttons of a preview. */
 export interface DevicesInReact {

@@ -9,7 +9,7 @@ const palaver_credentials_js_1 = require("./palaver-credentials.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
 require("./palaver-element.js");
 const palaver_preview_js_1 = require("./palaver-preview.js");
-const palaver_visit_js_1 = require("./palaver-visit.js");
+const palaver_call_controller_js_1 = require("./palaver-call-controller.js");
 const viewOf = ({ wanted, tracks, options }, problem) => ({ on: { microphone: wanted.has("microphone"), camera: wanted.has("camera") }, tracks: { ...tracks }, options, problem });
 function useDevices() {
     const [devices] = (0, react_1.useState)(() => new palaver_devices_js_1.Devices());
@@ -20,7 +20,7 @@ function useDevices() {
         for (const device of wanted.current)
             devices.wanted.add(device);
         const cleanups = [
-            devices.on("change", draw), devices.on("options", draw), (0, palaver_preview_js_1.followChoice)(devices), devices.watch(),
+            devices.on("change", draw), devices.on("options", draw), (0, palaver_preview_js_1.reopenWhenChosen)(devices), devices.watch(),
             devices.on("problem", ({ error }) => setView(viewOf(devices, error))),
         ];
         return () => {
@@ -47,8 +47,8 @@ function useDevices() {
 function useCall(options) {
     const { url, room, token, devices } = options;
     const latest = (0, react_1.useRef)(options);
-    const [visit, setVisit] = (0, react_1.useState)(null);
-    const [view, setView] = (0, react_1.useState)(palaver_visit_js_1.INITIAL_VIEW);
+    const [controller, setController] = (0, react_1.useState)(null);
+    const [view, setView] = (0, react_1.useState)(palaver_call_controller_js_1.INITIAL_VIEW);
     useIsomorphicLayoutEffect(() => void (latest.current = options));
     const holder = typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : token && "a function";
     (0, react_1.useEffect)(() => {
@@ -58,31 +58,31 @@ function useCall(options) {
             const { token } = latest.current;
             return (typeof token === "function" ? token() : token) ?? "";
         };
-        const visit = new palaver_visit_js_1.CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
-        const unsubscribe = visit.on("view", setView);
-        const timer = setTimeout(() => void visit.join());
-        setVisit(visit);
+        const controller = new palaver_call_controller_js_1.CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+        const unsubscribe = controller.on("view", setView);
+        const timer = setTimeout(() => void controller.join());
+        setController(controller);
         return () => {
             clearTimeout(timer);
             unsubscribe();
-            void visit.leave();
-            setVisit(null);
-            setView(palaver_visit_js_1.INITIAL_VIEW);
+            void controller.leave();
+            setController(null);
+            setView(palaver_call_controller_js_1.INITIAL_VIEW);
         };
     }, [url, room, holder, devices]);
     (0, react_1.useEffect)(() => {
         if (token && typeof token === "string")
-            visit?.setToken(token);
-    }, [token, visit]);
+            controller?.setToken(token);
+    }, [token, controller]);
     const actions = (0, react_1.useMemo)(() => ({
-        toggle: async (source) => visit?.toggle(source),
-        leave: async () => visit?.leave(),
-        say: async (text) => visit?.chat.say(text),
-        admit: async (identity) => visit?.guests.admit(identity),
-        dismiss: (identity) => visit?.guests.dismiss(identity),
-        choose: (kind, id) => visit?.devices.choose(kind, id),
-    }), [visit]);
-    return { ...view, ...actions, client: visit?.client ?? null, call: visit?.call ?? null };
+        toggle: async (source) => controller?.toggle(source),
+        leave: async () => controller?.leave(),
+        say: async (text) => controller?.chat.say(text),
+        admit: async (identity) => controller?.guests.admit(identity),
+        dismiss: (identity) => controller?.guests.dismiss(identity),
+        choose: (kind, id) => controller?.devices.choose(kind, id),
+    }), [controller]);
+    return { ...view, ...actions, client: controller?.client ?? null, call: controller?.call ?? null };
 }
 const useIsomorphicLayoutEffect = globalThis.document ? react_1.useLayoutEffect : react_1.useEffect;
 exports.Tile = (0, react_1.memo)(({ who, screen = false, className, ...rest }) => {

@@ -67,7 +67,7 @@ async function readToken(token, keys) {
     if (parts.length !== 3 || !secret || !head.alg || typeof expiresAt !== "number" || typeof notBefore !== "number")
         throw new BadSignature("this is no token of a known key");
     const expected = await Promise.all(secretVariants(secret).map((variant) => sign(`${header}.${payload}`, variant)));
-    if (head.alg !== "HS256" || !expected.some((valid) => isEqual(signature, valid)))
+    if (head.alg !== "HS256" || !expected.some((valid) => timingSafeEqual(signature, valid)))
         throw new BadSignature("the signature is another key's");
     const now = Date.now() / 1000;
     if (now < notBefore - exports.LEEWAY_SECONDS || now > expiresAt + exports.LEEWAY_SECONDS)
@@ -84,7 +84,7 @@ async function readSigned(...[body, authorization, keys]) {
     const claims = await readToken(authorization, keys);
     const bytes = typeof body === "string" ? bytesOf(body) : new Uint8Array(body);
     const digest = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))));
-    if (!isEqual(String(claims.sha256), digest))
+    if (!timingSafeEqual(String(claims.sha256), digest))
         throw new BadSignature("the body is not the one that was signed");
     return JSON.parse(new TextDecoder().decode(bytes));
 }
@@ -224,7 +224,7 @@ async function sign(signed, secret) {
     const key = await crypto.subtle.importKey("raw", bytesOf(secret), algorithm, false, ["sign"]);
     return base64url(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
 }
-function isEqual(one, other) {
+function timingSafeEqual(one, other) {
     let difference = one.length ^ other.length;
     for (let at = 0; at < other.length; at++)
         difference |= one.charCodeAt(at) ^ other.charCodeAt(at);

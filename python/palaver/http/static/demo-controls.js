@@ -5,12 +5,12 @@ import { $ } from "./demo-dom.js";
 import { translate } from "./demo-language.js";
 import { attempt } from "./demo-notice.js";
 import { DEVICES } from "./palaver-devices.js";
-import { canShareScreen } from "./palaver-sending.js";
+import { canShareScreen } from "./palaver-device-publisher.js";
 
 export class Controls {
   /** Queue of the requests to raise or lower the hand, each of which toggles the previous result. */ #hand = Promise.resolve();
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").DevicePublisher} sending */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-device-publisher.js").DevicePublisher} sending */
   constructor(call, sending) {
     this.client = call.client;
     for (const source of DEVICES) $(source).onclick = () => sending.toggle(source);
@@ -21,7 +21,7 @@ export class Controls {
     call.on("state", ({ participants: [you] }) => you && this.#draw(you));
   }
 
-  /** @param {import("./palaver-state.js").Participant} you */
+  /** @param {import("./palaver-call-state.js").Participant} you */
   #draw({ on, attributes }) {
     for (const source of DEVICES) {
       $(source).dataset.on = String(on[source]);

@@ -14,7 +14,7 @@ export class Keys {
   /** @type {Element | null} last element clicked by mouse; push-to-talk works although it has the focus */ #clicked = null;
   #listeners = new AbortController();
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").DevicePublisher} sending */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-device-publisher.js").DevicePublisher} sending */
   constructor(call, sending) {
     this.call = call;
     this.sending = sending;

@@ -5,7 +5,7 @@ import { $ } from "./demo-dom.js";
 import { Picker } from "./demo-picker.js";
 import { explainDevice } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { createMeter } from "./palaver-voice.js";
+import { createMeter } from "./palaver-audio-level.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 

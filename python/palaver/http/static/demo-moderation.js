@@ -4,7 +4,7 @@
 import { translate } from "./demo-language.js";
 import { above, moderates } from "./demo-roles.js";
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./palaver.js").Palaver} Palaver */
 /** @typedef {{label: string, run: () => Promise<any>}} Action */
 

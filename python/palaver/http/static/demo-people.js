@@ -9,7 +9,7 @@ import { above, moderates, roleName } from "./demo-roles.js";
 import { avatar, nameOf } from "./demo-tile.js";
 import { Views } from "./demo-views.js";
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./demo-moderation.js").Action} Action */
 
 const QUALITY_LABELS = /** @type {const} */ ({ good: "people.goodLine", weak: "people.weakLine", bad: "people.badLine" });

@@ -1,7 +1,7 @@
 // @ts-check
 /** Permissions by role, as the node applies them (protocol § 5), so that the page offers no action that would be refused. */
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 
 import { isKnown, translate } from "./demo-language.js";
 

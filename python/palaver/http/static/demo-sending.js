@@ -5,7 +5,7 @@ import { translate } from "./demo-language.js";
 import { notice } from "./demo-notice.js";
 import { explainDevice, explainScreen } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { DevicePublisher } from "./palaver-sending.js";
+import { DevicePublisher } from "./palaver-device-publisher.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 /** @typedef {import("./palaver-call.js").Source} Source */

@@ -2,8 +2,8 @@
 /** Short notification sounds, synthesised in the page. */
 
 import { isOn } from "./demo-choices.js";
-import { onGesture } from "./palaver-gesture.js";
-import { chosenSpeaker } from "./palaver-speaker.js";
+import { onGesture } from "./palaver-playback.js";
+import { chosenSpeaker } from "./palaver-playback.js";
 
 /** Tones of each sound: frequency in Hz, start and duration in seconds. */
 const SOUNDS = /** @type {const} */ ({

@@ -7,9 +7,9 @@ import { crowdOf, largest, placeOf } from "./demo-layout.js";
 import { notice, dropStaleNotices, hasNotice } from "./demo-notice.js";
 import { Screen, Tile } from "./demo-tile.js";
 import { Views } from "./demo-views.js";
-import { onGesture } from "./palaver-gesture.js";
+import { onGesture } from "./palaver-playback.js";
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./demo-layout.js").Shown} Shown */
 
 export class Stage {

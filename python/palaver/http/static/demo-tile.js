@@ -3,12 +3,12 @@
 
 import { icon, make } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
-import { playThroughSpeaker } from "./palaver-speaker.js";
-import { initials, tracksOf } from "./palaver-state.js";
-import { Viewer } from "./palaver-viewing.js";
+import { playThroughSpeaker } from "./palaver-playback.js";
+import { initials, tracksOf } from "./palaver-call-state.js";
+import { Viewer } from "./palaver-viewer.js";
 import { isolated } from "./isolated.js";
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./palaver-stats.js").Quality} Quality */
 
 /** Text key of the label for each connection quality. A good connection has no label. */

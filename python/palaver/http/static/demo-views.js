@@ -1,7 +1,7 @@
 // @ts-check
 /** Map from peer id to the view of a participant, such as a tile or a list row. A view is reused until its participant leaves. */
 
-/** @typedef {import("./palaver-state.js").Participant} Participant */
+/** @typedef {import("./palaver-call-state.js").Participant} Participant */
 
 /** @template {{element: HTMLElement, remove?: () => void}} View @extends {Map<string, View>} */
 export class Views extends Map {

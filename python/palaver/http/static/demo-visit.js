@@ -23,7 +23,7 @@ import { Sharing } from "./demo-sharing.js";
 import { Stage } from "./demo-stage.js";
 import { explain } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { CallController } from "./palaver-visit.js";
+import { CallController } from "./palaver-call-controller.js";
 
 /** @typedef {import("./palaver-call.js").Call} Call */
 
@@ -31,7 +31,7 @@ export class MeetingController extends CallController {
   /** @type {{end: () => void}[]} components that need cleanup */ #parts = [];
   #redraw = () => this.call?.state.changed();
 
-  /** @param {import("./palaver-visit.js").Where} where its `call` applies if you create the room
+  /** @param {import("./palaver-call-controller.js").Where} where its `call` applies if you create the room
    * @param {import("./palaver-devices.js").Devices} devices @param {import("./palaver.js").Palaver} client before it joins
    * @param {{records?: boolean, name: string}} about whether the node can record calls, and your name in the token */
   constructor(where, devices, client, { records = false, name }) {
@@ -41,7 +41,7 @@ export class MeetingController extends CallController {
     new ChatPanel(this.chat);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("state", ({ state }) => this.#showState(state));
-    this.on("call", ({ call, sending }) => this.#begin(call, /** @type {MeetingPublisher} */ (sending), records));
+    this.on("call", ({ call, publisher }) => this.#begin(call, /** @type {MeetingPublisher} */ (publisher), records));
     addEventListener("languagechosen", this.#redraw);
     show(null);
   }

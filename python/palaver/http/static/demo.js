@@ -132,7 +132,7 @@ async function submit() {
   }
 }
 
-/** Show the waiting state, the call or the form, as the view requires. @param {import("./palaver-visit.js").View} view */
+/** Show the waiting state, the call or the form, as the view requires. @param {import("./palaver-call-controller.js").View} view */
 function showVisit({ state, error, problem }) {
   const isInside = document.body.dataset.view === "call";
   const isOutside = state === "knocking" || state === "waiting";

@@ -3,10 +3,10 @@
  * local tracks and announces them in the room as producers.
  */
 import { preferRedundancy, withStereo } from "./palaver-audio.js";
+import { CallStateTracker, SOURCES, tracksOf } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { LiveState, SOURCES, tracksOf } from "./palaver-state.js";
 import { StatsMeter } from "./palaver-stats.js";
 export { newId };
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
@@ -94,7 +94,7 @@ export class Transport {
         };
     }
     /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
-    refresh() {
+    updateIceServers() {
         this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
     }
     /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
@@ -106,9 +106,9 @@ export class Transport {
         const iceRestart = this.needsRestart || options?.iceRestart === true;
         this.needsRestart = false;
         if (iceRestart)
-            this.refresh();
+            this.updateIceServers();
         preferRedundancy(this.pc);
-        await this.describe(await this.pc.createOffer({ ...options, iceRestart }));
+        await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
         this.release();
@@ -123,7 +123,7 @@ export class Transport {
         }
     }
     /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
-    async describe({ type, sdp = "" }) {
+    async setLocalDescription({ type, sdp = "" }) {
         const marked = withStereo(sdp, (_, index) => this.isStereo(index));
         // A browser may reject munged SDP. The call then continues in mono.
         const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
@@ -188,7 +188,7 @@ export class Transport {
      * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already
      * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
      */
-    async isCut(isSilent) {
+    async isPathLost(isSilent) {
         if (!this.isAnswered || this.pc.signalingState !== "stable")
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
@@ -228,7 +228,7 @@ export class Call extends Emitter {
     constructor(client) {
         super();
         this.client = client;
-        this.state = new LiveState(this);
+        this.state = new CallStateTracker(this);
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),

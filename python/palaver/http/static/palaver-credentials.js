@@ -1,7 +1,15 @@
-/** Credentials of a client and their renewal: the access token, and the user names and passwords of the TURN servers. */
+/** Credentials of a client and their renewal: the access token or guest pass, and the user names and passwords for TURN. */
 import { RequestRefused } from "./palaver-errors.js";
-import { isInvitation, takePass } from "./palaver-pass.js";
+import { newId } from "./palaver-requests.js";
+import { store, load } from "./palaver-storage.js";
 import { decodeJwtPart } from "./palaver-text.js";
+/** Format of an invitation code. Applications pass the code to the client as its token. */
+const INVITATION_CODE = /^\w{18}$/;
+/** Prefix of the Web Storage key under which the browser keeps its guest id for an invitation. The invitation code completes the key. */
+const GUEST_KEY_PREFIX = "palaver.guest.";
+/** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
+const LOCK_TIMEOUT_MS = 500;
+export const isInvitation = (token) => INVITATION_CODE.test(token);
 /** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export function holderOf(token) {
     const { sub, video } = decodeJwtPart(token.split(".")[1]);
@@ -13,7 +21,7 @@ export class Credentials {
     /** Token that the application supplied last, kept to ignore a repeated `setToken`. `#token` differs after a renewal or refusal. */
     #supplied = "";
     #token = "";
-    /** Guest passes (invitation code plus guest id) by invitation code. */
+    /** Guest passes by invitation code. */
     #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
@@ -38,7 +46,7 @@ export class Credentials {
             this.isUnsent = false;
             const token = typeof this.#token === "function" ? await this.#token() : this.#token;
             if (isInvitation(token) && !this.#passes.has(token))
-                this.#passes.set(token, takePass(token));
+                this.#passes.set(token, acquirePass(token));
             this.#latest = { text: (await this.#passes.get(token))?.text ?? token, at: now };
         }
         return this.#latest.text;
@@ -49,14 +57,14 @@ export class Credentials {
             void pass.then(({ release }) => release());
     }
     /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
-    store(token) {
+    storeRenewed(token) {
         if (token && typeof this.#token === "string")
             this.#token = token;
     }
     /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
     async handleExpiry(client, token) {
         if (token || typeof this.#token === "string")
-            this.store(token);
+            this.storeRenewed(token);
         else
             await this.renew(client);
     }
@@ -85,3 +93,29 @@ export class Credentials {
 }
 /** Return the expiry of TURN credentials in Unix seconds, which is the prefix of the user name (draft-uberti-behave-turn-rest-00). */
 const expiryOf = ({ username }) => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);
+/**
+ * Return this browser's pass for an invitation code. The pass is stored, so that the guest keeps the identity after a reload or on another
+ * day. Concurrent clients, as in two tabs, get different passes.
+ */
+async function acquirePass(code) {
+    const key = GUEST_KEY_PREFIX + code;
+    let guest = load(key, "sessionStorage") || (globalThis.navigator?.locks ? load(key) : "");
+    let release = guest && (await acquireLock(key + guest));
+    if (!release) {
+        guest = newId();
+        release = await acquireLock(key + guest);
+    }
+    if (globalThis.document) {
+        store(key, guest, "sessionStorage");
+        if (!load(key))
+            store(key, guest);
+    }
+    return { text: `${code}~${guest}`, release: release || (() => { }) };
+}
+/** Acquire a Web Lock and return the function that releases the lock, or null if another client holds the lock. */
+const acquireLock = (name) => new Promise((settle) => {
+    if (!globalThis.document || !navigator.locks)
+        return settle(() => { });
+    const hold = () => new Promise((release) => settle(release));
+    navigator.locks.request(name, { signal: AbortSignal.timeout(LOCK_TIMEOUT_MS) }, hold).catch(() => settle(null));
+});

@@ -1,12 +1,13 @@
 /** Microphone, camera and speaker of this machine: the available devices, the chosen ones, and the open tracks. */
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
-import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-layers.js";
-import { canChooseSpeaker, chooseSpeaker } from "./palaver-speaker.js";
+import { canChooseSpeaker, chooseSpeaker } from "./palaver-playback.js";
+import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-simulcast.js";
 import { store, load } from "./palaver-storage.js";
 export const DEVICES = ["microphone", "camera"];
+export const DEVICE_KINDS = [...DEVICES, "speaker"];
 /** `MediaDeviceInfo.kind` of each kind of device. */
-const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
+const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
 /** Key of the chosen devices in localStorage. */
 const STORAGE_KEY = "palaver.devices";
 /** Manager of the local microphone, camera and speaker. Opens and closes tracks, and remembers the user's choice of devices. */
@@ -20,16 +21,16 @@ export class Devices extends Emitter {
     /** Return the label for the nth device of a kind while the browser hides the real name. */
     nameOf = (kind, n) => `${kind} ${n}`;
     #queue = Promise.resolve();
-    #list = () => void this.list();
+    #updateOptions = () => void this.list();
     /** Keep `options` up to date. Return a function that stops the updates. */
     watch() {
         if (this.chosen.speaker)
             chooseSpeaker(this.chosen.speaker);
-        globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-        const unsubscribe = this.on("change", this.#list);
-        this.#list();
+        globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#updateOptions);
+        const unsubscribe = this.on("change", this.#updateOptions);
+        this.#updateOptions();
         return () => {
-            navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
+            navigator.mediaDevices?.removeEventListener?.("devicechange", this.#updateOptions);
             unsubscribe();
         };
     }
@@ -38,7 +39,7 @@ export class Devices extends Emitter {
         const found = (await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(() => [])) ?? [];
         const optionsOf = (kind) => {
             const current = (kind !== "speaker" && this.tracks[kind]?.getSettings().deviceId) || this.chosen[kind];
-            const devices = found.filter((device) => device.kind === KINDS[kind] && device.deviceId);
+            const devices = found.filter((device) => device.kind === BROWSER_KINDS[kind] && device.deviceId);
             return devices.map(({ deviceId: id, label }, n) => ({ id, label: label || this.nameOf(kind, n + 1), isChosen: current ? id === current : n === 0 }));
         };
         const speaker = canChooseSpeaker() ? optionsOf("speaker") : [];
@@ -54,7 +55,7 @@ export class Devices extends Emitter {
             chooseSpeaker(id);
         else
             this.emit("chosen", { source: kind });
-        this.#list();
+        this.#updateOptions();
     }
     /**
      * Open devices with one `getUserMedia` request, or separately if that request fails. Never rejects: failures are emitted as `problem`.

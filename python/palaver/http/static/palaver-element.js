@@ -6,18 +6,18 @@
  *
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
+import { INITIAL_VIEW, CallController } from "./palaver-call-controller.js";
 import { LINK } from "./palaver-chat.js";
+import { isInvitation } from "./palaver-credentials.js";
+import { canShareScreen } from "./palaver-device-publisher.js";
 import { DEVICES, Devices } from "./palaver-devices.js";
+import { adopt, CONTROL_STYLES, defineElement, ElementBase, fill, make, makeControl, setCaption, styleSheet, upgradeProperty, } from "./palaver-dom.js";
 import { PalaverError } from "./palaver-errors.js";
-import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
-import { isInvitation } from "./palaver-pass.js";
-import { DeviceChoice, explainDevices, fill, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
-import { canShareScreen } from "./palaver-sending.js";
+import { DeviceSelectors, explainDeviceError, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
 import { store, load } from "./palaver-storage.js";
-import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
-import { INITIAL_VIEW, CallController } from "./palaver-visit.js";
+import { PalaverTile } from "./palaver-tile.js";
 export { PalaverPreview, PalaverTile };
-const STYLES = sheet(`
+const STYLES = styleSheet(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -98,7 +98,7 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 const NARROW_PX = 640;
 /** Minimum number of participants for two columns of tiles in the narrow layout. */
 const TWO_COLUMNS_FROM = 4;
-/** Storage key of the visitor's name, shared with the meeting page. */
+/** Storage key of the user's name, shared with the meeting page. */
 const NAME_KEY = "palaver.name";
 /** User-visible texts of the element by key, which pages may replace. The key of an error text is the `reason` of the error. */
 const WORDS = {
@@ -148,7 +148,7 @@ export class PalaverCall extends ElementBase {
     /** Devices of this element, before and during a call. */
     devices = new Devices();
     #token = null;
-    #visit = null;
+    #controller = null;
     /** Whether the latest `join` succeeded. An expired token gets a different error message before and after the join. */
     #hasJoined = false;
     #panel = null;
@@ -157,14 +157,14 @@ export class PalaverCall extends ElementBase {
     #frame;
     #guests;
     #chat;
-    #choice;
+    #selectors;
     #tiles;
     #preview;
     #name;
     #controls;
     constructor() {
         super();
-        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDevices(this.#words, error, missing)));
+        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDeviceError(this.#words, error, missing)));
     }
     /**
      * Token, invitation code, or function that returns either. Overrides the attributes `token` and `token-url`, and may change in a call.
@@ -178,10 +178,10 @@ export class PalaverCall extends ElementBase {
     }
     /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
     get client() {
-        return this.#visit?.client ?? null;
+        return this.#controller?.client ?? null;
     }
     get call() {
-        return this.#visit?.call ?? null;
+        return this.#controller?.call ?? null;
     }
     get #words() {
         return this.constructor.words;
@@ -216,28 +216,28 @@ export class PalaverCall extends ElementBase {
         this.devices.emit("change", {});
     }
     async join() {
-        if (this.#visit)
+        if (this.#controller)
             return;
         const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
         const displayName = name ?? this.#name.value.trim();
         const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
         if (!url)
-            return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
+            return this.#onView({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new CallController({ url, room, token, name: displayName }, this.devices));
-        visit.on("view", (view) => this.#changed(view));
-        await visit.join();
+        this.#controller = new CallController({ url, room, token, name: displayName }, this.devices);
+        this.#controller.on("view", (view) => this.#onView(view));
+        await this.#controller.join();
     }
     async leave() {
-        await this.#visit?.leave();
+        await this.#controller?.leave();
     }
     /** Turn your microphone or camera on or off, or start or stop sharing your screen, as the buttons do. */
     async toggle(source) {
-        await this.#visit?.toggle(source);
+        await this.#controller?.toggle(source);
     }
     #applyToken(token) {
         if (token)
-            this.#visit?.setToken(token);
+            this.#controller?.setToken(token);
         this.#draw();
     }
     async #requestToken(name) {
@@ -248,13 +248,13 @@ export class PalaverCall extends ElementBase {
         url.searchParams.set("name", name);
         return fetchToken(url);
     }
-    #changed(view) {
+    #onView(view) {
         const [before, { client, call }] = [this.view, this];
         this.#hasJoined ||= view.state === "joined";
         this.view = view.error?.reason === "token_expired" && !this.#hasJoined ? { ...view, error: this.#explainExpired(view.error) } : view;
         const { state, error, problem } = this.view;
         if (state === "closed")
-            [this.#visit, this.#panel] = [null, null];
+            [this.#controller, this.#panel] = [null, null];
         this.#draw();
         const dispatch = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
         if (state === "joined" && !["joined", "reconnecting"].includes(before.state))
@@ -273,7 +273,6 @@ export class PalaverCall extends ElementBase {
     }
     #build() {
         const words = this.#words;
-        const attempt = (work) => work?.catch((error) => this.call?.problem(error));
         this.#preview = Object.assign(new PalaverPreview(), { devices: this.devices, words });
         this.#preview.setAttribute("part", "preview");
         this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
@@ -287,31 +286,31 @@ export class PalaverCall extends ElementBase {
             void this.join();
         };
         this.#guests = new GuestList(words, {
-            admit: (identity) => void attempt(this.#visit?.guests.admit(identity)),
-            dismiss: (identity) => this.#visit?.guests.dismiss(identity),
-            recall: () => this.#visit?.guests.recall(),
+            admit: (identity) => void this.#controller?.guests.admit(identity).catch((error) => this.call?.problem(error)),
+            dismiss: (identity) => this.#controller?.guests.dismiss(identity),
+            recall: () => this.#controller?.guests.recall(),
         });
         this.#chat = new ChatPanel(words, async (text) => {
-            await this.#visit?.chat.say(text).catch((error) => {
+            await this.#controller?.chat.say(text).catch((error) => {
                 this.call?.problem(error);
                 throw error;
             });
         });
-        this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
+        this.#selectors = new DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
         this.#tiles = make("div", "tiles");
         Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 }); // allows keyboard users to scroll
-        const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#choice.element));
+        const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#selectors.element));
         panel.onkeydown = ({ key }) => {
             if (key === "Escape" && this.#panel)
                 this.#togglePanel(this.#panel);
         };
-        const controls = [...SOURCES, ...PANELS].map((name) => [name, control(name, words[name] ?? "")]);
+        const controls = [...SOURCES, ...PANELS].map((name) => [name, makeControl(name, words[name] ?? "")]);
         this.#controls = Object.fromEntries(controls);
         for (const source of SOURCES)
             this.#controls[source].onclick = () => void this.toggle(source);
         for (const name of PANELS)
             this.#controls[name].onclick = () => this.#togglePanel(name);
-        const leave = control("leave", words["leave"] ?? "");
+        const leave = makeControl("leave", words["leave"] ?? "");
         leave.onclick = () => void this.leave();
         const bar = make("div", "controls", "", ...controls.map(([, button]) => button), leave);
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
@@ -353,8 +352,8 @@ export class PalaverCall extends ElementBase {
         this.#guests.element.hidden ||= !isJoined;
         this.#drawTiles();
         this.#chat.draw(messages, this.#panel === "chat");
-        this.#choice.draw(options);
-        const text = this.#status();
+        this.#selectors.draw(options);
+        const text = this.#statusText();
         if (this.#part("status").textContent !== text)
             this.#part("status").textContent = text;
         this.#drawControls();
@@ -373,7 +372,7 @@ export class PalaverCall extends ElementBase {
         queueMicrotask(() => next?.focus());
     }
     /** Return the text of the status line: an error, the reason for waiting, or a note that nobody else has joined. */
-    #status() {
+    #statusText() {
         const { state, error, problem, participants, you } = this.view;
         const isInPreview = problem?.reason === "no_device" && !you; // the preview shows this error
         const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
@@ -393,17 +392,17 @@ export class PalaverCall extends ElementBase {
         const words = this.#words;
         for (const source of SOURCES) {
             const [button, isOn, name = ""] = [this.#controls[source], you?.on[source] ?? false, words[source]];
-            button.hidden = !this.#visit?.maySend(source) || (source === "screen" && !canShareScreen());
+            button.hidden = !this.#controller?.maySend(source) || (source === "screen" && !canShareScreen());
             button.setAttribute("aria-pressed", String(isOn));
             if (source === "screen")
-                relabel(button, (isOn && words["sharing"]) || name);
+                setCaption(button, (isOn && words["sharing"]) || name);
             else
-                relabel(button, isOn ? name : fill(words["off"], { name }));
+                setCaption(button, isOn ? name : fill(words["off"], { name }));
         }
         const { unread } = this.#chat;
         const { chat, devices } = this.#controls;
         chat.hidden = !you || this.getAttribute("chat") === "off";
-        devices.hidden = !you || this.#choice.element.hidden;
+        devices.hidden = !you || this.#selectors.element.hidden;
         const { chat: name = "" } = words;
         chat.setAttribute("aria-label", unread ? fill(words["unread"], { name, count: String(unread) }) : name);
         const mark = chat.querySelector("[part=unread]") ?? chat.appendChild(make("span", "unread"));
@@ -565,4 +564,4 @@ async function fetchToken(url) {
         return text;
     throw new Error(`${address} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(text.slice(0, 40))}`);
 }
-globalThis.customElements?.get("palaver-call") ?? globalThis.customElements?.define("palaver-call", PalaverCall);
+defineElement("palaver-call", PalaverCall);

@@ -2,7 +2,6 @@
 import { preferRedundancy } from "./palaver-audio.js";
 import { Call, assignTrack, P2P, retryMs, Transport } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
-import { bySource, isLabelled, isOfScreen, kindOf, labelled, SCREEN_AUDIO } from "./palaver-sections.js";
 /** Number of the last offer exchanged with each peer, by client. A new call continues the count, because the node rejects lower numbers. */
 const generations = new WeakMap();
 /** Timeout of an `iceRestart` request, in ms. The node allows five a minute for each peer (protocol § 5), so a sixth has to wait. */
@@ -10,10 +9,42 @@ const RESTART_MS = 60_000;
 /** Extra delay before the answerer restarts a failed connection, in ms, so that the offerer can restart the connection first. */
 const ANSWERER_DELAY_MS = 5000;
 /** Return the certificate fingerprint of a description. Each connection has a certificate of its own (RFC 8827 § 6.5). */
-const certificateOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
+const fingerprintOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
+/**
+ * Sources of the SDP media sections, by kind and in order. The sections for a shared screen are added at the first screen share.
+ *
+ * Clients signal support for this layout with `a=content` (RFC 4796). Clients without the attribute would take a second video for another
+ * camera, so they are sent no second video.
+ */
+const SECTIONS = { audio: ["microphone", "screenAudio"], video: ["camera", "screen"] };
+const CONTENT_LABELS = ["main", "slides"];
+/** Index, among the audio sections, of the section for the audio of a shared screen. */
+const SCREEN_AUDIO = 1;
+const kindOf = (source) => (SECTIONS["audio"]?.includes(source) ? "audio" : "video");
+const isScreen = (source) => source === "screen" || source === "screenAudio";
+/** Map each track source, such as camera or screen, to its transceiver, by kind and order. Stopped transceivers are skipped. */
+function transceiversBySource(transceivers) {
+    const sections = new Map();
+    for (const transceiver of transceivers) {
+        if (transceiver.direction === "stopped")
+            continue;
+        const source = SECTIONS[transceiver.receiver.track.kind]?.find((source) => !sections.has(source));
+        if (source)
+            sections.set(source, transceiver);
+    }
+    return sections;
+}
+/** Return the SDP with `a=content:main` in the first section of each kind, and `a=content:slides` in the second. */
+function withContentLabels(sdp) {
+    const count = {};
+    return sdp.replace(/^m=(\w+) .*\r?\n(?:[ic]=.*\r?\n)*/gm, (header, kind) => {
+        const content = CONTENT_LABELS[(count[kind] = (count[kind] ?? -1) + 1)];
+        return content ? `${header}a=content:${content}\r\n` : header;
+    });
+}
 /** Connection to one peer, with the tracks received from that peer. */
 class PeerConnection extends Transport {
-    offerer;
+    isOfferer;
     failures = 0;
     /** Received tracks, including those that carry no media yet. */
     tracks = new Map();
@@ -23,27 +54,27 @@ class PeerConnection extends Transport {
     supportsScreens = false;
     /** Sequence number (generation) of the last local offer that the node delivered to the peer. Used to resolve glare. */
     deliveredGeneration = 0;
-    #certificate = "";
-    /** Create the connection to `peer`. `offerer` is whether this side sends, or has sent, the latest SDP offer. */
-    constructor(client, peer, offerer) {
+    #fingerprint = "";
+    /** Create the connection to `peer`. `isOfferer` is whether this side sends, or has sent, the latest SDP offer. */
+    constructor(client, peer, isOfferer) {
         super(client, P2P, peer, (section) => section === SCREEN_AUDIO);
-        this.offerer = offerer;
+        this.isOfferer = isOfferer;
     }
     get sdp() {
-        return labelled(super.sdp);
+        return withContentLabels(super.sdp);
     }
     accept(description) {
-        this.supportsScreens = isLabelled(description.sdp ?? "");
-        this.#certificate = certificateOf(description.sdp ?? "");
+        this.supportsScreens = /^a=content:main/m.test(description.sdp ?? "");
+        this.#fingerprint = fingerprintOf(description.sdp ?? "");
         return super.accept(description);
     }
     /** Create the answer to the current remote offer and set it as local description. Reject if the connection closes. */
     answer() {
-        return this.whileOpen(this.pc.createAnswer().then((answer) => this.describe(answer)));
+        return this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
     }
     /** Return whether a remote description has a new DTLS fingerprint, which means that the peer has replaced its connection. */
     isReplacedBy(sdp) {
-        return this.#certificate !== "" && this.#certificate !== certificateOf(sdp);
+        return this.#fingerprint !== "" && this.#fingerprint !== fingerprintOf(sdp);
     }
 }
 /** A call without a media node. Uploads each local track once per participant, and so suits small rooms. */
@@ -111,7 +142,7 @@ export class PeerToPeerCall extends Call {
             }
         }
         for (const [peer, connection] of this.#connections) {
-            this.#attach(connection);
+            this.#assignTracks(connection);
             void this.#enqueue(peer, P2P, () => this.#addMissingSections(peer, connection));
         }
     }
@@ -123,7 +154,7 @@ export class PeerToPeerCall extends Call {
     async restoreMedia() {
         await Promise.all([...this.#connections].map(async ([peer, connection]) => {
             const { generation } = connection;
-            if (!(await connection.isCut(this.isSilent)))
+            if (!(await connection.isPathLost(this.isSilent)))
                 return;
             await this.#enqueue(peer, P2P, async () => {
                 if (connection.generation !== generation)
@@ -165,19 +196,19 @@ export class PeerToPeerCall extends Call {
         this.#queues.set(peer, done);
         await done;
     }
-    #connect(peer, offerer) {
-        const connection = new PeerConnection(this.client, peer, offerer);
+    #connect(peer, isOfferer) {
+        const connection = new PeerConnection(this.client, peer, isOfferer);
         connection.generation = generations.get(this.client)?.get(peer) ?? 0;
         this.#connections.set(peer, connection);
-        if (offerer) {
+        if (isOfferer) {
             // Sections for both kinds from the start: turning on a device later needs no new offer.
             for (const kind of ["audio", "video"])
                 connection.pc.addTransceiver(kind, { direction: "sendrecv" });
-            this.#attach(connection);
+            this.#assignTracks(connection);
         }
         connection.pc.ontrack = ({ track, transceiver }) => {
             // Transceivers without a `mid` belong to a local offer that was rolled back after glare.
-            const negotiated = bySource(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
+            const negotiated = transceiversBySource(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
             const assigned = [...negotiated].find(([, section]) => section === transceiver)?.[0];
             const source = connection.supportsScreens && assigned ? assigned : track.kind === "audio" ? "microphone" : "camera";
             connection.tracks.set(source, track);
@@ -189,13 +220,13 @@ export class PeerToPeerCall extends Call {
             this.emit("connection", { peer, state });
             if (state === "connected")
                 connection.failures = 0;
-            if (state === "disconnected" && connection.offerer && this.client.state === "joined")
+            if (state === "disconnected" && connection.isOfferer && this.client.state === "joined")
                 void this.restoreMedia();
             if (state !== "failed")
                 return;
             // The answerer restarts, too, because after the node has asked both sides for offers, neither side may be the offerer.
-            const isFailed = () => connection.offerer || connection.pc.connectionState === "failed";
-            const delayMs = retryMs(connection.failures++) + (connection.offerer ? 0 : ANSWERER_DELAY_MS);
+            const isFailed = () => connection.isOfferer || connection.pc.connectionState === "failed";
+            const delayMs = retryMs(connection.failures++) + (connection.isOfferer ? 0 : ANSWERER_DELAY_MS);
             setTimeout(() => this.#enqueue(peer, P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
         };
         return connection;
@@ -219,12 +250,12 @@ export class PeerToPeerCall extends Call {
             byPeer.delete(peer);
     }
     /** Close the connection to a peer and create a new one. */
-    #reconnect(peer, offerer) {
+    #reconnect(peer, isOfferer) {
         this.#disconnect(peer);
-        return this.#connect(peer, offerer);
+        return this.#connect(peer, isOfferer);
     }
     /** Return whether to play a peer's source. With no SFU, receivers enforce mutes: an announced source needs an unpaused producer. */
-    #maySend(peer, source) {
+    #shouldPlay(peer, source) {
         const participant = this.client.peers.get(peer);
         if (!participant || participant.role === "observer")
             return false;
@@ -237,32 +268,34 @@ export class PeerToPeerCall extends Call {
     /** Emit `track` and `trackEnded` for a peer. A screen track follows its producer, because the transceiver outlives the screen share. */
     #emitTracks(peer) {
         const connection = this.#connections.get(peer);
+        if (!connection)
+            return;
         const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer);
-        for (const [source, track] of connection?.tracks ?? []) {
-            track.enabled = this.#maySend(peer, source); // a disabled track is black or silent
+        for (const [source, track] of connection.tracks) {
+            track.enabled = this.#shouldPlay(peer, source); // a disabled track is black or silent
             const isSent = source === "microphone" || source === "camera" || producers.some((producer) => producer.source === source);
-            if (isSent === connection?.emitted.has(source))
+            if (isSent === connection.emitted.has(source))
                 continue;
             if (isSent) {
-                connection?.emitted.add(source);
+                connection.emitted.add(source);
                 this.emit("track", { peer, source, kind: track.kind, producer: null, track });
             }
             else {
-                connection?.emitted.delete(source);
+                connection.emitted.delete(source);
                 this.emit("trackEnded", { peer, source, producer: null });
             }
         }
     }
     /** Assign the local tracks to the senders of a connection. Sources that are muted or not announced send nothing. */
-    #attach(connection) {
+    #assignTracks(connection) {
         const sending = (source) => {
             const local = this.local.get(source);
             return local?.producer && !local.muted && !local.held ? local.track : null;
         };
         const streams = (this.#streams ??= { person: new MediaStream(), screen: new MediaStream() });
-        for (const [source, transceiver] of bySource(connection.pc.getTransceivers())) {
+        for (const [source, transceiver] of transceiversBySource(connection.pc.getTransceivers())) {
             transceiver.direction = "sendrecv";
-            transceiver.sender.setStreams?.(streams[isOfScreen(source) ? "screen" : "person"]);
+            transceiver.sender.setStreams?.(streams[isScreen(source) ? "screen" : "person"]);
             // Clients without support for a second video see the screen in place of the camera.
             const track = (source === "camera" && !connection.supportsScreens && sending("screen")) || sending(source);
             void assignTrack(transceiver.sender, track).catch(() => { }); // closed in the meantime
@@ -270,25 +303,25 @@ export class PeerToPeerCall extends Call {
     }
     mutedChanged() {
         for (const connection of this.#connections.values())
-            this.#attach(connection);
+            this.#assignTracks(connection);
     }
     /** Add transceivers for local sources that have none yet, such as a shared screen, and renegotiate. */
     async #addMissingSections(peer, connection) {
         if (!connection.supportsScreens || connection.pc.signalingState !== "stable")
             return;
-        const sections = bySource(connection.pc.getTransceivers());
+        const sections = transceiversBySource(connection.pc.getTransceivers());
         const missing = [...this.local.keys()].filter((source) => !sections.has(source));
         if (missing.length === 0)
             return;
         for (const source of missing)
             connection.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
-        this.#attach(connection);
+        this.#assignTracks(connection);
         await this.#offer(peer, connection);
     }
     async #offer(peer, connection) {
         if (this.#connections.get(peer) !== connection || connection.pc.signalingState !== "stable")
             return;
-        connection.offerer = true;
+        connection.isOfferer = true;
         try {
             await connection.offer({ direction: P2P }, { iceRestart: connection.isAnswered && connection.pc.connectionState !== "connected" });
             connection.deliveredGeneration = connection.generation;
@@ -296,7 +329,7 @@ export class PeerToPeerCall extends Call {
         catch (error) {
             if (!(error instanceof RequestRefused))
                 throw error;
-            connection.offerer = false;
+            connection.isOfferer = false;
             await this.#recoverOffer(peer, connection, error);
         }
     }
@@ -328,15 +361,15 @@ export class PeerToPeerCall extends Call {
         if (connection.isReplacedBy(sdp))
             connection = this.#reconnect(peer, false);
         connection.hold();
-        connection.refresh();
+        connection.updateIceServers();
         await connection.accept({ type: "offer", sdp }); // implicitly rolls back a pending local offer
         // Stop the transceivers of a rolled-back offer, which would duplicate those of the remote offer.
         for (const transceiver of connection.pc.getTransceivers())
             if (transceiver.mid === null)
                 transceiver.stop();
         connection.generation = generation;
-        connection.offerer = false;
-        this.#attach(connection);
+        connection.isOfferer = false;
+        this.#assignTracks(connection);
         preferRedundancy(connection.pc);
         await connection.answer();
         const answer = this.client.call("sdpAnswer", { ...connection.address, sdp: connection.sdp, generation });

@@ -42,7 +42,7 @@ export class Reconnector {
      * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
      */
     async open(cause, race, Socket) {
-        const isNewRound = !this.route.left.length;
+        const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
         if (isNewRound) {
@@ -66,7 +66,7 @@ export class Reconnector {
     }
     *#urls(first, cause) {
         yield first;
-        while (this.route.left.length)
+        while (this.route.untried.length)
             yield this.#next(cause, 0);
     }
 }

@@ -1,5 +1,4 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
-import { Leases } from "./palaver-leases.js";
 /** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
 const MAX_MESSAGE_IDS = 1000;
 /** Sources that a moderator's mute covers even if the participant has no producer for them yet. */
@@ -14,10 +13,46 @@ const isDeepEqual = (value, other) => {
     return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], ...info, id: info.peer });
+/**
+ * Map from the name of each lease to its holder and its fencing token, `number`. A lease is a named lock in a room, such as the control of
+ * a robot, that one participant holds at a time.
+ */
+export class Leases extends Map {
+    /** Highest fencing token seen so far. The room assigns a higher token to each new holder of any lease. */
+    #newest = 0;
+    set(name, { peer, number }) {
+        this.#newest = Math.max(this.#newest, number);
+        return super.set(name, { peer, number });
+    }
+    /**
+     * Check the fencing token `number` that came with a command: return false if the sender has since lost the lease `name`.
+     *
+     * A token newer than the known ones is accepted, because the command may have overtaken the event `leaseTaken`.
+     */
+    holds(name, number) {
+        return number >= (this.get(name)?.number ?? this.#newest + 1);
+    }
+    /** Replace all leases with the leases of a room snapshot. Yield the differences as `leaseEnded` and `leaseTaken` events. */
+    *replace(leases = {}) {
+        const current = new Map(Object.entries(leases));
+        for (const [name, lease] of [...this]) {
+            if (current.get(name)?.number === lease.number)
+                continue;
+            this.delete(name);
+            yield ["leaseEnded", { name, ...lease, reason: "disconnected" }];
+        }
+        for (const [name, lease] of current) {
+            if (this.has(name))
+                continue;
+            this.set(name, lease);
+            yield ["leaseTaken", { name, ...lease }];
+        }
+    }
+}
 /** Mirror of the room state. `peers` and `producers` contain only other participants and their producers. */
 export class Room {
     you = null;
-    head = null;
+    details = null;
     peers = new Map();
     producers = new Map();
     leases = new Leases();
@@ -33,9 +68,9 @@ export class Room {
             this.#recordMessage(result.id);
         else if (method === "updatePeer")
             this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
-        else if (method === "updateRoom" && this.head) {
-            const attributes = Object.entries({ ...this.head.attributes, ...params.attributes }).filter(([, text]) => text !== null);
-            const maxPeers = (params.maxPeers ?? this.head.maxPeers) || undefined; // 0 removes the limit
+        else if (method === "updateRoom" && this.details) {
+            const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
+            const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined; // 0 removes the limit
             this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
         }
         else if (method === "mute" || method === "unmute")
@@ -106,8 +141,8 @@ export class Room {
             sender.muted = params.muted ?? [];
         else if (type === "peerUpdated" && (peer ?? isYou))
             Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
-        else if (type === "roomUpdated" && this.head)
-            Object.assign(this.head, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
+        else if (type === "roomUpdated" && this.details)
+            Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
         else if (type === "producerClosed")
@@ -120,12 +155,12 @@ export class Room {
             this.leases.set(params.name, params);
         else if (type === "leaseEnded")
             this.leases.delete(params.name);
-        else if (type === "roomLocked" && this.head)
-            this.head.locked = params.mode ?? true;
-        else if (type === "roomUnlocked" && this.head)
-            this.head.locked = false;
-        else if ((type === "recordingStarted" || type === "recordingEnded") && this.head)
-            this.head.recorded = type === "recordingStarted";
+        else if (type === "roomLocked" && this.details)
+            this.details.locked = params.mode ?? true;
+        else if (type === "roomUnlocked" && this.details)
+            this.details.locked = false;
+        else if ((type === "recordingStarted" || type === "recordingEnded") && this.details)
+            this.details.recorded = type === "recordingStarted";
         else if (type === "youRole" && this.you)
             Object.assign(this.you, { role: params.role, grants: params.grants });
         return true;
@@ -136,7 +171,7 @@ export class Room {
      */
     replace(reply, fresh) {
         const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
-        [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
+        [this.you, this.details] = [{ ...reply.you, id: reply.you.peer }, reply.room];
         this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
         this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]));
         this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
@@ -162,10 +197,10 @@ export class Room {
     }
     /** Express the current roles, names, attributes, lock and recording state as events, keyed by event name and peer id for comparison. */
     #propertyEvents() {
-        const { you, head } = this;
-        if (!you || !head)
+        const { you, details } = this;
+        if (!you || !details)
             return new Map();
-        const { attributes, maxPeers, locked, lock, recorded } = head;
+        const { attributes, maxPeers, locked, lock, recorded } = details;
         const by = "hidden"; // a snapshot does not say who made the change
         const events = [
             ["youRole", { role: you.role, grants: you.grants, by }],

@@ -1,14 +1,15 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
-const allowed = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
+const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 /**
  * Parse the node addresses in the reason of a close with code 4001 (shutdown), best first. If the configured address `home` is encrypted,
  * drop unencrypted addresses, so that tokens are never sent in the clear.
  */
 export function alternatives(reason, home) {
-    return allowed(reason.split(" "), home);
+    return allowedUrls(reason.split(" "), home);
 }
 /**
- * Selector of the node for each reconnection attempt. Call `lost` after a connection is lost, then `next` before each attempt.
+ * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,
+ * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
  * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
@@ -18,7 +19,7 @@ export class Route {
     home;
     current;
     /** Node addresses not yet tried in the current round of reconnection attempts. */
-    left = [];
+    untried = [];
     #candidates;
     /** Addresses of the node that has the session and of the other nodes in its cluster. */
     #cluster;
@@ -28,14 +29,14 @@ export class Route {
         this.#candidates = this.#cluster = [this.home];
     }
     /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
-    know(nodes) {
-        this.#cluster = [this.current, ...allowed(nodes, this.home)];
+    setClusterUrls(nodes) {
+        this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
     }
     lost({ code, message }) {
         const suggested = code === 4001 ? alternatives(message, this.home) : [];
         const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
         this.#candidates = [...new Set([...order, ...this.#cluster])];
-        this.left = [];
+        this.untried = [];
     }
     /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
     sent(error) {
@@ -45,9 +46,9 @@ export class Route {
         return true;
     }
     next() {
-        if (!this.left.length)
-            this.left = [...this.#candidates];
-        this.current = this.left.shift() ?? this.home;
+        if (!this.untried.length)
+            this.untried = [...this.#candidates];
+        this.current = this.untried.shift() ?? this.home;
         return this.current;
     }
     /**
@@ -60,7 +61,7 @@ export class Route {
         if (!this.#candidates.includes(this.current) || !others.length)
             return false;
         this.#candidates = others;
-        this.left = this.left.filter((url) => !excluded.includes(url));
+        this.untried = this.untried.filter((url) => !excluded.includes(url));
         return true;
     }
 }

@@ -50,7 +50,7 @@ export class Palaver extends Emitter {
     #ticket = null;
     #ticketIssuer = "";
     #route;
-    #request = null;
+    #joinParams = null;
     #credentials = new Credentials();
     #heartbeat = new Heartbeat();
     /** Controller that aborts the connection attempts in progress. */
@@ -68,7 +68,7 @@ export class Palaver extends Emitter {
         this.#sendLeave();
         this.#end(new ConnectionLost(1000, "the page was closed"));
     };
-    #endedBy = null;
+    #closeError = null;
     #rejectEnded = () => { };
     /** Promise that rejects when the client closes. Other waits race against this promise. */
     #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
@@ -87,7 +87,7 @@ export class Palaver extends Emitter {
         return this.#room.you;
     }
     get room() {
-        return this.#room.head;
+        return this.#room.details;
     }
     /** All other participants by peer id. */
     get peers() {
@@ -106,14 +106,14 @@ export class Palaver extends Emitter {
      * is set. A `token` that is a function is called at each attempt.
      */
     async join({ token, wait = false, ...rest }) {
-        await this.#begin("join", token, () => this.#enter(rest, wait));
+        await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
     }
     /**
      * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes
      * after a failure, and after a lost connection before `join`.
      */
     authenticate(token) {
-        return this.#begin("authenticate", token, async () => {
+        return this.#start("authenticate", token, async () => {
             const result = await this.#authenticate();
             this.#setState("open");
             for (const message of this.#requests.messages)
@@ -132,14 +132,14 @@ export class Palaver extends Emitter {
         const expiresAt = Date.now() + timeoutMs;
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
-                const cause = this.#endedBy ? `the session has ended: ${this.#endedBy.message}` : "not in a room";
+                const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
                 throw new PalaverError(`${method}: ${cause}`, "wrong_state");
             }
             try {
                 return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
-                        this.#credentials.store(result.token ?? params.token);
+                        this.#credentials.storeRenewed(result.token ?? params.token);
                     if (result.iceServers)
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
@@ -150,7 +150,7 @@ export class Palaver extends Emitter {
                 const waitMs = error instanceof RequestRefused ? error.waitMs : null;
                 if (waitMs === null || Date.now() + waitMs > expiresAt)
                     throw error;
-                await this.#pause(waitMs);
+                await this.#sleep(waitMs);
             }
         }
     }
@@ -200,7 +200,7 @@ export class Palaver extends Emitter {
     }
     /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
     #sendLeave() {
-        if (this.#request && this.state !== "closed")
+        if (this.#joinParams && this.state !== "closed")
             this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
     }
     // ---- requests
@@ -215,24 +215,24 @@ export class Palaver extends Emitter {
             this.#socket.send(message.text);
     }
     /** Wait for `ms`. Rejects at once when the client closes. */
-    async #pause(ms) {
+    async #sleep(ms) {
         let timer;
         const wait = new Promise((resolve) => (timer = setTimeout(resolve, ms)));
         await Promise.race([wait, this.#ended]).finally(() => clearTimeout(timer));
     }
     // ---- the socket
     /** Run the first connection for `join` or `authenticate`, and close the client if that fails. Reject at once if `leave` is called. */
-    async #begin(verb, token, enter) {
+    async #start(verb, token, connect) {
         const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
         if (!isFirst)
             throw new PalaverError(`${verb} may be called once`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
             throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);
-        this.#watch("addEventListener");
+        this.#watchPage("addEventListener");
         this.#setState("connecting");
         try {
-            return await Promise.race([enter(), this.#ended]);
+            return await Promise.race([connect(), this.#ended]);
         }
         catch (error) {
             this.#end(error);
@@ -244,12 +244,12 @@ export class Palaver extends Emitter {
         return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
     }
     /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
-    async #enter({ room, ...request }, shouldWait) {
+    async #joinFirstTime({ room, ...request }, shouldWait) {
         let expiresAt = Date.now() + REQUEST_MS;
         for (let redirects = 0;;) {
             try {
                 await this.#connect();
-                this.#request ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
+                this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
                 await this.#joinOrResume();
                 return;
             }
@@ -258,19 +258,18 @@ export class Palaver extends Emitter {
                 const quickRetryMs = error instanceof RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
                 const waitMs = shouldWait ? joinRetryMs(error) : null;
                 if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
-                    if (this.#socket)
-                        this.#dropSocket(this.#socket, 1000);
-                    await this.#pause(quickRetryMs);
+                    this.#dropSocket(1000);
+                    await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
                     redirects++;
                     this.#route.next();
                 }
                 else if (waitMs !== null) {
-                    if (this.#socket && !error.reason.startsWith("room_"))
-                        this.#dropSocket(this.#socket, 1000); // another node may answer
+                    if (!error.reason.startsWith("room_"))
+                        this.#dropSocket(1000); // another node may answer
                     this.#setState("waiting", { error });
-                    await this.#pause(waitMs);
+                    await this.#sleep(waitMs);
                     [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
                 }
                 else
@@ -290,7 +289,7 @@ export class Palaver extends Emitter {
         const ticket = this.#ticket;
         const call = this.room?.call; // a room that has to be created again keeps its kind of call
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
-        const params = { ...this.#request, ...(call && { call }), token };
+        const params = { ...this.#joinParams, ...(call && { call }), token };
         const join = (params) => this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new ConnectionLost(1006));
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -317,11 +316,12 @@ export class Palaver extends Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => this.#dropSocket(socket, code, reason);
+        socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
     }
-    /** Close a lost or unusable socket. Then reconnect, or close the client if the loss is final. */
-    #dropSocket(socket, code, text = "") {
-        if (socket !== this.#socket)
+    /** Close the current socket, if any, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
+    #dropSocket(code, text = "") {
+        const socket = this.#socket;
+        if (!socket)
             return;
         this.#socket = null;
         this.#heartbeat.stop();
@@ -333,10 +333,8 @@ export class Palaver extends Emitter {
         this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
         if (this.state === "open" || (this.state === "joined" && error.final))
             this.#end(error);
-        else if (this.state !== "joined")
-            return; // the pending join handles the error
-        else
-            void this.#reconnect(error);
+        else if (this.state === "joined")
+            void this.#reconnect(error); // in any other state, the pending join handles the error
     }
     async #reconnect(loss) {
         let cause = loss;
@@ -356,17 +354,15 @@ export class Palaver extends Emitter {
                 const isFull = error.reason === "limit"; // a limit of this node, not of the others
                 if (error.final || (error.retry === "never" && !this.#route.refused(isFull)))
                     return this.#end(error);
-                const socket = this.#socket;
-                if (socket)
-                    this.#dropSocket(socket, 1000);
+                this.#dropSocket(1000);
             }
         }
     }
     #end(error) {
         if (this.state === "closed")
             return;
-        this.#endedBy = error;
-        this.#watch("removeEventListener");
+        this.#closeError = error;
+        this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
         this.#rejectEnded(error);
         this.#wake();
@@ -380,7 +376,7 @@ export class Palaver extends Emitter {
         this.#credentials.release();
     }
     /** Add or remove the listeners for changes of the page and its network. */
-    #watch(method) {
+    #watchPage(method) {
         for (const change of ["online", "offline", "pageshow"])
             globalThis[method]?.(change, this.#onNetworkChange);
         globalThis.document?.[method]("visibilitychange", this.#onNetworkChange);
@@ -408,17 +404,15 @@ export class Palaver extends Emitter {
         }
         catch (error) {
             console.error("not a message of this protocol", error);
-            this.#dropSocket(socket, 1002, "not a message of this protocol");
+            if (socket === this.#socket)
+                this.#dropSocket(1002, "not a message of this protocol");
         }
     }
     #onEvent(type, params, replayed = false) {
         if (params.seq !== undefined) {
-            const gap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
-            if (gap) {
-                if (this.#socket)
-                    this.#dropSocket(this.#socket, 4010, "an event is missing");
-                return;
-            }
+            const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
+            if (hasGap)
+                return this.#dropSocket(4010, "an event is missing");
             this.#seq = params.seq;
         }
         if (type === "peerLeft")
@@ -434,7 +428,7 @@ export class Palaver extends Emitter {
     }
     #onJoined(reply) {
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-        this.#route.know(reply.nodes ?? []);
+        this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
         const hadJoined = this.you !== null;
@@ -447,7 +441,7 @@ export class Palaver extends Emitter {
         const pending = this.#requests.messages;
         this.state = "joined"; // set before the events, because their listeners may send requests
         if (resumed && Array.isArray(reply.missed)) {
-            this.#room.head = reply.room;
+            this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
                 this.#onEvent(method, params, true);
         }
@@ -464,7 +458,7 @@ export class Palaver extends Emitter {
             this.#send(message);
         if (this.#credentials.isUnsent)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
-        const onTimeout = () => this.#socket && this.#dropSocket(this.#socket, 4003, "the server is silent");
+        const onTimeout = () => this.#dropSocket(4003, "the server is silent");
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
@@ -472,7 +466,7 @@ export class Palaver extends Emitter {
         const sentAt = Date.now();
         this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
-                this.#route.know(nodes);
+                this.#route.setClusterUrls(nodes);
             this.rttMs = Date.now() - sentAt;
             if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000))
                 void this.#credentials.renew(this);

@@ -1,0 +1,161 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.CallController = exports.INITIAL_VIEW = void 0;
+const palaver_call_js_1 = require("./palaver-call.js");
+const palaver_chat_js_1 = require("./palaver-chat.js");
+const palaver_device_publisher_js_1 = require("./palaver-device-publisher.js");
+const palaver_devices_js_1 = require("./palaver-devices.js");
+const palaver_emitter_js_1 = require("./palaver-emitter.js");
+const palaver_errors_js_1 = require("./palaver-errors.js");
+const palaver_guests_js_1 = require("./palaver-guests.js");
+const palaver_media_js_1 = require("./palaver-media.js");
+const palaver_js_1 = require("./palaver.js");
+exports.INITIAL_VIEW = {
+    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
+    messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+};
+class CallController extends palaver_emitter_js_1.Emitter {
+    devices;
+    client;
+    view;
+    chat;
+    guests;
+    #options;
+    #media = null;
+    #hasLeft = false;
+    #cleanups;
+    constructor(options, devices = new palaver_devices_js_1.Devices(), client = new palaver_js_1.Palaver(options.url)) {
+        super();
+        this.devices = devices;
+        this.client = client;
+        this.#options = options;
+        this.chat = new palaver_chat_js_1.Chat(client);
+        this.guests = new palaver_guests_js_1.WaitingGuests(client);
+        this.view = { ...exports.INITIAL_VIEW, options: devices.options };
+        this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+        this.guests.on("change", (guests) => this.#update({ guests }));
+        this.#cleanups = [
+            devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
+            devices.on("options", (options) => this.#update({ options })),
+            devices.watch(),
+            client.on("youRole", () => this.#update({})),
+            client.on("state", ({ state, error = null }) => {
+                if (state === "closed")
+                    this.#end(this.#hasLeft ? null : error);
+                else if (state === "waiting")
+                    this.#onWaiting(error);
+                else if (state !== "connecting" || this.view.state === "idle")
+                    this.#onState(state);
+            }),
+        ];
+    }
+    get call() {
+        return this.#media?.call ?? null;
+    }
+    get #activeDevices() {
+        return palaver_devices_js_1.DEVICES.filter((device) => this.view.you?.on[device]);
+    }
+    async join() {
+        const { room, token, name, attributes, call } = this.#options;
+        setTimeout(palaver_call_js_1.prepareConnections);
+        await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => { });
+    }
+    setToken(token) {
+        this.#options = { ...this.#options, token };
+        this.client.setToken(token);
+    }
+    #onWaiting(error) {
+        const state = error?.reason === "room_locked" ? "knocking" : "waiting";
+        const problem = state === "waiting" ? error : null;
+        if (state !== this.view.state || problem?.reason !== this.view.problem?.reason)
+            this.#update({ state, problem });
+    }
+    #onState(state) {
+        if (state === "joined" && !this.#media) {
+            this.#update({ problem: null });
+            this.#startCall(palaver_devices_js_1.DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
+        }
+        this.#update({ state });
+    }
+    #startCall(wanted) {
+        const call = this.makeCall();
+        const publisher = this.makePublisher(call);
+        this.#media = { call, publisher };
+        call.on("problem", ({ error }) => {
+            if (error.reason === "other_call")
+                this.#restartCall();
+            else
+                this.#update({ problem: error });
+        });
+        call.on("state", ({ participants, recorded }) => {
+            if (participants === this.view.participants && recorded === this.view.recorded)
+                return;
+            this.#update({ ...groupParticipants(participants), recorded });
+        });
+        this.emit("call", this.#media);
+        call.start();
+        call.state.changed();
+        void publisher.open(wanted.filter((device) => this.maySend(device)));
+    }
+    makeCall() {
+        return (0, palaver_media_js_1.callOf)(this.client);
+    }
+    makePublisher(call) {
+        return new palaver_device_publisher_js_1.DevicePublisher(call, this.devices);
+    }
+    #restartCall() {
+        const wanted = this.#activeDevices;
+        this.#stopCall();
+        this.#startCall(wanted);
+    }
+    maySend(source) {
+        const { role = "observer", grants = {} } = this.client.you ?? {};
+        const sources = grants["canPublishSources"];
+        const isListed = !Array.isArray(sources) || sources.length === 0 || sources.includes(source);
+        return role !== "observer" && grants["canPublish"] !== false && !grants["hidden"] && isListed;
+    }
+    async toggle(source) {
+        if (this.view.problem)
+            this.#update({ problem: null });
+        await this.#media?.publisher.toggle(source);
+    }
+    async leave() {
+        this.#hasLeft = true;
+        this.#end(null);
+        await this.client.leave();
+    }
+    #stopCall() {
+        if (!this.#media)
+            return;
+        const { devices } = this;
+        const wanted = this.#activeDevices;
+        this.#media.publisher.end();
+        this.#media.call.close();
+        this.#media = null;
+        devices.close();
+        void devices.open([]).then(() => {
+            for (const device of wanted)
+                devices.wanted.add(device);
+            devices.emit("change", {});
+        });
+    }
+    #end(error) {
+        if (this.view.state === "closed")
+            return;
+        this.#stopCall();
+        for (const cleanup of this.#cleanups)
+            cleanup();
+        this.#update({ ...exports.INITIAL_VIEW, state: "closed", error, messages: this.view.messages, options: this.view.options });
+    }
+    #update(change) {
+        this.view = { ...this.view, ...change };
+        this.emit("view", this.view);
+    }
+}
+exports.CallController = CallController;
+const noDeviceError = (missing, { message, name }) => new palaver_errors_js_1.PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
+const groupParticipants = (participants) => ({
+    participants,
+    you: participants.find(({ isYou }) => isYou) ?? null,
+    screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),
+});

@@ -1,0 +1,67 @@
+/** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
+import type { Call, Source } from "./palaver-call.js";
+export declare const SOURCES: readonly ["microphone", "camera", "screen", "screenAudio"];
+/** Kind of call: over the media node, or peer to peer. */
+export type Kind = "node" | "p2p";
+/** A participant of a call with the tracks and flags needed to render a tile. */
+export interface Participant {
+    id: string;
+    /** Alias of `id`. */
+    peer: string;
+    identity: string;
+    /** Display name, or the identity of a participant without a name. */
+    name: string;
+    role: string;
+    attributes: Record<string, string>;
+    isYou: boolean;
+    /** Whether the participant has lost the connection to the server, and may reconnect. */
+    suspended: boolean;
+    /** Whether the participant is an active speaker. */
+    speaks: boolean;
+    /** Whether each source is published and not muted. */
+    on: Record<Source, boolean>;
+    /** Main track of each source, which is the newest unpaused track. The track of a source that is not `on` is frozen or silent. */
+    tracks: Partial<Record<Source, MediaStreamTrack>>;
+    /** Additional tracks of a source that has several, such as music beside a microphone, or a second camera. */
+    more?: {
+        source: Source;
+        track: MediaStreamTrack;
+    }[];
+    /** Whether the participant sends or has announced any media. */
+    sends: boolean;
+    /** Kind of call that the participant uses, `node` or `p2p`. Participants with different kinds exchange no media. */
+    call: string;
+    /** State of the connection that carries the participant's media. */
+    connection: RTCPeerConnectionState | undefined;
+    /** Videos that you do not receive in full: `small` or `none` for lack of bandwidth, `codec` if your browser cannot decode them. */
+    reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
+}
+/** Return all tracks of one source of a participant, the main track first. All audio tracks should be played together. */
+export declare const tracksOf: ({ tracks, more }: Participant, source: Source) => MediaStreamTrack[];
+/** Return the initials that a page shows in place of a video. */
+export declare function initials(name: string): string;
+/**
+ * Participants, active speakers and recording state of a call, for rendering. `call.state` is always current.
+ *
+ * The event `state` carries a new immutable snapshot after each change. Unchanged parts remain the same objects, so that frameworks that
+ * compare by identity, such as React, only render what has changed.
+ */
+export interface CallState {
+    /** Participants in the order of arrival, but you first. */
+    participants: Participant[];
+    /** Peer ids of the active speakers, the loudest first. */
+    speakers: string[];
+    /** Whether the call is being recorded. Applications must show a recording to all participants. */
+    recorded: boolean;
+    /** Schedule a `state` event, to render again after a change outside of the call. The call schedules the event for its own changes. */
+    changed(): void;
+}
+/** Implementation of `call.state` that computes its properties on access, and batches the changes of one task into one `state` event. */
+export declare class CallStateTracker implements CallState {
+    #private;
+    speakers: string[];
+    constructor(call: Call);
+    changed(): void;
+    get recorded(): boolean;
+    get participants(): Participant[];
+}

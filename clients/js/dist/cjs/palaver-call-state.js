@@ -1,0 +1,145 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.CallStateTracker = exports.tracksOf = exports.SOURCES = void 0;
+exports.initials = initials;
+exports.SOURCES = ["microphone", "camera", "screen", "screenAudio"];
+const REDUCED_DELAY_MS = 5000;
+const tracksOf = ({ tracks, more = [] }, source) => [
+    ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
+];
+exports.tracksOf = tracksOf;
+function initials(name) {
+    const words = name.split(/[\s._-]+/u).filter(Boolean);
+    return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
+}
+class CallStateTracker {
+    speakers = [];
+    #call;
+    #tracks = new Map();
+    #connections = new Map();
+    #reduced = new Map();
+    #isScheduled = false;
+    #last;
+    constructor(call) {
+        this.#call = call;
+        this.#last = { participants: [], speakers: [], recorded: false, changed: () => this.changed() };
+        call.listen({
+            changed: () => this.changed(),
+            state: () => this.changed(),
+            peerLeft: ({ peer }) => void this.#connections.delete(peer),
+            activeSpeakers: ({ peers }) => void (this.speakers = peers),
+        });
+        call.on("track", ({ peer, source, producer, track }) => {
+            const tracks = this.#tracks.get(peer) ?? new Map();
+            this.#tracks.set(peer, tracks.set(producer ?? source, { source: source, producer, track }));
+            this.changed();
+            for (const type of ["mute", "unmute"])
+                track.addEventListener(type, () => this.changed());
+        });
+        call.on("trackEnded", ({ peer, source, producer }) => {
+            const tracks = this.#tracks.get(peer);
+            tracks?.delete(producer ?? source);
+            if (tracks?.size === 0)
+                this.#tracks.delete(peer);
+            this.#reduced.delete(producer ?? "");
+            this.changed();
+        });
+        call.on("layers", ({ peer, source, producer, spatial, reason }) => {
+            if (reason === "line")
+                this.#reduce(producer ?? "", { peer, source, level: spatial < 0 ? "none" : "small", isReported: false });
+            else if (reason === "codec")
+                this.#reduced.set(producer ?? "", { peer, source, level: "codec", isReported: true });
+            else
+                this.#reduced.delete(producer ?? "");
+            this.changed();
+        });
+        call.on("connection", ({ peer, state }) => {
+            this.#connections.set(peer, state);
+            this.changed();
+        });
+    }
+    changed() {
+        if (this.#isScheduled)
+            return;
+        this.#isScheduled = true;
+        queueMicrotask(() => {
+            this.#isScheduled = false;
+            if (!this.#call.closed)
+                this.#call.emit("state", this.#snapshot());
+        });
+    }
+    #snapshot() {
+        const before = new Map(this.#last.participants.map((participant) => [participant.peer, participant]));
+        const participants = this.participants.map((participant) => shareUnchanged(before.get(participant.peer), participant));
+        const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded };
+        return (this.#last = shareUnchanged(this.#last, snapshot));
+    }
+    get recorded() {
+        return this.#call.client.room?.recorded === true;
+    }
+    get participants() {
+        const { you, peers } = this.#call.client;
+        return you ? [this.#localParticipant(you), ...Array.from(peers.values(), (peer) => this.#remoteParticipant(peer))] : [];
+    }
+    #reduce(producer, video) {
+        const known = this.#reduced.get(producer);
+        if (known)
+            return void (known.level = video.level);
+        this.#reduced.set(producer, video);
+        setTimeout(() => {
+            video.isReported = true;
+            this.changed();
+        }, REDUCED_DELAY_MS);
+    }
+    #mainTracks(received) {
+        const { producers } = this.#call.client;
+        const isLive = ({ producer }) => producer === null || producers.get(producer)?.paused === false;
+        return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
+    }
+    #localParticipant({ peer, identity, name, role, attributes = {} }) {
+        const { local, kind } = this.#call;
+        const isOn = (sent) => sent !== undefined && !sent.muted && !sent.held;
+        return {
+            id: peer, peer, identity, name: name || identity, role, attributes, isYou: true, suspended: false,
+            speaks: this.speakers.includes(peer), sends: true, call: kind, connection: "connected", reduced: {},
+            on: perSource((source) => isOn(local.get(source))),
+            tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
+        };
+    }
+    #remoteParticipant({ peer, identity, name, role, attributes, suspended }) {
+        const { client, kind } = this.#call;
+        const producers = [...client.producers.values()].filter((producer) => producer.peer === peer);
+        const received = [...(this.#tracks.get(peer)?.values() ?? [])];
+        const main = this.#mainTracks(received);
+        const tracks = Object.fromEntries([...main].map(([source, { track }]) => [source, track]));
+        const more = received.filter((entry) => main.get(entry.source) !== entry).map(({ source, track }) => ({ source, track }));
+        const isUnannounced = kind === "p2p" && producers.length === 0;
+        const on = perSource((source) => isUnannounced
+            ? tracks[source]?.muted === false && tracks[source].enabled
+            : producers.some((producer) => producer.source === source && !producer.paused));
+        const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
+        return {
+            id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
+            speaks: this.speakers.includes(peer),
+            sends: producers.length > 0 || Object.values(on).includes(true),
+            call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
+            connection: this.#connections.get(kind === "p2p" ? peer : null),
+            reduced: Object.fromEntries(exports.SOURCES.flatMap((source) => {
+                const producer = main.get(source)?.producer;
+                const reduced = [...this.#reduced].find(([id, video]) => video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];
+                return reduced?.isReported ? [[source, reduced.level]] : [];
+            })),
+        };
+    }
+}
+exports.CallStateTracker = CallStateTracker;
+const perSource = (of) => Object.fromEntries(exports.SOURCES.map((source) => [source, of(source)]));
+function shareUnchanged(before, now) {
+    if (before === now || !isPlain(before) || !isPlain(now))
+        return now;
+    const parts = Object.entries(now).map(([name, part]) => [name, shareUnchanged(before[name], part)]);
+    if (parts.length === Object.keys(before).length && parts.every(([name, part]) => before[name] === part))
+        return before;
+    return Array.isArray(now) ? now : Object.fromEntries(parts);
+}
+const isPlain = (value) => Array.isArray(value) || (typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype);

@@ -1,0 +1,221 @@
+/** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+
+import type { CallState, Participant } from "./palaver-call-state.js";
+import { prepareConnections, type Call, type Source } from "./palaver-call.js";
+import { Chat, type ChatMessage } from "./palaver-chat.js";
+import { DevicePublisher } from "./palaver-device-publisher.js";
+import { DEVICES, Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
+import { Emitter } from "./palaver-emitter.js";
+import { PalaverError } from "./palaver-errors.js";
+import { WaitingGuests, type Guest } from "./palaver-guests.js";
+import { callOf } from "./palaver-media.js";
+import { Palaver, type State, type JoinRequest } from "./palaver.js";
+
+/** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
+export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call"> {
+  /** Address of the gateway, `wss://…/v1`. */
+  url: string;
+  /** Display name for the other participants, if the token has none. */
+  name?: string | undefined;
+  /** Whether microphone and camera are on after the join. The default is on, unless the device was turned off in a preview. */
+  microphone?: boolean | undefined;
+  camera?: boolean | undefined;
+}
+
+/** Immutable snapshot of a call for rendering. Each change creates a new snapshot that shares the unchanged parts. */
+export interface View extends Pick<CallState, "participants" | "recorded"> {
+  /** Connection state. `knocking`: a moderator has to admit you. `waiting`: the room is not open or no node answers; see `problem`. */
+  state: State | "knocking";
+  /** Error that ended the call; null during the call and after `leave`. */
+  error: (Error & { reason?: string }) | null;
+  /** Last error that did not end the call, such as a denied camera. */
+  problem: (Error & { reason?: string }) | null;
+  /** The local participant; null before the join. */
+  you: Participant | null;
+  /** Other participants who share their screen. */
+  screens: Participant[];
+  /** Chat messages, the oldest first. */
+  messages: readonly ChatMessage[];
+  /** Guests who wait for admission. Only moderators see them. */
+  guests: readonly Guest[];
+  /** Available microphones, cameras and speakers. */
+  options: DeviceOptions;
+}
+
+/** Initial view, used before a call and for server-side rendering. */
+export const INITIAL_VIEW: View = {
+  state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
+  messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+};
+
+interface CallControllerEvents {
+  /** The connection state, participants, chat, waiting guests or devices have changed. Carries the new snapshot to render. */
+  view: View;
+  /** The media call was created: after the join, and again if the room is recreated with the other kind of call (SFU or peer-to-peer). */
+  call: { call: Call; publisher: DevicePublisher };
+}
+
+/**
+ * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
+ * new `CallController`. Tracks that a preview has opened in `devices` are published right after the join.
+ */
+export class CallController extends Emitter<CallControllerEvents> {
+  view: View;
+  readonly chat: Chat;
+  readonly guests: WaitingGuests;
+  #options: Where;
+  /** Media call and the controller of its local tracks. Null before the join, because the room determines the kind of call. */
+  #media: { call: Call; publisher: DevicePublisher } | null = null;
+  #hasLeft = false;
+  readonly #cleanups: (() => void)[];
+
+  constructor(options: Where, readonly devices = new Devices(), readonly client = new Palaver(options.url)) {
+    super();
+    this.#options = options;
+    this.chat = new Chat(client);
+    this.guests = new WaitingGuests(client);
+    this.view = { ...INITIAL_VIEW, options: devices.options };
+    this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+    this.guests.on("change", (guests) => this.#update({ guests }));
+    this.#cleanups = [
+      devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
+      devices.on("options", (options) => this.#update({ options })),
+      devices.watch(),
+      client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
+      client.on("state", ({ state, error = null }) => {
+        if (state === "closed") this.#end(this.#hasLeft ? null : error);
+        else if (state === "waiting") this.#onWaiting(error);
+        else if (state !== "connecting" || this.view.state === "idle") this.#onState(state);
+      }),
+    ];
+  }
+
+  get call(): Call | null {
+    return this.#media?.call ?? null;
+  }
+
+  get #activeDevices(): Device[] {
+    return DEVICES.filter((device) => this.view.you?.on[device]);
+  }
+
+  /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
+  async join(): Promise<void> {
+    const { room, token, name, attributes, call } = this.#options;
+    setTimeout(prepareConnections); // after the join request is on its way
+    await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => {}); // the view has the error
+  }
+
+  /** Replace the token by a newer one for the same identity and room, in any state of the call. */
+  setToken(token: Where["token"]): void {
+    this.#options = { ...this.#options, token };
+    this.client.setToken(token);
+  }
+
+  #onWaiting(error: View["error"]): void {
+    const state = error?.reason === "room_locked" ? "knocking" : "waiting";
+    const problem = state === "waiting" ? error : null;
+    if (state !== this.view.state || problem?.reason !== this.view.problem?.reason) this.#update({ state, problem });
+  }
+
+  #onState(state: State): void {
+    if (state === "joined" && !this.#media) {
+      this.#update({ problem: null });
+      this.#startCall(DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
+    }
+    this.#update({ state });
+  }
+
+  /** Create and start the media call, and publish the `wanted` devices as far as the token allows. */
+  #startCall(wanted: Device[]): void {
+    const call = this.makeCall();
+    const publisher = this.makePublisher(call);
+    this.#media = { call, publisher };
+    call.on("problem", ({ error }) => {
+      if (error.reason === "other_call") this.#restartCall();
+      else this.#update({ problem: error });
+    });
+    call.on("state", ({ participants, recorded }) => {
+      if (participants === this.view.participants && recorded === this.view.recorded) return;
+      this.#update({ ...groupParticipants(participants), recorded });
+    });
+    this.emit("call", this.#media);
+    call.start();
+    call.state.changed();
+    void publisher.open(wanted.filter((device) => this.maySend(device)));
+  }
+
+  protected makeCall(): ReturnType<typeof callOf> {
+    return callOf(this.client);
+  }
+
+  protected makePublisher(call: Call): DevicePublisher {
+    return new DevicePublisher(call, this.devices);
+  }
+
+  /** Replace the media call after the room was recreated with the other kind of call. */
+  #restartCall(): void {
+    const wanted = this.#activeDevices;
+    this.#stopCall();
+    this.#startCall(wanted);
+  }
+
+  /** Return whether your token and role allow you to send a source. */
+  maySend(source: Source): boolean {
+    const { role = "observer", grants = {} } = this.client.you ?? {};
+    const sources = grants["canPublishSources"];
+    const isListed = !Array.isArray(sources) || sources.length === 0 || sources.includes(source);
+    return role !== "observer" && grants["canPublish"] !== false && !grants["hidden"] && isListed;
+  }
+
+  /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
+  async toggle(source: Device | "screen"): Promise<void> {
+    if (this.view.problem) this.#update({ problem: null });
+    await this.#media?.publisher.toggle(source);
+  }
+
+  /** Turn your devices off and leave the room. */
+  async leave(): Promise<void> {
+    this.#hasLeft = true;
+    this.#end(null);
+    await this.client.leave();
+  }
+
+  /**
+   * End the media call and close the devices, but remember for the next call which devices were on. Without a media call, do nothing, so
+   * that a preview keeps its devices.
+   */
+  #stopCall(): void {
+    if (!this.#media) return;
+    const { devices } = this;
+    const wanted = this.#activeDevices;
+    this.#media.publisher.end();
+    this.#media.call.close();
+    this.#media = null;
+    devices.close();
+    void devices.open([]).then(() => { // waits for a pending getUserMedia, whose tracks are stopped
+      for (const device of wanted) devices.wanted.add(device);
+      devices.emit("change", {});
+    });
+  }
+
+  #end(error: View["error"]): void {
+    if (this.view.state === "closed") return;
+    this.#stopCall();
+    for (const cleanup of this.#cleanups) cleanup();
+    this.#update({ ...INITIAL_VIEW, state: "closed", error, messages: this.view.messages, options: this.view.options });
+  }
+
+  #update(change: Partial<View>): void {
+    this.view = { ...this.view, ...change };
+    this.emit("view", this.view);
+  }
+}
+
+const noDeviceError = (missing: Device[], { message, name }: Error): PalaverError =>
+  new PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
+
+const groupParticipants = (participants: Participant[]): Partial<View> => ({
+  participants,
+  you: participants.find(({ isYou }) => isYou) ?? null,
+  screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),
+});

@@ -1,2 +1,0 @@
-/** Events and connection states of the client. */
-export {};
