@@ -23,7 +23,7 @@ const answers = {
 function sockets({ open = true } = {}) {
   return class Socket {
     static made = [];
-    static isThere = open;
+    static hasVideo = open;
     readyState = 0;
     asked = [];
     tokens = [];
@@ -31,7 +31,7 @@ function sockets({ open = true } = {}) {
     constructor(url) {
       if (!url.startsWith("ws")) throw new DOMException("not a URL", "SyntaxError");
       Socket.made.push(this);
-      setImmediate(() => Socket.isThere && this.readyState === 0 && ((this.readyState = 1), this.onopen?.({})));
+      setImmediate(() => Socket.hasVideo && this.readyState === 0 && ((this.readyState = 1), this.onopen?.({})));
     }
 
     send(text) {
@@ -126,7 +126,7 @@ test("whoever leaves is not kept waiting", async () => {
 test("whoever leaves while the client comes back leaves no timer", async (t) => {
   t.mock.method(Math, "random", () => 1);
   const [client, Socket] = await joined();
-  Socket.isThere = false;
+  Socket.hasVideo = false;
   const away = new Promise((resolve) => client.on("state", ({ state }) => state === "reconnecting" && resolve()));
   Socket.made[0].close(4000);
   await away;

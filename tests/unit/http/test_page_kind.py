@@ -9,11 +9,11 @@ from harness.page_modules import needs_node, run_in_node
 pytestmark = needs_node
 
 KIND = """async (cases) => {
-    const { kindAmong } = await import("./demo-kind.js");
+    const { chooseCallKind } = await import("./demo-call-kind.js");
     return cases.map(([call, people, wished]) => {
         const peers = new Map(people.map(([said], peer) => [peer, { peer, attributes: said ? { call: said } : {} }]));
         const sent = people.flatMap(([, label], peer) => (label === null ? [] : [[peer, { peer, label }]]));
-        return kindAmong({ room: { call }, peers, producers: new Map(sent) }, wished ?? undefined);
+        return chooseCallKind({ room: { call }, peers, producers: new Map(sent) }, wished ?? undefined);
     });
 }"""
 

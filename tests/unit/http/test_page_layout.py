@@ -7,13 +7,13 @@ from harness.page_modules import needs_node, run_in_node
 pytestmark = needs_node
 
 LARGEST = """async (cases) => {
-    const { placeOf, largest } = await import("./demo-layout.js");
+    const { layoutOf, tileToEnlarge } = await import("./demo-layout.js");
     return cases.map(([peers, screens, speakers, ...pictures]) => {
         const [chosen, last] = pictures.map((one) => one && { peer: one[0], source: one.slice(2) });
         const people = [...peers].map((peer) => ({ peer, isYou: peer === "a" }));
-        const shared = [...screens].map((peer) => ({ peer: peer.toLowerCase(), isThere: peer < "a" }));
-        const large = largest(people, shared, [...speakers], chosen, last);
-        return [large && `${large.peer} ${large.source}`, placeOf(people.length + shared.length, large)];
+        const shared = [...screens].map((peer) => ({ peer: peer.toLowerCase(), hasVideo: peer < "a" }));
+        const large = tileToEnlarge(people, shared, [...speakers], chosen, last);
+        return [large && `${large.peer} ${large.source}`, layoutOf(people.length + shared.length, large)];
     });
 }"""
 
@@ -44,7 +44,7 @@ def test_one_picture_is_large_where_that_helps() -> None:
 
 def test_equal_tiles_are_for_as_many_as_are_large_enough() -> None:
     script = """async (places) => {
-        const { crowdOf } = await import("./demo-layout.js");
-        return places.map((place) => crowdOf(...place));
+        const { gridCapacity } = await import("./demo-layout.js");
+        return places.map((place) => gridCapacity(...place));
     }"""
     assert run_in_node(script, [[1400, 700], [900, 420], [340, 520]]) == [25, 9, 6]

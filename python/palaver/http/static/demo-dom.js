@@ -24,3 +24,15 @@ export function icon(name) {
   svg.append(use);
   return svg;
 }
+
+/** Set the text of an element, and hide the element if the text is empty. @param {HTMLElement} element @param {string} text */
+export function showText(element, text) {
+  element.textContent = text;
+  element.hidden = !text;
+}
+
+/** Make a video element play one local track, or nothing. @param {HTMLVideoElement} video @param {MediaStreamTrack} [track] */
+export function showTrack(video, track) {
+  const current = /** @type {MediaStream | null} */ (video.srcObject)?.getTracks()[0];
+  if (current !== track) video.srcObject = track ? new MediaStream([track]) : null;
+}

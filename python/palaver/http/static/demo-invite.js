@@ -1,10 +1,10 @@
 // @ts-check
 /** Invitation dialog for moderators. One link admits any number of people, each as a separate guest. */
 
-import { invitationTo } from "./demo-address.js";
 import { $ } from "./demo-dom.js";
+import { invitationUrl } from "./demo-join-link.js";
 import { translate, currentLanguage } from "./demo-language.js";
-import { moderates } from "./demo-roles.js";
+import { isModerator } from "./demo-roles.js";
 import { explain } from "./demo-words.js";
 
 /** @typedef {import("./protocol.js").Invitation} Invitation */
@@ -16,9 +16,9 @@ const MIN_LIFETIME_SECONDS = 86_400;
 /** @type {Invitation | null} the shown invitation */ let shown = null;
 
 /** @param {import("./palaver.js").Palaver} current */
-export function prepareInvitation(current) {
+export function setUpInvitations(current) {
   [client, shown] = [current, null];
-  const draw = () => ($("invite-button").hidden = $("alone-invite").hidden = !moderates(current.you));
+  const draw = () => ($("invite-button").hidden = $("alone-invite").hidden = !isModerator(current.you));
   current.on("changed", draw);
   draw();
 }
@@ -43,7 +43,7 @@ function draw(invitation, status) {
   const clock = new Intl.DateTimeFormat(currentLanguage(), { dateStyle: "full", timeStyle: "short" });
   const ends = invitation?.until && clock.format(invitation.until * 1000);
   shown = invitation;
-  $("invite-link").value = invitation ? invitationTo(invitation.code ?? "") : "";
+  $("invite-link").value = invitation ? invitationUrl(invitation.code ?? "") : "";
   $("invite-copy").disabled = $("invite-revoke").disabled = !invitation;
   $("invite-done").textContent = status ?? (ends ? translate("invite.until", { ends }) : "");
 }

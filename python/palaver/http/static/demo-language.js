@@ -2,8 +2,8 @@
 /** Localization of the meeting page. The texts of each language are in demo-words-xx.js. */
 
 import english from "./demo-words-en.js";
-import { store, load } from "./palaver-storage.js";
 import { isolated } from "./isolated.js";
+import { store, load } from "./palaver-storage.js";
 
 /** @typedef {typeof english} Words */
 /** @typedef {keyof Words} Key */
@@ -21,7 +21,7 @@ let plurals = new Intl.PluralRules(language);
 export const currentLanguage = () => language;
 
 /** @param {string} key @returns {key is Key} */
-export const isKnown = (key) => Object.hasOwn(english, key);
+export const isTextKey = (key) => Object.hasOwn(english, key);
 
 /** Return the translated text for a key, with each placeholder's value in a bidi isolate. `count` selects the plural form.
  * @param {Key} key @param {Record<string, string | number>} [values] */
@@ -84,7 +84,7 @@ export const initLanguage = () => applyLanguage(preferredLanguage() ?? "en");
 
 /** Switch to a language and remember it. The window then gets the event `languagechosen`, to update texts that `fill` does not cover.
  * @param {string} chosen */
-export async function choose(chosen) {
+export async function chooseLanguage(chosen) {
   store(STORAGE_KEY, chosen);
   await applyLanguage(chosen);
   dispatchEvent(new Event("languagechosen"));

@@ -1,11 +1,11 @@
 // @ts-check
 /** Lobby of the meeting page: camera preview, microphone level and device selectors before a call. */
 
-import { $ } from "./demo-dom.js";
-import { Picker } from "./demo-picker.js";
+import { $, showText, showTrack } from "./demo-dom.js";
+import { addDeviceSelectors } from "./demo-settings.js";
 import { explainDevice } from "./demo-words.js";
-import { DEVICES } from "./palaver-devices.js";
 import { createMeter } from "./palaver-audio-level.js";
+import { DEVICES } from "./palaver-devices.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 
@@ -17,10 +17,10 @@ export class Lobby {
   /** @param {import("./palaver-devices.js").Devices} devices */
   constructor(devices) {
     this.devices = devices;
-    new Picker($("lobby-devices"), devices);
+    addDeviceSelectors($("lobby-devices"), devices);
     devices.on("chosen", ({ source }) => this.#isInCall || this.#reopen(source)); // during a call, the call replaces the track
     devices.on("change", () => this.#draw());
-    devices.on("problem", ({ error, missing }) => this.#showError(explainDevice(error, missing)));
+    devices.on("problem", ({ error, missing }) => showText($("lobby-problem"), explainDevice(error, missing)));
     $("look").onclick = () => this.open();
     for (const source of DEVICES) $(`lobby-${source}`).onclick = () => this.#toggle(source);
     this.#draw();
@@ -29,7 +29,7 @@ export class Lobby {
   /** Start the preview with the devices that are switched on. */
   async open() {
     this.#isOpen = true;
-    this.#showError("");
+    showText($("lobby-problem"), "");
     await this.devices.open([...this.devices.wanted]);
   }
 
@@ -43,7 +43,7 @@ export class Lobby {
   /** Reset the lobby after a call. The devices stay closed until the user starts the preview again. */
   reset() {
     this.#isOpen = this.#isInCall = false;
-    this.#showError("");
+    showText($("lobby-problem"), "");
     this.devices.close();
     this.devices.wanted = new Set(DEVICES);
   }
@@ -67,18 +67,12 @@ export class Lobby {
     $("lobby-buttons").hidden = $("lobby-devices").hidden = !this.#isOpen;
     $("lobby-off").hidden = !this.#isOpen || Boolean(camera);
     this.#meter(microphone);
-    if ($("mirror").srcObject?.getTracks()[0] !== camera) $("mirror").srcObject = camera ? new MediaStream([camera]) : null;
+    showTrack($("mirror"), camera);
     for (const source of DEVICES) {
       const button = $(`lobby-${source}`);
       const isOn = Boolean(this.devices.tracks[source]);
       button.dataset.on = String(isOn);
       button.setAttribute("aria-pressed", String(isOn));
     }
-  }
-
-  /** @param {string} text */
-  #showError(text) {
-    $("lobby-problem").textContent = text;
-    $("lobby-problem").hidden = !text;
   }
 }

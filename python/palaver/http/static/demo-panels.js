@@ -4,28 +4,22 @@
 import { $ } from "./demo-dom.js";
 
 const PANELS = ["people", "chat"];
-/** @type {Record<string, () => void>} */ const opened = {};
 
-/** Set or replace the function that runs when a panel opens. @param {string} name @param {() => void} run */
-export function onOpen(name, run) {
-  opened[name] = run;
-}
-
-/** @param {string | null} name null closes all panels */
-export function show(name) {
+/** Open a panel, which then gets the event `panelopened`. @param {string | null} name null closes all panels */
+export function openPanel(name) {
   for (const panel of PANELS) {
     $(panel).hidden = panel !== name;
     $(`${panel}-button`).setAttribute("aria-expanded", String(panel === name));
   }
-  if (name) opened[name]?.();
+  if (name) $(name).dispatchEvent(new Event("panelopened"));
 }
 
 for (const name of PANELS) {
   const close = () => {
-    show(null);
+    openPanel(null);
     $(`${name}-button`).focus();
   };
-  $(`${name}-button`).onclick = () => show($(name).hidden ? name : null);
+  $(`${name}-button`).onclick = () => openPanel($(name).hidden ? name : null);
   $(name).querySelector(".close").onclick = close;
   $(name).onkeydown = (/** @type {KeyboardEvent} */ { key }) => {
     if (key === "Escape") close();

@@ -29,7 +29,7 @@ export class QualityMonitor {
 
   /** Return a participant's connection quality: the worse of the local measurement and the node's score.
    * @param {{peer: string, isYou: boolean}} who @returns {Quality | undefined} undefined if neither is known */
-  of({ peer, isYou }) {
+  qualityOf({ peer, isYou }) {
     const measured = (isYou ? this.#stats?.you : this.#stats?.peers.get(peer))?.quality;
     const score = this.#scores.get(peer);
     const reported = score === undefined ? undefined : score < SCORES.bad ? "bad" : score < SCORES.weak ? "weak" : "good";

@@ -3,59 +3,54 @@
 
 import { $, make } from "./demo-dom.js";
 import { translate } from "./demo-language.js";
-import { announce, attempt } from "./demo-notice.js";
+import { announce, tryAction } from "./demo-notice.js";
 
 const TOPIC = "reaction";
 const REACTIONS = ["👍", "👏", "❤️", "😂", "😮", "🎉"];
 
-export class Reactions {
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-stage.js").Stage} stage */
-  constructor(call, stage) {
-    this.call = call;
-    this.stage = stage;
-    call.listen({
-      message: ({ topic, from, data }) => {
-        if (topic === TOPIC && REACTIONS.includes(/** @type {string} */ (data))) this.#show(from, /** @type {string} */ (data));
-      },
-    });
-    $("reactions").replaceChildren(...REACTIONS.map((reaction) =>
-      make("button", { type: "button", textContent: reaction, onclick: () => this.#send(reaction) })));
-    open(false);
+/** @param {import("./palaver-call.js").Call} call @param {import("./demo-stage.js").Stage} stage */
+export function setUpReactions(call, stage) {
+  const { client } = call;
+
+  /** @param {string} peer @param {string} reaction */
+  function show(peer, reaction) {
+    const who = call.state.participants.find((participant) => participant.peer === peer);
+    if (!who) return;
+    stage.react(peer, reaction);
+    if (!who.isYou) announce(translate("activity.reaction", { name: who.name, reaction }));
   }
 
   /** @param {string} reaction */
-  #send(reaction) {
-    const { client } = this.call;
-    open(false);
+  async function send(reaction) {
+    setMenuOpen(false);
     $("react").focus();
-    return attempt(async () => {
-      await client.say(reaction, { topic: TOPIC, lossy: true });
-      this.#show(client.you?.peer ?? "", reaction);
-    });
+    await client.say(reaction, { topic: TOPIC, lossy: true });
+    show(client.you?.peer ?? "", reaction);
   }
 
-  /** @param {string} peer @param {string} reaction */
-  #show(peer, reaction) {
-    const who = this.call.state.participants.find((participant) => participant.peer === peer);
-    if (!who) return;
-    this.stage.react(peer, reaction);
-    if (!who.isYou) announce(translate("told.reaction", { name: who.name, reaction }));
-  }
+  call.listen({
+    message: ({ topic, from, data }) => {
+      if (topic === TOPIC && typeof data === "string" && REACTIONS.includes(data)) show(from, data);
+    },
+  });
+  $("reactions").replaceChildren(...REACTIONS.map((reaction) =>
+    make("button", { type: "button", textContent: reaction, onclick: () => tryAction(() => send(reaction)) })));
+  setMenuOpen(false);
 }
 
 /** @param {boolean} isOpen */
-function open(isOpen) {
+function setMenuOpen(isOpen) {
   $("reactions").hidden = !isOpen;
   $("react").setAttribute("aria-expanded", String(isOpen));
 }
 
 addEventListener("pointerdown", ({ target }) => {
-  if (!$("reactions").contains(target) && !$("react").contains(target)) open(false);
+  if (!$("reactions").contains(target) && !$("react").contains(target)) setMenuOpen(false);
 });
-$("react").onclick = () => open($("reactions").hidden);
-for (const place of [$("react"), $("reactions")])
-  place.onkeydown = (/** @type {KeyboardEvent} */ { key }) => {
+$("react").onclick = () => setMenuOpen($("reactions").hidden);
+for (const element of [$("react"), $("reactions")])
+  element.onkeydown = (/** @type {KeyboardEvent} */ { key }) => {
     if (key !== "Escape" || $("reactions").hidden) return;
-    open(false);
+    setMenuOpen(false);
     $("react").focus();
   };

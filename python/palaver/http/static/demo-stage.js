@@ -3,57 +3,57 @@
 
 import { $ } from "./demo-dom.js";
 import { translate } from "./demo-language.js";
-import { crowdOf, largest, placeOf } from "./demo-layout.js";
-import { notice, dropStaleNotices, hasNotice } from "./demo-notice.js";
-import { Screen, Tile } from "./demo-tile.js";
-import { Views } from "./demo-views.js";
+import { gridCapacity, tileToEnlarge, layoutOf } from "./demo-layout.js";
+import { showNotice, dropStaleNotices, hasNotice } from "./demo-notice.js";
+import { ScreenTile, CameraTile, ParticipantViews } from "./demo-tile.js";
 import { onGesture } from "./palaver-playback.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
-/** @typedef {import("./demo-layout.js").Shown} Shown */
+/** @typedef {import("./demo-layout.js").TileId} TileId */
 
 export class Stage {
-  /** @type {Views<Tile>} */
-  #tiles = new Views($("tiles"), (who) => new Tile(who, () => this.#choose({ peer: who.peer, source: "camera" })));
-  /** @type {Views<Screen>} */
-  #screens = new Views($("tiles"), (who) => new Screen(who, () => this.#choose({ peer: who.peer, source: "screen" }), () => this.draw()));
+  /** @type {ParticipantViews<CameraTile>} */
+  #tiles = new ParticipantViews($("tiles"), (who) => new CameraTile(who, () => this.#togglePin({ peer: who.peer, source: "camera" })));
+  /** @type {ParticipantViews<ScreenTile>} */
+  #screens = new ParticipantViews($("tiles"), (who) =>
+    new ScreenTile(who, () => this.#togglePin({ peer: who.peer, source: "screen" }), () => this.draw()));
   #list = $("tiles");
-  #resized = new ResizeObserver(() => arrange(this.#list));
-  /** Videos that the browser refuses to play before a tap, click or key press. @type {Set<HTMLVideoElement>} */ #refused = new Set();
+  #resizeObserver = new ResizeObserver(() => arrange(this.#list));
+  /** Videos that the browser refuses to play before a tap, click or key press. @type {Set<HTMLVideoElement>} */ #blockedVideos = new Set();
   #stopWaiting = () => {};
-  /** @type {Shown | null} */ #chosen = null;
-  /** @type {Shown | null} */ #large = null;
+  /** @type {TileId | null} */ #pinned = null;
+  /** @type {TileId | null} */ #large = null;
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} lines */
-  constructor(call, lines) {
+  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} qualityMonitor */
+  constructor(call, qualityMonitor) {
     this.call = call;
-    this.lines = lines;
+    this.qualityMonitor = qualityMonitor;
     call.on("state", () => this.draw());
-    this.#resized.observe(this.#list, { box: "border-box" }); // `arrange` changes the padding
+    this.#resizeObserver.observe(this.#list, { box: "border-box" }); // `arrange` changes the padding
   }
 
   draw() {
     const { participants, speakers } = this.call.state;
     this.#tiles.draw(participants, (tile, who) => {
       const isFaded = !who.isYou && (who.suspended || isBroken(who));
-      if (tile.draw(who, noteOf(who, this.call.kind), isFaded, this.lines.of(who))) this.#start(tile.video);
+      if (tile.draw(who, noteOf(who, this.call.kind), isFaded, this.qualityMonitor.qualityOf(who))) this.#playVideo(tile.video);
     });
     const sharing = participants.filter(({ isYou, on, call }) => !isYou && on.screen && call === this.call.kind);
     this.#screens.draw(sharing, (screen, who) => {
-      if (screen.draw(who)) this.#start(screen.video);
+      if (screen.draw(who)) this.#playVideo(screen.video);
     });
-    this.#place(participants, speakers);
+    this.#layOut(participants, speakers);
     $("alone").hidden = participants.length !== 1;
   }
 
   /** @param {Participant[]} people @param {string[]} speakers */
-  #place(people, speakers) {
+  #layOut(people, speakers) {
     const view = this.#list.parentElement; // in the page or in the picture-in-picture window
-    const crowd = crowdOf(view.clientWidth, view.clientHeight);
-    const large = (this.#large = largest(people, [...this.#screens.values()], speakers, this.#chosen, this.#large, crowd));
-    for (const [peer, tile] of this.#tiles) tile.size(large?.source === "camera" && large.peer === peer);
-    for (const [peer, screen] of this.#screens) screen.size(large?.source === "screen" && large.peer === peer);
-    view.dataset.place = placeOf(this.#tiles.size + this.#screens.size, large);
+    const capacity = gridCapacity(view.clientWidth, view.clientHeight);
+    const large = (this.#large = tileToEnlarge(people, [...this.#screens.values()], speakers, this.#pinned, this.#large, capacity));
+    for (const [peer, tile] of this.#tiles) tile.setLarge(large?.source === "camera" && large.peer === peer);
+    for (const [peer, screen] of this.#screens) screen.setLarge(large?.source === "screen" && large.peer === peer);
+    view.dataset.place = layoutOf(this.#tiles.size + this.#screens.size, large);
     arrange(this.#list);
   }
 
@@ -64,7 +64,7 @@ export class Stage {
 
   /** Play all videos again, which is needed after they have moved to another window. */
   play() {
-    for (const { video } of [...this.#tiles.values(), ...this.#screens.values()]) this.#start(video);
+    for (const { video } of [...this.#tiles.values(), ...this.#screens.values()]) this.#playVideo(video);
   }
 
   /** @returns {HTMLVideoElement | undefined} */
@@ -74,38 +74,39 @@ export class Stage {
 
   end() {
     this.#stopWaiting();
-    this.#resized.disconnect();
+    this.#resizeObserver.disconnect();
     this.#tiles.draw([], () => {});
     this.#screens.draw([], () => {});
   }
 
   /** Pin a tile as the large tile. Unpin if the tile is pinned already, or if one of only two tiles is pinned.
-   * @param {Shown} shown */
-  #choose(shown) {
-    const isSame = this.#chosen?.peer === shown.peer && this.#chosen.source === shown.source;
-    this.#chosen = isSame || (this.#chosen && this.#list.parentElement.dataset.place === "corner") ? null : shown;
+   * @param {TileId} tile */
+  #togglePin(tile) {
+    const isSame = this.#pinned?.peer === tile.peer && this.#pinned.source === tile.source;
+    this.#pinned = isSame || (this.#pinned && this.#list.parentElement.dataset.place === "corner") ? null : tile;
     this.draw();
   }
 
   /** Play a video. If the autoplay policy blocks the video, show a notice that asks for a click. @param {HTMLVideoElement} video */
-  #start(video) {
+  #playVideo(video) {
     const settled = () => {
-      this.#refused.delete(video);
-      if (this.#refused.size === 0) this.#stopWaiting();
+      this.#blockedVideos.delete(video);
+      if (this.#blockedVideos.size === 0) this.#stopWaiting();
       dropStaleNotices();
     };
     video.play().then(settled, (error) => {
       if (error.name !== "NotAllowedError") return settled(); // new track, or tile removed
-      if (this.#refused.size === 0) this.#stopWaiting = onGesture(this.#startRefused);
-      this.#refused.add(video);
+      if (this.#blockedVideos.size === 0) this.#stopWaiting = onGesture(this.#playBlocked);
+      this.#blockedVideos.add(video);
       // A video without a frame stops being `paused` once it may play, although its promise still waits for the first frame.
-      const holds = () => [...this.#refused].some(({ isConnected, paused }) => isConnected && paused);
-      if (!hasNotice("play")) notice(translate("told.click"), { about: "play", holds, action: { label: translate("told.play"), run: this.#startRefused } });
+      const isRelevant = () => [...this.#blockedVideos].some(({ isConnected, paused }) => isConnected && paused);
+      const action = { label: translate("notice.play"), run: this.#playBlocked };
+      if (!hasNotice("play")) showNotice(translate("notice.click"), { topic: "play", isRelevant, action });
     });
   }
 
-  #startRefused = () => {
-    for (const video of this.#refused) this.#start(video);
+  #playBlocked = () => {
+    for (const video of this.#blockedVideos) this.#playVideo(video);
   };
 }
 
@@ -123,19 +124,19 @@ function noteOf(who, call) {
 }
 
 /** Maximum aspect ratio of a tile. Wider tiles would crop heads. */
-const WIDEST = 16 / 9;
+const MAX_ASPECT_RATIO = 16 / 9;
 
 /** Choose the number of columns that makes 16:9 tiles largest. @param {HTMLElement} list */
 function arrange(list) {
   const { clientWidth: width, clientHeight: height, childElementCount: count } = list;
   let [best, columns] = [0, 1];
   for (let n = 1; n <= count; n++) {
-    const size = Math.min(width / n, (height / Math.ceil(count / n)) * WIDEST);
+    const size = Math.min(width / n, (height / Math.ceil(count / n)) * MAX_ASPECT_RATIO);
     if (size > best) [best, columns] = [size, n];
   }
   const rows = Math.ceil(count / columns);
   const gap = parseFloat(getComputedStyle(list).columnGap) || 0;
-  const used = columns * WIDEST * ((height - (rows - 1) * gap) / rows) + (columns - 1) * gap;
+  const used = columns * MAX_ASPECT_RATIO * ((height - (rows - 1) * gap) / rows) + (columns - 1) * gap;
   list.style.setProperty("--columns", String(columns));
   list.style.setProperty("--rows", String(rows));
   list.style.setProperty("--side", `${Math.max(0, (width - used) / 2)}px`);

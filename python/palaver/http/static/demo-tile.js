@@ -1,12 +1,12 @@
 // @ts-check
 /** Tiles of participants and of shared screens. */
 
-import { icon, make } from "./demo-dom.js";
+import { icon, make, showText } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
-import { playThroughSpeaker } from "./palaver-playback.js";
-import { initials, tracksOf } from "./palaver-call-state.js";
-import { Viewer } from "./palaver-viewer.js";
 import { isolated } from "./isolated.js";
+import { initials, tracksOf } from "./palaver-call-state.js";
+import { playThroughSpeaker } from "./palaver-playback.js";
+import { Viewer } from "./palaver-viewer.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./palaver-stats.js").Quality} Quality */
@@ -30,11 +30,11 @@ export function avatar({ identity, name }) {
 export const nameOf = ({ name, isYou }) => (isYou ? translate("tile.you", { name }) : isolated(name));
 
 /** Base of both tiles: a video with its audio, a name plate, and a button to enlarge the tile. */
-class Frame {
+class Tile {
   video = make("video", { autoplay: true, playsInline: true });
   label = make("span", { className: "name", dir: "auto" }); // truncates a long name at its end in right-to-left scripts, too
-  #line = make("span", { className: "line" });
-  plate = make("div", { className: "plate" }, this.label, this.#line);
+  #problem = make("span", { className: "line" });
+  plate = make("div", { className: "plate" }, this.label, this.#problem);
   enlarge = make("button", { type: "button", className: "enlarge" }, icon("enlarge"));
   viewer = new Viewer(this.video);
 
@@ -52,16 +52,16 @@ class Frame {
     this.unregisterSpeaker = playThroughSpeaker(this.video);
   }
 
-  /** @param {string} text @param {import("./demo-language.js").Key | null} [line] label for a problem with the video */
-  name(text, line) {
+  /** @param {string} text @param {import("./demo-language.js").Key | null} [problem] label for a problem with the video */
+  setName(text, problem) {
     if (this.label.textContent !== text) Object.assign(this.label, { textContent: text, title: text });
     this.element.ariaLabel = text;
     this.enlarge.ariaLabel = translate("tile.enlarge", { name: text });
-    Object.assign(this.#line, { textContent: line ? translate(line) : "", hidden: !line });
+    showText(this.#problem, problem ? translate(problem) : "");
   }
 
   /** @param {boolean} isLarge */
-  size(isLarge) {
+  setLarge(isLarge) {
     this.element.classList.toggle("large", isLarge);
     this.enlarge.setAttribute("aria-pressed", String(isLarge));
   }
@@ -76,12 +76,12 @@ class Frame {
 /** Time that a reaction is shown, in ms. */
 const REACTION_MS = 4000;
 
-export class Tile extends Frame {
+export class CameraTile extends Tile {
   /** @type {HTMLElement | undefined} */ #reaction;
   #badge = make("span", { className: "badge", role: "img" }, icon("muted"));
   #note = make("span", { className: "note", hidden: true });
   #hand = withText(make("span", { className: "hand", hidden: true }), "tile.hand");
-  #face = "";
+  #avatarName = "";
 
   /** @param {Participant} who @param {() => void} enlarge */
   constructor(who, enlarge) {
@@ -96,9 +96,9 @@ export class Tile extends Frame {
    * @param {boolean} isFaded @param {Quality} [quality] @returns {boolean} whether a new track has to be played */
   draw(who, note, isFaded, quality = "good") {
     const { dataset } = this.element;
-    this.name(nameOf(who), QUALITY_LABELS[quality] ?? (who.reduced?.camera && REDUCED_LABELS[who.reduced.camera]));
-    if (this.#face !== who.name) {
-      this.#face = who.name;
+    this.setName(nameOf(who), QUALITY_LABELS[quality] ?? (who.reduced?.camera && REDUCED_LABELS[who.reduced.camera]));
+    if (this.#avatarName !== who.name) {
+      this.#avatarName = who.name;
       this.element.querySelector(".avatar")?.remove();
       this.element.prepend(avatar(who));
     }
@@ -111,7 +111,7 @@ export class Tile extends Frame {
     this.#badge.ariaLabel = this.#badge.title = translate("tile.muted");
     this.#badge.hidden = who.on.microphone || !who.sends; // an observer has no microphone to mute
     this.#hand.hidden = !who.attributes.hand;
-    Object.assign(this.#note, { textContent: note, hidden: !note });
+    showText(this.#note, note);
     return hasNewTrack;
   }
 
@@ -124,7 +124,7 @@ export class Tile extends Frame {
   }
 }
 
-export class Screen extends Frame {
+export class ScreenTile extends Tile {
   #loading = make("p", { className: "coming" });
 
   /** @param {Participant} who @param {() => void} enlarge @param {() => void} onResize */
@@ -135,15 +135,43 @@ export class Screen extends Frame {
   }
 
   /** Whether the first video frame has arrived. */
-  get isThere() {
+  get hasVideo() {
     return this.video.videoWidth > 0;
   }
 
   /** @param {Participant} who */
   draw(who) {
-    this.name(translate("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
-    this.#loading.textContent = this.isThere ? "" : translate("tile.screenComes", { name: who.name });
-    this.plate.hidden = this.enlarge.hidden = !this.isThere;
+    this.setName(translate("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
+    this.#loading.textContent = this.hasVideo ? "" : translate("tile.screenComes", { name: who.name });
+    this.plate.hidden = this.enlarge.hidden = !this.hasVideo;
     return this.viewer.put([...tracksOf(who, "screenAudio"), who.tracks.screen]);
+  }
+}
+
+/** Map from peer id to the view of a participant, such as a tile or a list row. A view is reused until its participant leaves.
+ * @template {{element: HTMLElement, remove?: () => void}} View @extends {Map<string, View>} */
+export class ParticipantViews extends Map {
+  /** @param {HTMLElement} parent @param {(who: Participant) => View} create */
+  constructor(parent, create) {
+    super();
+    this.parent = parent;
+    this.create = create;
+  }
+
+  /** @param {Participant[]} people @param {(view: View, who: Participant) => void} draw */
+  draw(people, draw) {
+    const peers = new Set(people.map(({ peer }) => peer));
+    for (const [peer, view] of this) {
+      if (peers.has(peer)) continue;
+      this.delete(peer);
+      view.remove?.();
+      view.element.remove();
+    }
+    for (const who of people) {
+      const view = this.get(who.peer) ?? this.create(who);
+      if (!this.has(who.peer)) this.parent.append(view.element);
+      this.set(who.peer, view);
+      draw(view, who);
+    }
   }
 }

@@ -1,7 +1,7 @@
 // @ts-check
 /** Translated messages for protocol errors, and for browser errors about devices and screen sharing. */
 
-import { isKnown, formatList, translate } from "./demo-language.js";
+import { isTextKey, formatList, translate } from "./demo-language.js";
 
 /** Error reasons that have many causes, so that the node's message is appended to the translated text. */
 const GENERIC_REASONS = ["forbidden", "limit", "token_invalid"];
@@ -13,8 +13,9 @@ export function explain(error) {
   if (error?.status) return translate("refused.connections");
   if (error?.data?.need === "application") return error.message; // a message from the application for this guest
   const key = error?.reason === "invitation_over" ? `invitation.${error.data?.why}` : `reason.${error?.reason}`;
-  if (!isKnown(key)) return translate("failed", { error: String(error?.message ?? error) });
-  return error.data && GENERIC_REASONS.includes(error.reason) ? translate("withDetail", { sentence: translate(key), detail: error.message }) : translate(key);
+  if (!isTextKey(key)) return translate("failed", { error: String(error?.message ?? error) });
+  const sentence = translate(key);
+  return error.data && GENERIC_REASONS.includes(error.reason) ? translate("withDetail", { sentence, detail: error.message }) : sentence;
 }
 
 /** Return the error message for pasted text that contains no token. @param {string} text @param {string} room in the link */

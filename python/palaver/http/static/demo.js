@@ -1,18 +1,22 @@
 // @ts-check
-/** Entry point of the meeting page: the join form, and the switch between the form and the call. */
+/** Entry point of the meeting page: the join form, the early check of its token, and the switch between the form and the call. */
 
-import { openedLink } from "./demo-address.js";
-import { $ } from "./demo-dom.js";
-import { keepName, lastName, takeClient, checkToken } from "./demo-guest.js";
-import { claims, readLink } from "./demo-links.js";
+import { claimsOf, currentLink, parseLink } from "./demo-join-link.js"; // first, because it hides the token
+import { $, showText } from "./demo-dom.js";
 import { initLanguage, translate } from "./demo-language.js";
 import { Lobby } from "./demo-lobby.js";
-import { prepareSettings } from "./demo-settings.js";
-import { MeetingController } from "./demo-visit.js";
+import { MeetingController } from "./demo-meeting-controller.js";
+import { setUpSettings } from "./demo-settings.js";
 import { explain, explainLink } from "./demo-words.js";
 import { isolated } from "./isolated.js";
+import { prepareConnections } from "./palaver-call.js";
 import { Devices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
+import { store, load } from "./palaver-storage.js";
+import { Palaver } from "./palaver.js";
+
+/** Key of the guest's display name in localStorage. */
+const NAME_KEY = "palaver.name";
 
 /** @type {Promise<any> | null} */ let config = null;
 void loadConfig().catch(() => {}); // loads while the page starts
@@ -21,8 +25,11 @@ const devices = new Devices();
 devices.nameOf = (kind, n) => `${translate(`device.${kind}`)} ${n}`;
 devices.watch();
 const lobby = new Lobby(devices);
-/** @type {MeetingController | null} */ let visit = null;
-/** Whether the opened invitation is valid, after the node has replied. @type {Promise<boolean> | null} */ let invited = null;
+/** @type {MeetingController | null} */ let controller = null;
+/** Whether the opened invitation is valid, after the node has replied. @type {Promise<boolean> | null} */ let invitationCheck = null;
+/** Client that has authenticated before the user pressed "Join", for reuse by the join. `answered` resolves when the node has replied.
+ * @type {{client: Palaver, gateway: string, token: string, answered: Promise<unknown>} | null} */
+let earlyConnection = null;
 
 /** Fetch and cache `config.json`, which has the gateway's URL. A failure is not cached. */
 async function loadConfig() {
@@ -34,17 +41,50 @@ async function loadConfig() {
   }
 }
 
+/**
+ * Authenticate with a token or invitation code, and return its room and name. The connection stays open for `takeClient`. Reject if the
+ * node refuses the token, or after three attempts without an answer.
+ * @param {string} gateway @param {string} token
+ */
+async function checkToken(gateway, token) {
+  for (let tries = 1; ; tries++) {
+    void earlyConnection?.client.leave();
+    const client = new Palaver(gateway);
+    const answered = client.authenticate(token);
+    earlyConnection = { client, gateway, token, answered: answered.catch(() => {}) };
+    try {
+      const { grants, name } = await answered;
+      prepareConnections();
+      return { room: String(grants.room), name };
+    } catch (/** @type {any} */ error) {
+      if (tries === 3 || !["timeout", "unreachable"].includes(error.reason)) throw error;
+    }
+  }
+}
+
+/** Return the client that `checkToken` has authenticated with this token, or a new client. @param {string} gateway @param {string} token */
+async function takeClient(gateway, token) {
+  const early = earlyConnection;
+  earlyConnection = null;
+  if (early?.gateway === gateway && early.token === token) {
+    await early.answered;
+    if (early.client.state === "open") return early.client;
+  }
+  void early?.client.leave();
+  return new Palaver(gateway);
+}
+
 function fillForm() {
-  const link = openedLink();
-  const { room, canSend, moderates } = claims(link.token);
+  const link = currentLink();
+  const { room, canSend, moderates } = claimsOf(link.token);
   $("token").value = link.token;
   $("room").value = link.room || room;
   showTokenFields(!link.token);
   $("looks").hidden = !canSend;
   $("travel").hidden = !moderates || Boolean(link.mode);
   showGuestFields(false);
-  invited = link.code ? checkInvitation(link.code) : null;
-  summarize();
+  invitationCheck = link.code ? checkInvitation(link.code) : null;
+  showSummary();
   return { ...link, canSend };
 }
 
@@ -53,14 +93,14 @@ async function checkInvitation(code) {
   showProblem("");
   $("token-fields").hidden = $("other-token").hidden = true;
   $("looks").hidden = false;
-  $("guest-name").value ||= lastName();
+  $("guest-name").value ||= load(NAME_KEY);
   showGuestFields(true);
   try {
     const { room, name } = await checkToken((await loadConfig()).gateway, code);
-    if (openedLink().code !== code) return false; // another link was opened in the meantime
+    if (currentLink().code !== code) return false; // another link was opened in the meantime
     $("room").value = room;
-    if (name && $("guest-name").value === lastName()) $("guest-name").value = name;
-    summarize();
+    if (name && $("guest-name").value === load(NAME_KEY)) $("guest-name").value = name;
+    showSummary();
     void lobby.open();
     return true;
   } catch (/** @type {any} */ error) {
@@ -68,84 +108,83 @@ async function checkInvitation(code) {
     $("looks").hidden = !isTransient;
     showGuestFields(isTransient);
     showProblem(explain(error));
-    invited = null;
+    invitationCheck = null;
     return false;
   }
 }
 
-function summarize() {
-  const link = openedLink();
-  const { name, room: tokenRoom } = claims(link.token);
+function showSummary() {
+  const link = currentLink();
+  const { name, room: tokenRoom } = claimsOf(link.token);
   const room = link.code ? $("room").value : link.room || tokenRoom;
   if (!link.token && !link.code) $("summary").textContent = room ? translate("lobby.pasteFor", { room }) : translate("lobby.paste");
   else if (!name) $("summary").textContent = room ? translate("lobby.joinRoom", { room }) : "";
   else $("summary").textContent = room ? translate("lobby.joinRoomAs", { room, name }) : translate("lobby.joinAs", { name });
 }
 
-/** @param {boolean} shown */
-function showTokenFields(shown) {
-  $("token-fields").hidden = !shown;
-  $("other-token").hidden = shown;
+/** @param {boolean} isShown */
+function showTokenFields(isShown) {
+  $("token-fields").hidden = !isShown;
+  $("other-token").hidden = isShown;
 }
 
-/** @param {boolean} shown */
-function showGuestFields(shown) {
-  $("guest-fields").hidden = !shown;
-  $("guest-name").required = shown;
+/** @param {boolean} isShown */
+function showGuestFields(isShown) {
+  $("guest-fields").hidden = !isShown;
+  $("guest-name").required = isShown;
 }
 
 /** @param {string} text @param {"bad"|"calm"} tone */
 function showProblem(text, tone = "bad") {
-  $("problem").textContent = text;
-  $("problem").hidden = !text;
+  showText($("problem"), text);
   $("problem").dataset.tone = tone;
 }
 
 async function submit() {
-  if (visit || $("join").disabled) return;
-  const opened = openedLink();
+  if (controller || $("join").disabled) return;
+  const opened = currentLink();
   if (opened.code) {
     showBusy("lobby.entering");
-    const isInvited = await (invited ??= checkInvitation(opened.code));
+    const isInvited = await (invitationCheck ??= checkInvitation(opened.code));
     showBusy();
     if (!isInvited || !$("join-form").reportValidity()) return;
   }
-  const link = opened.code ? { ...opened, token: opened.code } : readLink($("token").value);
+  const link = opened.code ? { ...opened, token: opened.code } : parseLink($("token").value);
   if (link.code !== opened.code) return void (location.hash = link.code); // somebody pasted an invitation
-  const call = callNamed(link.mode ?? opened.mode ?? new FormData($("join-form")).get("mode"));
-  const { name, room: tokenRoom } = claims(link.token);
+  const call = callKindOf(link.mode ?? opened.mode ?? new FormData($("join-form")).get("mode"));
+  const { name, room: tokenRoom } = claimsOf(link.token);
   const room = $("room").value.trim() || link.room || tokenRoom;
   if (!link.token) return showProblem(explainLink($("token").value, link.room));
   if (!room) return showProblem(translate("link.anyRoom"));
   const guest = link.code ? { name: $("guest-name").value.trim() } : {};
-  if (guest.name) keepName(guest.name);
+  if (guest.name) store(NAME_KEY, guest.name);
   showProblem("");
   showBusy("lobby.entering");
   try {
     const { gateway: url, records } = await loadConfig();
     const client = await takeClient(url, link.token);
-    visit = new MeetingController({ url, room, token: link.token, ...guest, ...(call && { call }) }, devices, client, { records, name });
-    visit.on("view", showVisit);
-    await visit.join();
+    controller = new MeetingController({ url, room, token: link.token, ...guest, ...(call && { call }) }, devices, client, { records, name });
+    controller.on("view", showView);
+    await controller.join();
   } catch (error) {
     showForm(explain(error), "bad");
   }
 }
 
 /** Show the waiting state, the call or the form, as the view requires. @param {import("./palaver-call-controller.js").View} view */
-function showVisit({ state, error, problem }) {
-  const isInside = document.body.dataset.view === "call";
-  const isOutside = state === "knocking" || state === "waiting";
-  $("stop-waiting").hidden = !isOutside;
-  if (state === "joined" && !isInside) {
+function showView({ state, error, problem }) {
+  const isInCall = document.body.dataset.view === "call";
+  const isWaiting = state === "knocking" || state === "waiting";
+  $("stop-waiting").hidden = !isWaiting;
+  if (state === "joined" && !isInCall) {
     showBusy();
-    showCall(visit?.client.room?.id ?? "");
-  } else if (isOutside) {
+    showCall(controller?.client.room?.id ?? "");
+  } else if (isWaiting) {
     showBusy("lobby.waiting");
     showProblem(problem ? `${explain(problem)} ${translate("lobby.again")}` : translate("lobby.knocked"), "calm");
   } else if (state === "closed") {
     showBusy();
-    if (isInside) returnToForm(error);
+    if (isInCall) returnToForm(error);
     else if (error) showForm(explain(error), "bad");
     else showForm(translate("lobby.stopped"));
   }
@@ -158,11 +197,11 @@ function showBusy(activity) {
 }
 
 /** @param {unknown} mode from a link @returns {"node"|"p2p"|undefined} */
-const callNamed = (mode) => (mode === "p2p" || mode === "node" ? mode : undefined);
+const callKindOf = (mode) => (mode === "p2p" || mode === "node" ? mode : undefined);
 
 /** @param {string} message @param {"bad"|"calm"} [tone] */
 function showForm(message, tone = "calm") {
-  visit = null;
+  controller = null;
   showProblem(message, tone);
 }
 
@@ -185,8 +224,8 @@ function returnToForm(error) {
   $("join").focus();
 }
 
-prepareSettings(devices);
-$("stop-waiting").onclick = () => visit?.leave();
+setUpSettings(devices);
+$("stop-waiting").onclick = () => controller?.leave();
 $("join-form").addEventListener("submit", (/** @type {Event} */ event) => {
   event.preventDefault();
   void submit();
@@ -197,8 +236,8 @@ $("other-token").addEventListener("click", () => {
   showTokenFields(true);
   $("token").focus();
 });
-addEventListener("languagechosen", summarize);
-addEventListener("hashchange", () => (visit ? openedLink() : fillForm()));
+addEventListener("languagechosen", showSummary);
+addEventListener("hashchange", () => (controller ? currentLink() : fillForm()));
 addEventListener("pageshow", (event) => event.persisted && location.reload());
 
 const { auto, token, canSend } = fillForm();

@@ -2,10 +2,10 @@
 /** Subclass of the package's `DevicePublisher` that shows notices when a moderator, the browser or a device changes the local tracks. */
 
 import { translate } from "./demo-language.js";
-import { notice } from "./demo-notice.js";
+import { showNotice } from "./demo-notice.js";
 import { explainDevice, explainScreen } from "./demo-words.js";
-import { DEVICES } from "./palaver-devices.js";
 import { DevicePublisher } from "./palaver-device-publisher.js";
+import { DEVICES } from "./palaver-devices.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 /** @typedef {import("./palaver-call.js").Source} Source */
@@ -16,10 +16,10 @@ export class MeetingPublisher extends DevicePublisher {
     super(call, devices);
     this.cleanups.push(
       devices.on("problem", ({ error, missing }) =>
-        notice(explainDevice(error, missing), {
-          about: "devices",
-          stays: true,
-          holds: () => !missing.some((source) => devices.tracks[source]),
+        showNotice(explainDevice(error, missing), {
+          topic: "devices",
+          isSticky: true,
+          isRelevant: () => !missing.some((source) => devices.tracks[source]),
         })),
       call.on("unpublished", ({ source }) => this.#notify(`ended.${source}`, source)),
       call.client.on("youMuted", ({ producers = [] }) => {
@@ -37,13 +37,14 @@ export class MeetingPublisher extends DevicePublisher {
   }
 
   /** Show a notice that disappears when the source is sent again.
-   * @param {import("./demo-language.js").Key} key @param {Source} source @param {import("./demo-notice.js").NoticeOptions["action"]} [action] */
+   * @param {import("./demo-language.js").Key} key @param {Source} source
+   * @param {import("./demo-notice.js").NoticeOptions["action"]} [action] */
   #notify(key, source, action) {
     const isOff = () => {
       const local = this.call.local.get(source);
       return !local || local.muted || local.held;
     };
-    notice(translate(key), { about: source, holds: isOff, action });
+    showNotice(translate(key), { topic: source, isRelevant: isOff, action });
   }
 
   /** @override @protected @param {Device} source */
@@ -54,13 +55,13 @@ export class MeetingPublisher extends DevicePublisher {
   /** @override @protected @param {Device} source */
   async onUnplugged(source) {
     const isReplaced = await super.onUnplugged(source);
-    if (isReplaced) notice(translate(`lost.${source}`, { device: this.devices.tracks[source]?.label ?? "" }));
+    if (isReplaced) showNotice(translate(`lost.${source}`, { device: this.devices.tracks[source]?.label ?? "" }));
     return isReplaced;
   }
 
   /** @override @protected @param {any} error */
   onShareFailed(error) {
     const text = explainScreen(error);
-    if (text) notice(text);
+    if (text) showNotice(text);
   }
 }

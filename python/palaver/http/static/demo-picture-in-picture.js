@@ -2,7 +2,7 @@
 /** Picture-in-picture for the meeting page: moves the tiles and main buttons into an always-on-top window. */
 
 import { $, make } from "./demo-dom.js";
-import { attempt } from "./demo-notice.js";
+import { tryAction } from "./demo-notice.js";
 
 /** Document Picture-in-Picture API. Browsers without this API show a single video instead of all tiles.
  * @type {{requestWindow: (size: object) => Promise<Window & typeof globalThis>} | undefined} */
@@ -17,13 +17,13 @@ export class PictureInPicture {
     this.stage = stage;
     call.on("state", () => this.#syncButtons());
     $("apart").hidden = !documentPip && !document.pictureInPictureEnabled;
-    $("apart").onclick = () => attempt(() => this.#open());
+    $("apart").onclick = () => tryAction(() => this.#open());
     $("apart-back").onclick = () => this.end();
   }
 
   end() {
     const pipWindow = this.#window;
-    this.#bringBack();
+    this.#moveTilesBack();
     pipWindow?.close();
     if (document.pictureInPictureElement) void document.exitPictureInPicture();
   }
@@ -44,10 +44,10 @@ export class PictureInPicture {
     );
     this.#setOpen(true);
     pipWindow.addEventListener("resize", () => this.stage.draw());
-    pipWindow.addEventListener("pagehide", () => this.#bringBack());
+    pipWindow.addEventListener("pagehide", () => this.#moveTilesBack());
   }
 
-  #bringBack() {
+  #moveTilesBack() {
     const tiles = this.#window?.document.getElementById("tiles");
     this.#window = null;
     if (!tiles) return;
