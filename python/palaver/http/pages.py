@@ -24,7 +24,7 @@ def _files_named(*prefixes: str) -> dict[str, tuple[str, str]]:
     return {f"/{name}": (name, media_type) for name, media_type in known if media_type is not None}
 
 
-_SHARED = ("colours", "icon", "isolated", "memory", "starting")
+_SHARED = ("colours", "icon", "isolated", "starting")
 PAGE_FILES = {"/": ("index.html", _HTML), **_files_named("demo", "palaver", *_SHARED)}
 """Files of the meeting page: name in `static/` and media type, by path."""
 
@@ -34,9 +34,7 @@ CONSOLE_FILES = {"/console": ("console.html", _HTML), **_files_named("console", 
 _HOST = re.compile(r"([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]{1,5})?\Z")
 _HOST_SOURCE = re.compile(r"[A-Za-z0-9.-]+(?::[0-9]{1,5})?\Z")
 """Hosts that a Content-Security-Policy can contain (CSP 3 § 2.3.1). IPv6 addresses are not allowed."""
-
-
-_LOADED = re.compile(rb'((?:src|href)=")([\w-]+\.(?:css|js))(?=")')
+_ASSET_URL = re.compile(rb'((?:src|href)=")([\w-]+\.(?:css|js))(?=")')
 """Pattern of the `src` and `href` attributes that load a script or style sheet in an HTML page."""
 
 
@@ -57,7 +55,7 @@ def load_page(path: str) -> PageFile:
     name, content_type = (PAGE_FILES | CONSOLE_FILES)[path]
     body = (files("palaver.http") / "static" / name).read_bytes()
     if content_type == _HTML:
-        body = _LOADED.sub(lambda match: b"%b%b?%b" % (*match.groups(), _version_of(match[2].decode())), body)
+        body = _ASSET_URL.sub(lambda match: b"%b%b?%b" % (*match.groups(), _version_of(match[2].decode())), body)
     return PageFile(body, content_type, _quoted_digest(body))
 
 
@@ -74,7 +72,6 @@ def _version_of(name: str) -> bytes:
 
 @cache
 def compress(body: bytes) -> bytes:
-    """Return the body compressed with gzip. The result is cached."""
     return gzip.compress(body, mtime=0)
 
 
@@ -116,17 +113,17 @@ def requested_host(authority: str) -> str | None:
     return match[1] if match is not None else None
 
 
-def gateway_url_for(gateway: str, headers: Mapping[str, str], is_secure: bool = False, passes_on: bool = False) -> str:
+def gateway_url_for(gateway: str, headers: Mapping[str, str], is_secure: bool = False, forwards_websockets: bool = False) -> str:
     """Return the gateway's URL for a page that was requested with these headers. `is_secure`: the request used TLS.
 
     A page loaded by https:// cannot open a ws:// URL. The result then points to the page's own host, where a proxy or the side
-    port forwards WebSockets. `passes_on` means that the side port forwards them; then the page's host also
-    replaces an IPv6 address, which a Content-Security-Policy cannot contain.
+    port forwards WebSockets. If the side port does (`forwards_websockets`), the page's host also replaces an IPv6 address,
+    which a Content-Security-Policy cannot contain.
     """
     secure = is_secure or headers.get("X-Forwarded-Proto", "").split(",")[0].strip().lower() == "https"
     host = headers.get("X-Forwarded-Host", headers.get("Host", "")).split(",")[0].strip()
     url = urlsplit(gateway)
-    is_blocked = (secure and url.scheme == "ws") or (passes_on and url.netloc.startswith("["))
+    is_blocked = (secure and url.scheme == "ws") or (forwards_websockets and url.netloc.startswith("["))
     if is_blocked and _HOST.match(host):
         return f"{'wss' if secure else 'ws'}://{host}{url.path}"
     return gateway
