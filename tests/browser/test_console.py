@@ -259,11 +259,11 @@ async def test_what_needs_attention_stands_on_top_and_who_was_refused_below(brow
 
 async def test_what_is_wrong_at_several_nodes_is_one_thing_to_do(browser: Browser) -> None:
     script = """async (status) => {
-      const { showAttention } = await import("./console-attention.js");
+      const { showHealthIssues } = await import("./console-nodes.js");
       const full = { kind: "disk", message: "the disk is full: make room" };
       const gone = { kind: "members", message: "c cannot be reached: look" };
       const node = (name, ...attention) => ({ name, attention, status: "alive", version: "1" });
-      showAttention([node("a", gone, full), node("b", full), { name: "c", status }]);
+      showHealthIssues([node("a", gone, full), node("b", full), { name: "c", status }]);
       return [...document.querySelectorAll("#troubles li")].map((line) => line.innerText.split("\\n").filter(Boolean));
     }"""
     async with node_of_an_operator() as node, console(browser, node) as page:

@@ -50,7 +50,7 @@ def test_undoing_events_gives_who_was_there_after_each() -> None:
                 happen("participant_left", peer)
     now = [{"peer": peer, "producers": [{"id": each} for each in tracks]} for peer, tracks in room.items()]
     script = """async (now, events) => {
-        const { peopleAfter } = await import("./console-history.js");
+        const { peopleAfter } = await import("./console-timeline.js");
         const shown = (people) => people.map(({ peer, producers }) => [peer, producers.map(({ id }) => id).sort()]).sort();
         return [...events, 0].map((_, count) => shown(peopleAfter(now, events, count)));
     }"""
@@ -61,9 +61,9 @@ def test_undoing_events_gives_who_was_there_after_each() -> None:
 @needs_node
 def test_the_console_has_a_word_for_all_that_events_call_a_source() -> None:
     script = """async (sources) => {
-        const { sentence, WORDS } = await import("./console-sentences.js");
+        const { sentence, SOURCE_LABELS } = await import("./console-sentences.js");
         const said = (source) => sentence({ event: "track_published", track: { source } })[1].split(": ")[1];
-        return Object.entries(sources).filter(([name, told]) => !WORDS[name] || said(told) !== WORDS[name]);
+        return Object.entries(sources).filter(([name, told]) => !SOURCE_LABELS[name] || said(told) !== SOURCE_LABELS[name]);
     }"""
     assert run_in_node(script, event_encoder.SOURCES) == []
 
@@ -78,5 +78,5 @@ def test_the_console_has_a_sentence_for_every_event() -> None:
 
 
 def test_the_console_waits_for_more_than_one_heartbeat_of_its_stream() -> None:
-    (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (STATIC / "console-events.js").read_text("utf-8"))
+    (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (STATIC / "console-event-stream.js").read_text("utf-8"))
     assert int(timeout_ms) >= 2000 * event_feed.HEARTBEAT_SECONDS

@@ -1,13 +1,11 @@
 // @ts-check
 /** Section of the console that lists the bans, each with a button to lift the ban. */
 
-import { ask } from "./console-ask.js";
-import { $, build, show } from "./console-build.js";
-import { timeOf } from "./console-timeline.js";
+import { confirmAction } from "./console-dialog.js";
+import { $, build, formatTime, reconcile } from "./console-dom.js";
 import { isolated } from "./isolated.js";
 
 /** @typedef {{id: string, identity: string, room?: string, until?: number, reason?: string, by: string}} Ban */
-
 /** @typedef {import("./console-api.js").Api} Api */
 
 /** @param {Api} api */
@@ -15,7 +13,7 @@ export async function showBans(api) {
   const { bans, cursor } = await api.get("bans", { limit: 200 });
   $("bans").hidden = !bans.length;
   $("bans-count").textContent = cursor ? "the first 200" : "";
-  show($("ban-rows"), /** @type {Ban[]} */ (bans), ({ id }) => id, (ban) => row(api, ban));
+  reconcile($("ban-rows"), /** @type {Ban[]} */ (bans), ({ id }) => id, (ban) => row(api, ban));
 }
 
 /** @param {Api} api @param {Ban} ban */
@@ -28,7 +26,7 @@ function row(api, ban) {
     {},
     build("th", { scope: "row" }, build("b", {}, identity)),
     build("td", {}, room || "every room"),
-    build("td", {}, until ? timeOf(until) : "for good"),
+    build("td", {}, until ? formatTime(until) : "for good"),
     build("td", { class: "soft" }, [isolated(reason), `by ${isolated(by)}`].filter(Boolean).join(" · ")),
     build("td", { class: "number" }, build("button", { type: "button", "data-act": "lift", "aria-label": `Lift the ban of ${identity}`, onclick }, "Lift")),
   );
@@ -37,11 +35,11 @@ function row(api, ban) {
 /** @param {Api} api @param {Ban} ban */
 async function lift(api, { id, room, ...ban }) {
   const identity = isolated(ban.identity);
-  const work = async () => {
+  const run = async () => {
     await api.send("DELETE", `bans/${encodeURIComponent(id)}`);
     return `${identity} may come back.`;
   };
   const text = `${identity} may join ${room ? isolated(room) : "every room"} again, with a token that is good.`;
-  await ask({ title: `Lift the ban of ${identity}?`, text, yes: "Lift the ban", work });
+  await confirmAction({ title: `Lift the ban of ${identity}?`, text, yes: "Lift the ban", run });
   await showBans(api).catch(() => {}); // the next refresh shows the change
 }

@@ -2,33 +2,37 @@
 /** Page of one room: participants with their connections, and the buttons to mute, remove, ban, lock, record and close. */
 
 import { explain, pathOf, ApiError } from "./console-api.js";
-import { ask, notice } from "./console-ask.js";
-import { $, build, counted, show } from "./console-build.js";
-import { displayName, WORDS } from "./console-sentences.js";
-import { timeOf, Timeline } from "./console-timeline.js";
+import { confirmAction, showNotice } from "./console-dialog.js";
+import { $, build, caption, formatCount, formatTime, reconcile } from "./console-dom.js";
+import { displayName, SOURCE_LABELS } from "./console-sentences.js";
+import { Timeline } from "./console-timeline.js";
 import { isolated } from "./isolated.js";
 
-/** @typedef {import("./console-history.js").Person} Person */
+/** @typedef {import("./console-timeline.js").Person} Person */
 
-const MAX_PAGE_SIZE = 1000; // maximum page size of the API
+const MAX_PAGE_SIZE = 1000; // a limit of the admin API
 
 /** @type {[string, string][]} */
-const SOURCES = [["", "Everything"], ["microphone", "Microphone"], ["camera", "Camera"], ["screen", "Screen"]];
+const MUTE_OPTIONS = [["", "Everything"], ["microphone", "Microphone"], ["camera", "Camera"], ["screen", "Screen"]];
 /** @type {[string, string][]} */
-const BANS = [["", "At once, if they like"], ["600", "In ten minutes"], ["86400", "Tomorrow"], ["never", "Never again"]];
+const BAN_OPTIONS = [["", "At once, if they like"], ["600", "In ten minutes"], ["86400", "Tomorrow"], ["never", "Never again"]];
+/** Label of each quality score, from 0 to 5. */
+const GRADES = ["poor", "poor", "fair", "good", "excellent", "excellent"];
+/** @type {Record<string, string>} */
+const DIRECTIONS = { send: "sending", recv: "receiving" };
 
 export class RoomPage {
   name = "";
   /** @type {any} */ #room = null;
   #hasLog = false;
 
-  /** @param {import("./console-api.js").Api} api @param {() => void} changed called after an action */
-  constructor(api, changed) {
+  /** @param {import("./console-api.js").Api} api @param {() => void} onAction called after an action */
+  constructor(api, onAction) {
     this.api = api;
-    this.changed = changed;
+    this.onAction = onAction;
     this.timeline = new Timeline(
       () => this.draw(),
-      () => void this.#loadEarlier().catch((error) => notice(explain(error))),
+      () => void this.#loadEarlier().catch((error) => showNotice(explain(error))),
     );
   }
 
@@ -75,7 +79,7 @@ export class RoomPage {
     }
   }
 
-  /** Handle an event of this room. @param {import("./console-history.js").RoomEvent} roomEvent */
+  /** Handle an event of this room. @param {import("./console-timeline.js").RoomEvent} roomEvent */
   addEvent(roomEvent) {
     if (!this.timeline.add(roomEvent)) this.#hasLog = false;
   }
@@ -88,7 +92,7 @@ export class RoomPage {
   async #loadEarlier() {
     const [first] = this.timeline.events;
     const { events, more } = await this.api.get(`${pathOf(this.name)}/log`, { limit: MAX_PAGE_SIZE, before: first.seq, life: first.room.sid });
-    this.timeline.putBefore(events, Boolean(more));
+    this.timeline.prependEvents(events, Boolean(more));
     this.draw();
   }
 
@@ -96,10 +100,12 @@ export class RoomPage {
     const room = this.#room;
     const { people, isPast } = this.timeline;
     $("room").dataset.time = isPast ? "past" : "now";
-    $("room-facts").textContent = room ? facts(room) : "";
-    show($("room-actions"), room ? [{ locked: room.locked, muted: Boolean(room.muted?.length), recorded: Boolean(room.recorded || room.recording) }] : [], () => "all", (flags) => this.#roomButtons(flags));
-    const rows = people.map((person) => ({ ...person, isPast })).sort((one, other) => displayName(one).localeCompare(displayName(other)) || (one.peer < other.peer ? -1 : 1));
-    show($("people-rows"), rows, ({ peer }) => peer, (person) => this.#row(person));
+    $("room-facts").textContent = room ? summaryOf(room) : "";
+    const flags = room && { locked: room.locked, muted: Boolean(room.muted?.length), recorded: Boolean(room.recorded || room.recording) };
+    reconcile($("room-actions"), flags ? [flags] : [], () => "all", () => this.#roomButtons(flags));
+    const rows = people.map((person) => ({ ...person, isPast }));
+    rows.sort((one, other) => displayName(one).localeCompare(displayName(other)) || (one.peer < other.peer ? -1 : 1));
+    reconcile($("people-rows"), rows, ({ peer }) => peer, (person) => this.#row(person));
     $("people").hidden = !people.length;
     $("people-empty").hidden = people.length > 0;
     $("people-empty").textContent = isPast || room ? "Nobody was here." : this.timeline.events.length ? "This room has ended." : "There is no such room now.";
@@ -110,7 +116,8 @@ export class RoomPage {
   #row(person) {
     const { identity, role, hidden, state, producers, isPast, worker } = person;
     const name = isolated(displayName(person));
-    const tracks = producers.map(({ source, paused, label }) => build("span", { class: "tag", "data-off": paused, title: label }, WORDS[source], paused && " (off)"));
+    const tracks = producers.map(({ source, paused, label }) =>
+      build("span", { class: "tag", "data-off": paused, title: label }, SOURCE_LABELS[source], paused && " (off)"));
     return build(
       "tr",
       {},
@@ -118,9 +125,9 @@ export class RoomPage {
         "th",
         { scope: "row" },
         build("b", {}, name),
-        build("small", { class: "soft" }, [displayName(person) === identity ? "" : isolated(identity), role, hidden && "hidden"].filter(Boolean).join(" · ")),
+        caption([displayName(person) !== identity && isolated(identity), role, hidden && "hidden"]),
         state === "suspended" && build("small", { class: "warn" }, "has lost its connection"),
-        worker && build("small", { class: "soft" }, `runs ${counted(worker.jobs, "agent")}, ${worker.free} more possible`),
+        worker && caption([`runs ${formatCount(worker.jobs, "agent")}, ${worker.free} more possible`]),
       ),
       build("td", {}, ...(tracks.length ? tracks : [build("span", { class: "soft" }, "nothing")])),
       !isPast && build("td", {}, ...connectionCell(person)),
@@ -158,88 +165,92 @@ export class RoomPage {
     ];
   }
 
-  /** @param {Omit<import("./console-ask.js").Question, "work">} question @param {(values: Record<string, string>, room: string) => Promise<string>} work */
-  async #confirm(question, work) {
+  /** Ask for confirmation and run an action. `run` gets the API path of the room, and the values of the dialog's fields.
+   * @param {Omit<import("./console-dialog.js").Action, "run">} dialog
+   * @param {(path: string, values: Record<string, string>) => Promise<string>} run */
+  async #confirm(dialog, run) {
     const { name } = this;
-    await ask({ ...question, work: (values) => work(values, pathOf(name)) });
-    this.changed();
+    await confirmAction({ ...dialog, run: (values) => run(pathOf(name), values) });
+    this.onAction();
   }
 
   /** @param {string} who @param {object} target */
   #mute(who, target) {
     const text = `What ${who === "everybody" ? "people send" : `${who} sends`} stops reaching the others, until a moderator or you lift it. They are told.`;
-    const fields = [{ name: "source", label: "What", options: SOURCES }];
-    return this.#confirm({ title: `Mute ${who} in ${isolated(this.name)}?`, text, yes: "Mute", fields }, async ({ source }, room) => {
-      const { affected = 0 } = await this.api.send("POST", `${room}/mute`, { target: { ...target, ...(source && { source }) } });
-      return `Muted ${who}: ${counted(affected, "track")} went silent.`;
+    const fields = [{ name: "source", label: "What", options: MUTE_OPTIONS }];
+    return this.#confirm({ title: `Mute ${who} in ${isolated(this.name)}?`, text, yes: "Mute", fields }, async (path, { source }) => {
+      const { affected = 0 } = await this.api.send("POST", `${path}/mute`, { target: { ...target, ...(source && { source }) } });
+      return `Muted ${who}: ${formatCount(affected, "track")} went silent.`;
     });
   }
 
   /** @param {string} who @param {object} target */
   #unmute(who, target) {
     const text = `${who} may send again. Microphones and cameras stay off until their owners open them, as they are asked to.`;
-    return this.#confirm({ title: `${who}: lift the mute?`, text, yes: "Unmute" }, async (_, room) => {
-      await this.api.send("POST", `${room}/unmute`, { target });
+    return this.#confirm({ title: `${who}: lift the mute?`, text, yes: "Unmute" }, async (path) => {
+      await this.api.send("POST", `${path}/unmute`, { target });
       return `${who} may send again.`;
     });
   }
 
   /** @param {string} who @param {string} peer */
   #kick(who, peer) {
-    /** @type {import("./console-ask.js").Field[]} */
+    /** @type {import("./console-dialog.js").Field[]} */
     const fields = [
-      { name: "back", label: "They may come back", options: BANS },
+      { name: "back", label: "They may come back", options: BAN_OPTIONS },
       { name: "reason", label: "Reason, which they are told", placeholder: "none" },
     ];
     const text = `${who} leaves the call at once. The others see that.`;
-    return this.#confirm({ title: `Send ${who} out of ${isolated(this.name)}?`, text, yes: "Send out", fields }, async ({ back, reason }, room) => {
+    return this.#confirm({ title: `Send ${who} out of ${isolated(this.name)}?`, text, yes: "Send out", fields }, async (path, { back, reason }) => {
       const ban = back && { ban: { scope: "room", ...(back !== "never" && { ttlS: Number(back) }) } };
-      await this.api.send("POST", `${room}/kick`, { peer, reason, ...ban });
+      await this.api.send("POST", `${path}/kick`, { peer, reason, ...ban });
       return `${who} is out${{ "": "", never: ", and cannot come back" }[back] ?? ", and cannot come back for now"}.`;
     });
   }
 
   #lock() {
-    /** @type {import("./console-ask.js").Field[]} */
+    /** @type {import("./console-dialog.js").Field[]} */
     const fields = [
       { name: "mode", label: "Who comes to the door", options: [["closed", "Is refused"], ["knock", "Is refused, and moderators hear of it"]] },
       { name: "message", label: "What they are told", placeholder: "the room is locked" },
     ];
     const text = "Nobody new gets in. Those who are inside stay, and may come back after a lost connection.";
-    return this.#confirm({ title: `Lock ${isolated(this.name)}?`, text, yes: "Lock", fields }, async ({ mode, message }, room) => {
-      await this.api.send("POST", `${room}/lock`, { mode, message });
+    return this.#confirm({ title: `Lock ${isolated(this.name)}?`, text, yes: "Lock", fields }, async (path, { mode, message }) => {
+      await this.api.send("POST", `${path}/lock`, { mode, message });
       return "The room is locked.";
     });
   }
 
   #unlock() {
-    return this.#confirm({ title: `Unlock ${isolated(this.name)}?`, text: "Whoever has a token for it gets in again.", yes: "Unlock" }, async (_, room) => {
-      await this.api.send("POST", `${room}/unlock`);
+    const text = "Whoever has a token for it gets in again.";
+    return this.#confirm({ title: `Unlock ${isolated(this.name)}?`, text, yes: "Unlock" }, async (path) => {
+      await this.api.send("POST", `${path}/unlock`);
       return "The room is open.";
     });
   }
 
   #record() {
     const text = "The node writes down what everybody sends, until you or a moderator stop it. They are told.";
-    return this.#confirm({ title: `Record ${isolated(this.name)}?`, text, yes: "Record" }, async (_, room) => {
-      await this.api.send("POST", `${room}/recording`);
+    return this.#confirm({ title: `Record ${isolated(this.name)}?`, text, yes: "Record" }, async (path) => {
+      await this.api.send("POST", `${path}/recording`);
       return "The recording begins.";
     });
   }
 
   #stopRecording() {
-    return this.#confirm({ title: `Stop the recording of ${isolated(this.name)}?`, text: "What is recorded stays.", yes: "Stop recording" }, async (_, room) => {
-      await this.api.send("DELETE", `${room}/recording`);
+    const text = "What is recorded stays.";
+    return this.#confirm({ title: `Stop the recording of ${isolated(this.name)}?`, text, yes: "Stop recording" }, async (path) => {
+      await this.api.send("DELETE", `${path}/recording`);
       return "The recording has ended.";
     });
   }
 
   #close() {
-    const people = counted(this.#room?.participants ?? 0, "person is", "people are");
+    const people = formatCount(this.#room?.participants ?? 0, "person is", "people are");
     const text = `${people} sent out, and the room ends with its lock and its mutes. Whoever has a token may open it anew.`;
-    return this.#confirm({ title: `Close ${isolated(this.name)}?`, text, yes: "Close the room" }, async (_, room) => {
-      const { closed = 0 } = await this.api.send("DELETE", room);
-      return `The room is closed: ${counted(closed, "person", "people")} went out.`;
+    return this.#confirm({ title: `Close ${isolated(this.name)}?`, text, yes: "Close the room" }, async (path) => {
+      const { closed = 0 } = await this.api.send("DELETE", path);
+      return `The room is closed: ${formatCount(closed, "person", "people")} went out.`;
     });
   }
 }
@@ -250,17 +261,19 @@ function button(act, text, onclick, kind, label) {
 }
 
 /** @param {any} room */
-function facts({ participants, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], prepared: { opensAt, endsAt } = {} }) {
+function summaryOf(room) {
+  const { participants, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [] } = room;
+  const { opensAt, endsAt } = room.prepared ?? {};
   const waiting = agents.filter((/** @type {any} */ { connected }) => !connected).length;
   const takeovers = agents.reduce((/** @type {number} */ sum, /** @type {any} */ { attempts }) => sum + Math.max(0, attempts - 1), 0);
   const parts = [
-    counted(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
+    formatCount(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
     locked && `locked${lock?.message ? `: “${isolated(lock.message)}”` : ""}`,
     recorded && `recorded${recording ? ` to ${isolated(recording)}` : ""}`,
-    agents.length > 0 && [counted(agents.length, "agent"), waiting && `${waiting} waiting for a worker`, takeovers && counted(takeovers, "takeover")].filter(Boolean).join(", "),
-    node && `at ${node.name || node.id}${since ? ` since ${timeOf(since)}` : ""}`,
-    opensAt && `opens at ${timeOf(opensAt)}`,
-    endsAt && `ends at ${timeOf(endsAt)}`,
+    agents.length > 0 && [formatCount(agents.length, "agent"), waiting && `${waiting} waiting for a worker`, takeovers && formatCount(takeovers, "takeover")].filter(Boolean).join(", "),
+    node && `at ${node.name || node.id}${since ? ` since ${formatTime(since)}` : ""}`,
+    opensAt && `opens at ${formatTime(opensAt)}`,
+    endsAt && `ends at ${formatTime(endsAt)}`,
     successor && `copied to ${successor.name || successor.id}`,
     ...Object.entries(attributes ?? {}).map((attribute) => attribute.map(isolated).join(": ")),
   ];
@@ -269,12 +282,13 @@ function facts({ participants, suspended, locked, lock, recorded, recording, nod
 
 /** Return the table cell content for a participant's connection: quality, address, node and media state. @param {Person} person */
 function connectionCell({ quality, address, node, lines = [], links = 0 }) {
-  const grade = quality === undefined ? "" : ["poor", "poor", "fair", "good", "excellent", "excellent"][Math.round(quality)];
-  const media = lines.map((/** @type {any} */ transport) => `${{ send: "sending", recv: "receiving" }[/** @type {"send"} */ (transport.direction)] ?? "media"}: ${transport.state === "new" ? "not connected" : transport.state}`);
-  if (links) media.push(counted(links, "direct link"));
+  const grade = quality === undefined ? "" : GRADES[Math.round(quality)];
+  const media = lines.map((/** @type {any} */ { direction, state }) =>
+    `${DIRECTIONS[direction] ?? "media"}: ${state === "new" ? "not connected" : state}`);
+  if (links) media.push(formatCount(links, "direct link"));
   return [
     grade && build("span", { class: "grade", "data-grade": grade }, grade),
-    build("small", { class: "soft" }, [address, node && `at ${node.name || node.id}`].filter(Boolean).join(" ")),
-    media.length > 0 && build("small", { class: "soft" }, media.join(", ")),
+    caption([address, node && `at ${node.name || node.id}`], " "),
+    media.length > 0 && caption(media, ", "),
   ];
 }

@@ -1,31 +1,31 @@
 // @ts-check
 /** Section of the console that lists and searches the rooms of all nodes. */
 
-import { $, build, counted, show } from "./console-build.js";
+import { $, build, formatCount, reconcile } from "./console-dom.js";
 import { isolated } from "./isolated.js";
 
 /** @typedef {{id: string, participants: number, producers: number, locked: boolean, epoch: number, node?: {name: string}}} Room */
 
-const SHOWN = 200;
+const MAX_ROOMS = 200;
 
 /** Return the link to the page of a room. @param {string} name */
 const linkTo = (name) => `#room=${encodeURIComponent(name)}`;
 
-export class Rooms {
+export class RoomList {
   /** @type {Room[]} */ #rooms = [];
   #total = 0;
   /** @type {string[]} */ #unansweredNodes = [];
 
-  /** @param {import("./console-api.js").Api} api @param {() => string} chosen returns the name of the room shown beside the list */
-  constructor(api, chosen) {
+  /** @param {import("./console-api.js").Api} api @param {() => string} selectedRoom returns the name of the room shown beside the list */
+  constructor(api, selectedRoom) {
     this.api = api;
-    this.chosen = chosen;
+    this.selectedRoom = selectedRoom;
   }
 
   async refresh() {
     const search = $("search").value.trim();
     const order = $("sort").value;
-    const page = await this.api.get("rooms", { cluster: true, limit: SHOWN, order, ...(search && { search }) });
+    const page = await this.api.get("rooms", { cluster: true, limit: MAX_ROOMS, order, ...(search && { search }) });
     if (search !== $("search").value.trim() || order !== $("sort").value) return; // the search has changed, and its response follows
     this.#rooms = page.rooms;
     this.#total = page.total ?? 0;
@@ -34,9 +34,9 @@ export class Rooms {
   }
 
   draw() {
-    const shown = this.#rooms.map((room) => ({ ...room, isChosen: room.id === this.chosen() }));
-    show($("room-list"), shown, (room) => room.id, row);
-    $("rooms-count").textContent = counted(this.#total, "room");
+    const shown = this.#rooms.map((room) => ({ ...room, isSelected: room.id === this.selectedRoom() }));
+    reconcile($("room-list"), shown, (room) => room.id, row);
+    $("rooms-count").textContent = formatCount(this.#total, "room");
     const notes = [];
     const search = $("search").value.trim();
     if (!shown.length) notes.push(search ? "No room has this in its name." : "Nobody is in a call.");
@@ -48,19 +48,19 @@ export class Rooms {
   }
 }
 
-/** @param {Room & {isChosen: boolean}} room */
-function row({ id, participants, producers, locked, epoch, node, isChosen }) {
+/** @param {Room & {isSelected: boolean}} room */
+function row({ id, participants, producers, locked, epoch, node, isSelected }) {
   return build(
     "li",
     {},
     build(
       "a",
-      { href: linkTo(id), "data-act": "open", "aria-current": isChosen && "true" },
+      { href: linkTo(id), "data-act": "open", "aria-current": isSelected && "true" },
       build("b", { class: "clip" }, id),
       locked && build("span", { class: "tag" }, "locked"),
       !epoch && build("span", { class: "tag" }, "prepared"),
-      build("span", { class: "count" }, counted(participants, "person", "people")),
-      build("small", { class: "soft clip" }, [counted(producers, "track"), node?.name].filter(Boolean).join(" · ")),
+      build("span", { class: "count" }, formatCount(participants, "person", "people")),
+      build("small", { class: "soft clip" }, [formatCount(producers, "track"), node?.name].filter(Boolean).join(" · ")),
     ),
   );
 }

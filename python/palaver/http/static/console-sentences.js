@@ -1,16 +1,16 @@
 // @ts-check
 /** English sentences for the entries of a room's event log in the console. */
 
-/** @typedef {import("./console-history.js").RoomEvent} RoomEvent */
+/** @typedef {import("./console-timeline.js").RoomEvent} RoomEvent */
 
 /** Names of sources in the client protocol, by their names in events. @type {Record<string, string>} */
 export const SOURCES = { CAMERA: "camera", MICROPHONE: "microphone", SCREEN_SHARE: "screen", SCREEN_SHARE_AUDIO: "screenAudio", UNKNOWN: "data" };
 
 /** @type {Record<string, string>} */
-export const WORDS = { camera: "camera", microphone: "microphone", screen: "screen", screenAudio: "sound of the screen", data: "data" };
+export const SOURCE_LABELS = { camera: "camera", microphone: "microphone", screen: "screen", screenAudio: "sound of the screen", data: "data" };
 
 /** @type {Record<string, string>} */
-const REASONS = {
+const LEAVE_REASONS = {
   kicked: "was sent out",
   timeout: "was lost, and did not come back",
   replaced: "came again from elsewhere",
@@ -21,7 +21,7 @@ const REASONS = {
 export const displayName = ({ name, identity }) => name || identity;
 
 const MAX_NAMES = 3;
-const MAX_LETTERS = 200;
+const MAX_CHARACTERS = 200;
 
 /** @param {string[]} identities */
 function listNames(identities) {
@@ -29,11 +29,11 @@ function listNames(identities) {
   return identities.slice(0, MAX_NAMES).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }
 
-/** Return user-supplied text in quotation marks, truncated to `MAX_LETTERS` characters. @param {string} [text] */
+/** Return user-supplied text in quotation marks, truncated to `MAX_CHARACTERS` characters. @param {string} [text] */
 function quoted(text) {
   if (!text) return "";
-  const letters = [...text.slice(0, 2 * MAX_LETTERS)]; // splits by code point, because an emoji has two UTF-16 units
-  return `“${letters.slice(0, MAX_LETTERS).join("")}${letters.length > MAX_LETTERS ? "…" : ""}”`;
+  const letters = [...text.slice(0, 2 * MAX_CHARACTERS)]; // splits by code point, because an emoji has two UTF-16 units
+  return `“${letters.slice(0, MAX_CHARACTERS).join("")}${letters.length > MAX_CHARACTERS ? "…" : ""}”`;
 }
 
 /** @typedef {[who: string, what: string, whom?: string, more?: string]} Sentence all parts but the second may contain text from users */
@@ -45,7 +45,7 @@ const SENTENCES = {
   room_finished: () => ["", "The room ended"],
   participant_joined: ({ who }) => [who, "came"],
   participant_left: ({ who, actor, by, reason = "", note }) =>
-    by && reason === "kicked" ? [actor, "sent out", who, quoted(note)] : [who, REASONS[reason] ?? "left"],
+    by && reason === "kicked" ? [actor, "sent out", who, quoted(note)] : [who, LEAVE_REASONS[reason] ?? "left"],
   participant_updated: ({ who, actor, by, participant }) =>
     by?.sid && by.sid === participant?.sid ? [who, "changed their name or attributes"] : [actor, "changed the name or attributes of", who],
   role_changed: ({ who, actor, participant }) => [actor, "gave", who, `the role ${participant?.role}`],
@@ -77,8 +77,8 @@ const SENTENCES = {
 export function sentence(roomEvent) {
   const { event, participant, track, by, mute } = roomEvent;
   const who = participant ? displayName(participant) : "";
-  const what = track ? WORDS[SOURCES[track.source]] : "";
+  const what = track ? SOURCE_LABELS[SOURCES[track.source]] : "";
   const actor = by?.sid === "operator" ? "The operator" : (by?.identity ?? "Somebody");
-  const sources = mute && mute.sources.length < Object.keys(SOURCES).length ? `(${mute.sources.map((source) => WORDS[SOURCES[source]]).join(", ")})` : "";
+  const sources = mute && mute.sources.length < Object.keys(SOURCES).length ? `(${mute.sources.map((source) => SOURCE_LABELS[SOURCES[source]]).join(", ")})` : "";
   return SENTENCES[event]?.({ ...roomEvent, who, what, actor, sources }) ?? ["", event];
 }

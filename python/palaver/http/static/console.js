@@ -2,14 +2,14 @@
 /** Operator console: a form for the admin token, then rooms, participants and nodes with live updates. */
 
 import { Api, explain, ApiError } from "./console-api.js";
-import { notice } from "./console-ask.js";
 import { showBans } from "./console-bans.js";
-import { $, throttled } from "./console-build.js";
-import { follow } from "./console-events.js";
+import { showNotice } from "./console-dialog.js";
+import { $, showText } from "./console-dom.js";
+import { followEvents } from "./console-event-stream.js";
 import { showNodes } from "./console-nodes.js";
 import { showRefusals } from "./console-refusals.js";
 import { RoomPage } from "./console-room.js";
-import { Rooms } from "./console-rooms.js";
+import { RoomList } from "./console-rooms.js";
 import { store, load } from "./palaver-storage.js";
 
 const TOKEN_KEY = "palaver-admin-token"; // in sessionStorage: only this tab has it, and closing the tab deletes it
@@ -18,14 +18,13 @@ const POLL_MS = 5_000; // polling interval for state without events: locks, mute
 /** @param {string} [problem] */
 function showTokenForm(problem = "") {
   document.body.dataset.view = "door";
-  $("door-problem").textContent = problem;
-  $("door-problem").hidden = !problem;
+  showText($("door-problem"), problem);
   $("token").value = "";
   $("token").focus();
 }
 
 /** Check the admin token and open the console, or show the token form with the error. @param {string} token */
-async function enter(token) {
+async function signIn(token) {
   const api = new Api(token);
   try {
     await api.get("nodes");
@@ -35,6 +34,27 @@ async function enter(token) {
   }
   store(TOKEN_KEY, token, "sessionStorage");
   run(api);
+}
+
+/** Return a function that requests a run of `job`. Runs never overlap, and are at least `intervalMs` apart.
+ * @param {() => Promise<void>} job @param {number} intervalMs @returns {() => void} */
+function throttled(job, intervalMs) {
+  let isBusy = false, isRequested = false;
+  const run = async () => {
+    isRequested = false;
+    await job();
+    setTimeout(() => {
+      isBusy = false;
+      if (isRequested) request();
+    }, intervalMs);
+  };
+  const request = () => {
+    isRequested = true;
+    if (isBusy) return;
+    isBusy = true;
+    void run();
+  };
+  return request;
 }
 
 /** Keep the console up to date until the user signs out. @param {Api} api */
@@ -49,15 +69,19 @@ function run(api) {
     room.open("");
     showTokenForm(problem);
   };
-  /** @param {() => Promise<void>} refresh @param {number} pause */
-  const refresher = (refresh, pause) =>
+  /** Show an error response. If the node does not answer at all, the event stream reports that and tries again. @param {unknown} error */
+  const showError = (error) => {
+    if (!(error instanceof ApiError)) return;
+    if (error.status === 401) signOut(explain(error));
+    else showNotice(explain(error));
+  };
+  /** @param {() => Promise<void>} refresh @param {number} intervalMs */
+  const refresher = (refresh, intervalMs) =>
     throttled(async () => {
-      if (signal.aborted) return;
-      // If the node does not answer, the event stream reports that and tries again.
-      await refresh().catch((error) => error instanceof ApiError && (error.status === 401 ? signOut(explain(error)) : notice(explain(error))));
-    }, pause);
+      if (!signal.aborted) await refresh().catch(showError);
+    }, intervalMs);
 
-  const rooms = new Rooms(api, () => room.name);
+  const rooms = new RoomList(api, () => room.name);
   const refreshRooms = refresher(() => rooms.refresh(), 1_000);
   const search = refresher(() => rooms.refresh(), 200);
   const refreshRoom = refresher(() => room.refresh(), 500);
@@ -78,19 +102,19 @@ function run(api) {
     refreshRefusals();
   };
 
-  const choose = () => {
+  const openRoomOfUrl = () => {
     room.open(new URLSearchParams(location.hash.slice(1)).get("room") ?? "");
     rooms.draw();
     refreshRoom();
   };
-  addEventListener("hashchange", choose, { signal });
+  addEventListener("hashchange", openRoomOfUrl, { signal });
   $("search").addEventListener("input", search, { signal });
   $("sort").addEventListener("input", search, { signal });
   $("forget").addEventListener("click", () => signOut(), { signal });
   const timer = setInterval(refreshAll, POLL_MS);
   signal.addEventListener("abort", () => clearInterval(timer));
 
-  /** @param {import("./console-events.js").StreamEvent} streamEvent */
+  /** @param {import("./console-event-stream.js").StreamEvent} streamEvent */
   const onEvent = ({ event, data }) => {
     if (event === "missed") room.invalidateLog();
     if (data.room?.name === room.name) room.addEvent(data);
@@ -103,7 +127,7 @@ function run(api) {
   const onStreamState = (state, error) => {
     $("live").dataset.state = state;
     $("live").textContent = state === "live" ? "Live" : "Reconnecting";
-    if (error instanceof ApiError) error.status === 401 ? signOut(explain(error)) : notice(explain(error));
+    showError(error);
     if (state === "live") refreshAll();
   };
 
@@ -114,21 +138,21 @@ function run(api) {
     if (document.hidden) return;
     stream = new AbortController();
     room.invalidateLog();
-    void follow(api, stream.signal, onEvent, onStreamState);
+    void followEvents(api, stream.signal, onEvent, onStreamState);
   };
   document.addEventListener("visibilitychange", listen, { signal });
   signal.addEventListener("abort", () => stream.abort());
   document.body.dataset.view = "rooms";
-  choose();
+  openRoomOfUrl();
   listen();
 }
 
 $("door-form").addEventListener("submit", (/** @type {SubmitEvent} */ event) => {
   event.preventDefault();
-  void enter($("token").value.trim());
+  void signIn($("token").value.trim());
 });
-$("notice-close").addEventListener("click", () => notice(""));
+$("notice-close").addEventListener("click", () => showNotice(""));
 $("starting").remove();
 const storedToken = load(TOKEN_KEY, "sessionStorage");
-if (storedToken) void enter(storedToken);
+if (storedToken) void signIn(storedToken);
 else showTokenForm();
