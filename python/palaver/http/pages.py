@@ -113,7 +113,9 @@ def requested_host(authority: str) -> str | None:
     return match[1] if match is not None else None
 
 
-def gateway_url_for(gateway: str, headers: Mapping[str, str], is_secure: bool = False, forwards_websockets: bool = False) -> str:
+def gateway_url_for(
+    gateway: str, headers: Mapping[str, str], is_secure: bool = False, forwards_websockets: bool = False
+) -> str:
     """Return the gateway's URL for a page that was requested with these headers. `is_secure`: the request used TLS.
 
     A page loaded by https:// cannot open a ws:// URL. The result then points to the page's own host, where a proxy or the side
