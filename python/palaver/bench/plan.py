@@ -175,8 +175,6 @@ class Plan(Struct, frozen=True):
 
     The close reason contains URLs that begin with ``ws://`` or ``wss://``, best first. Clients follow up to four redirects.
     """
-    keepalive: tuple[bytes, bytes] | None = None
-    """Application-level ping of the server, and the pong with which clients answer."""
     numbered: bytes | None = None
     """Text after which the load generator finds an event's sequence number, which clients send back to acknowledge or resume."""
     tls: Tls | None = None

@@ -101,13 +101,6 @@ impl FromLoadPlanField for load::Part {
     }
 }
 
-impl FromLoadPlanField for load::Keepalive {
-    fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
-        let (ping, pong): (Vec<u8>, Vec<u8>) = given.extract()?;
-        Ok(Self { ping, pong })
-    }
-}
-
 impl FromLoadPlanField for load::Stage {
     fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
         let pace = load::Pace::new(field(given, "window")?, field(given, "rate")?, field(given, "churn")?);
@@ -149,7 +142,6 @@ pub(super) fn plan(given: &Bound<'_, PyAny>) -> PyResult<load::Plan> {
         refused: field(given, "refused")?,
         after: field(given, "after")?,
         moved: field(given, "moved")?,
-        keepalive: field(given, "keepalive")?,
         numbered: field(given, "numbered")?,
         returns: field(given, "returns")?,
         timing: field(given, "timing")?,

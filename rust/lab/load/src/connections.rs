@@ -1,4 +1,4 @@
-//! Joining, message parsing, keepalive, and disconnecting of clients.
+//! Joining, message parsing and disconnecting of clients.
 
 use std::io;
 
@@ -207,11 +207,6 @@ impl Driver {
 
     fn on_message(&mut self, index: usize, payload: &[u8]) {
         let plan = self.plan.clone();
-        if let Some(keepalive) = &plan.keepalive
-            && payload == keepalive.ping
-        {
-            return self.push_frame(index, frame::TEXT, &keepalive.pong);
-        }
         let is_in = self.clients[index].state == State::Ready;
         if let Some(before) = &plan.numbered
             && let Some(number) = word_after(if is_in { head(payload) } else { payload }, before)

@@ -24,7 +24,7 @@ mod timer;
 mod traffic;
 mod verifier;
 
-pub use plan::{Client, Flow, Inquiry, Keepalive, Message, Pace, Part, Phase, Plan, Returns, Stage, Step, Timing, Tls};
+pub use plan::{Client, Flow, Inquiry, Message, Pace, Part, Phase, Plan, Returns, Stage, Step, Timing, Tls};
 pub use progress::Progress;
 pub use report::{Figures, Report};
 pub use run::Run;

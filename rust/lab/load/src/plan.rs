@@ -33,8 +33,6 @@ pub struct Plan {
     /// Close code with which a server redirects a client that is joining. The reason contains URLs with `ws://` or `wss://`, best first.
     /// None if every close is a refusal.
     pub moved: Option<u16>,
-    /// Ping and pong of the protocol above WebSocket, as in Engine.IO.
-    pub keepalive: Option<Keepalive>,
     /// Text before the number of an event, for [`Part::Seen`].
     pub numbered: Option<Vec<u8>>,
     /// Settings for reconnecting, or None if disconnected clients stay away.
@@ -140,15 +138,6 @@ pub enum Part {
     Word,
     /// Latest ticket that the sender has received ([`Returns`]).
     Ticket,
-}
-
-/// Ping and pong of the protocol above WebSocket.
-#[derive(Clone, Debug)]
-pub struct Keepalive {
-    /// Complete ping message from the server.
-    pub ping: Vec<u8>,
-    /// Text message to answer with.
-    pub pong: Vec<u8>,
 }
 
 /// Group of flows that are measured together.

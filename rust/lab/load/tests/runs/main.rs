@@ -89,7 +89,6 @@ fn plan(address: SocketAddr, clients: Vec<Client>, flows: Vec<Flow>, pace: Pace)
         refused: b"number=".to_vec(),
         after: b"after=".to_vec(),
         moved: None,
-        keepalive: None,
         numbered: None,
         returns: None,
         timing: Timing {
