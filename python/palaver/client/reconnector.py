@@ -68,7 +68,8 @@ class Reconnector:
         """Return the delay before the next round over all nodes, in seconds: random backoff plus any `afterMs` of `cause`."""
         max_jitter = FIRST_ATTEMPT_JITTER_SECONDS
         if self.rounds:
-            max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self.rounds - 1))
+            doublings = min(self.rounds - 1, 32)  # a float overflows after 1,024 doublings
+            max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2**doublings)
         requested_delay = float(cause.data.get("afterMs") or 0) / 1000 if isinstance(cause, RequestRefused) else 0.0
         return requested_delay + self.rng.uniform(0, max_jitter)
 
