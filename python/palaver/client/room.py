@@ -240,6 +240,8 @@ class Room:
             case "updateRoom":
                 changed = self.attributes | (params.get("attributes") or {})
                 self.attributes = {key: text for key, text in changed.items() if text is not None}
+                if params.get("maxPeers") is not None:
+                    self.max_peers = params["maxPeers"] or None  # 0 removes the limit
             case "mute" | "unmute" if params["target"] != "self":
                 self._apply_mute(params["target"], is_muted=method == "mute")
             case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
@@ -251,7 +253,7 @@ class Room:
             case "release" if result["changed"]:
                 self.leases.pop(params["name"], None)
             case "lockRoom" | "unlockRoom":
-                self.locked = method == "lockRoom"
+                self.locked, self.mode = method == "lockRoom", params.get("mode", "closed")
         if "iceServers" in result:
             self.ice_servers = list(result["iceServers"])
 

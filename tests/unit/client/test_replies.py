@@ -125,3 +125,14 @@ def test_the_typescript_client_takes_it() -> None:
     script = SCRIPT % (CLIENT, json.dumps([JOINED, CASES, TRIED]))
     views = json.loads(run(*node_command(), "--input-type=module", "--eval", script, cwd=CLIENT))
     assert views == [BEFORE | changes for *_, changes in CASES]
+
+
+def test_own_lock_mode_and_participant_limit_are_applied() -> None:
+    room, result = Room(JOINED), {"version": 2, "changed": True}
+    room.replied("lockRoom", {"mode": "knock"}, result)
+    room.replied("updateRoom", {"maxPeers": 5}, result)
+    room.replied("updateRoom", {"attributes": {"day": "Friday"}}, result)
+    assert (room.mode, room.max_peers) == ("knock", 5)
+    room.replied("lockRoom", {}, result)
+    room.replied("updateRoom", {"maxPeers": 0}, result)
+    assert (room.mode, room.max_peers) == ("closed", None)
