@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from rich.console import Console
+from rich.markup import escape
 from rich.table import Table
 
 from palaver.bench.results import LatencyDistribution, LoadTestResults, ServerUsage, StageResults
@@ -28,14 +29,14 @@ def show(results: LoadTestResults, console: Console) -> None:
     summary = f"times in ms; {results.sessions:,} sessions; measured {results.seconds:.1f} s"
     console.print(summary, highlight=False, soft_wrap=is_pipe)
     for line in _observations(results):
-        console.print(line, highlight=False, soft_wrap=is_pipe)
+        console.print(escape(line), highlight=False, soft_wrap=is_pipe)
     for note in results.notes:
-        console.print(f"[yellow]note[/yellow]: {note}", highlight=False, soft_wrap=is_pipe)
+        console.print(f"[yellow]note[/yellow]: {escape(note)}", highlight=False, soft_wrap=is_pipe)
 
 
 def _table(results: LoadTestResults, console: Console) -> Table:
     """Return the table. On a narrow terminal, names are wrapped first, then columns are omitted. Numbers are never cut."""
-    title, unlimited = f"{results.scenario}: {results.url}", console.options.update(max_width=PIPE_WIDTH)
+    title, unlimited = escape(f"{results.scenario}: {results.url}"), console.options.update(max_width=PIPE_WIDTH)
     for omitted in range(len(OPTIONAL_COLUMNS) + 1):
         headings = [heading for heading in HEADINGS if heading not in OPTIONAL_COLUMNS[:omitted]]
         table = Table(title=title, title_justify="left", box=None, pad_edge=False, padding=(0, 2, 0, 0))
@@ -45,7 +46,7 @@ def _table(results: LoadTestResults, console: Console) -> Table:
         for name, count, rate, latency in _rows(results):
             texts = (f"{count:,}", _number(rate) if rate else "", *_latency_cells(latency))
             cells = dict(zip(HEADINGS, texts, strict=True))
-            table.add_row(name, *(cells[heading] for heading in headings))
+            table.add_row(escape(name), *(cells[heading] for heading in headings))
         if console.measure(table, options=unlimited).minimum <= console.width:
             break
     return table

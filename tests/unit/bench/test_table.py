@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from palaver.bench.results import LatencyDistribution, LoadTestResults, StageResults
@@ -43,3 +44,13 @@ def test_in_a_pipe_a_row_is_a_line() -> None:
 
 def test_a_rate_of_less_than_one_a_second_is_not_rounded_to_one() -> None:
     assert printed(None, rate=0.5612)[3].split()[-7] == "0.561"
+
+
+def test_brackets_in_names_addresses_and_notes_are_printed_as_text() -> None:
+    stage = StageResults("[red]", 1, 1, 0, 0, 0, 0, 0, 0, 1.0, None, None, None, None, None)
+    results = LoadTestResults("a", "ws://[fe80::1]", 1.0, 1, 0, [stage], *[None] * 2, 0.0, *[None] * 3, [], {}, {}, [])
+    results = replace(results, notes=["refused: [/x]"], redirects={"ws://[fe80::2]": 1})
+    out = io.StringIO()
+    show(results, Console(file=out))
+    for text in ("[red]", "ws://[fe80::1]", "ws://[fe80::2]", "refused: [/x]"):
+        assert text in out.getvalue()
