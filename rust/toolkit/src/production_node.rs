@@ -301,7 +301,9 @@ mod tests {
         let (one, other, stranger) = (node(1, "a"), node(2, "a"), node(3, "b"));
         assert_eq!(gossip(&one, &other, at(1.0)), Ok(true));
         assert_eq!(lock(&one).engine().root(), lock(&other).engine().root());
-        assert_eq!(lock(&one).format_membership().lines().count(), 3);
+        let table = lock(&one).format_membership();
+        let name_columns: Vec<_> = table.lines().map(|line| line.rfind(' ')).collect();
+        assert_eq!(name_columns, [name_columns[0]; 3], "{table}");
         for pair in [[&one, &other], [&one, &stranger], [&one, &one]] {
             assert_eq!(gossip(pair[0], pair[1], at(1.0)), Ok(false));
         }
