@@ -1473,7 +1473,7 @@ class RelayReplicationQueue:
     def __new__(cls, link: ClientTrafficLink, /) -> RelayReplicationQueue:
         """Create the queue. Events enter the link's EncryptedLinkPipe at once, or wait for ``leave`` if the link has no pipe."""
     def leave(self) -> bool:
-        """Send the queued offers, answers and candidates to the replicas' node, in messages of at most 64 KiB or one event.
+        """Send the queued offers, answers and candidates to the replicas' node, in batches of about 64 KiB.
 
         Return whether any were queued since the last call; then the caller must flush the link. Must be called at the end of a
         loop iteration, before these events are written to clients.
