@@ -69,8 +69,8 @@ cli.dev: cli.qr_code cli.slots LOCK=palaver.node.state_lock.LOCK_FILE SLOTS=MAX_
     named=with_node_number plain=information_text shorten=add_short_links typed=own_command welcome_of=node_information
 cli.leave: SECONDS=TIMEOUT_SECONDS
 cli.local_cluster: cli.trial trial=run_local_cluster
-cli.local_node: NOTE=CONNECTION_FILE SECONDS=TIMEOUT_SECONDS no_node=missing_node_error noted=store_connection_info
-    noted_node=find_admin_node
+cli.local_node: LocalNode=LocalNodeClient NOTE=CONNECTION_FILE SECONDS=TIMEOUT_SECONDS no_node=missing_node_error
+    noted=store_connection_info noted_node=find_admin_node
 cli.members: cli.member_table DROPPED=OPTIONAL_COLUMNS GAP=palaver.cli.columns.GAP MARGIN=palaver.cli.columns.MARGIN
     RIGHT=RIGHT_ALIGNED by_name=sorted_by_name rows=member_rows
 cli.native_build: cli.whole_core is_whole=is_core_complete need_whole_core=ensure_complete_core
@@ -168,8 +168,8 @@ gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEU
 gossip.udp_transport: cluster.udp_transport
 http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin SidePort=SidePortHttpServer
 http.key_sets: MAX_BYTES=MAX_KEY_SET_BYTES
-http.pages: console_policy=console_security_headers host_asked=requested_host policy=security_headers
-    seen_through=gateway_url_for
+http.pages: PageFile=StaticFile console_policy=console_security_headers host_asked=requested_host
+    policy=security_headers seen_through=gateway_url_for
 http.side_port: http.passing_on http.short_links EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
     SidePort=SidePortHttpServer passing_on=websocket_upgrade
 ledger: MemoryLedger=MemoryBanStorage SqliteLedger=SqliteBanStorage
@@ -302,7 +302,7 @@ sharing.owner_requests: routing.asking Asking=OwnerRequestForwarder
 sharing.ownership: routing.ownership Rooms=OwnershipCallbacks
 sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests SharedRulings=BanReplication
     mark_of=digest_of
-sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingConfirmations
+sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingReplicationAcks
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster Roster=NodeRoster
 sharing.router: routing.early routing.router Early=DeferredRoomRouter
@@ -327,7 +327,7 @@ signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_
 signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
 signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
-    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=WaitWithTimeout
+    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeLimitedAwait
     refusal=to_protocol_error
 signaling.message: signaling.rate_limit signaling.repeats Batch=BatchReplies Bucket=RateLimiter
     Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitTable change_once=apply_idempotently

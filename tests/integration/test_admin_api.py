@@ -18,7 +18,7 @@ from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from palaver.admin.web import MAX_BODY_BYTES
-from palaver.cli.local_node import LocalNode
+from palaver.cli.local_node import LocalNodeClient
 from palaver.server import Admin
 
 Reply = tuple[int, Any]
@@ -184,7 +184,7 @@ async def test_no_proxy_stands_between_a_node_and_programs_on_its_machine(
     monkeypatch.setenv("http_proxy", f"http://{UNUSED_ADDRESS}")
     monkeypatch.delenv("no_proxy", raising=False)
     url = operator.node.http
-    assert await asyncio.to_thread(LocalNode(url, ADMIN_TOKEN).get, "/v1/rooms") == {"rooms": []}
+    assert await asyncio.to_thread(LocalNodeClient(url, ADMIN_TOKEN).get, "/v1/rooms") == {"rooms": []}
     assert await asyncio.to_thread(Admin(url, ADMIN_TOKEN).rooms) == []
 
 

@@ -13,7 +13,7 @@ import pytest
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
-from palaver.cli.local_node import NO_CLUSTER, OLDER_RELEASE, LocalNode, NodeError
+from palaver.cli.local_node import NO_CLUSTER, OLDER_RELEASE, LocalNodeClient, NodeError
 from palaver.cluster import ClusterMember
 from palaver.core import ClusterDriver
 from palaver.gossip import member
@@ -49,14 +49,14 @@ async def test_nobody_waits_for_links_that_a_node_of_before_never_has(monkeypatc
         pytest.param(lambda node: node.post("/v1/rooms", {"id": "room", "addedLater": 1}), id="field"),
     ],
 )
-async def test_a_command_that_the_node_is_too_old_for_says_so(request_to: Callable[[LocalNode], Any]) -> None:
+async def test_a_command_that_the_node_is_too_old_for_says_so(request_to: Callable[[LocalNodeClient], Any]) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}, cluster={"enabled": True}) as node:
         with pytest.raises(NodeError) as refused:
-            await asyncio.to_thread(request_to, LocalNode(node.http, ADMIN_TOKEN))
+            await asyncio.to_thread(request_to, LocalNodeClient(node.http, ADMIN_TOKEN))
     assert OLDER_RELEASE in str(refused.value)
 
 
 async def test_a_command_for_clusters_says_that_the_node_is_in_none() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         with pytest.raises(NodeError, match=NO_CLUSTER):
-            await asyncio.to_thread(LocalNode(node.http, ADMIN_TOKEN).members)
+            await asyncio.to_thread(LocalNodeClient(node.http, ADMIN_TOKEN).members)

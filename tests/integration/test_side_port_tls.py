@@ -14,7 +14,7 @@ import trustme
 from harness.node import RunningNode, running_node
 from harness.raw_client import connected_client
 from harness.tls import certificate, trusting
-from palaver.cli.local_node import CONNECTION_FILE, LocalNode, NodeError, find_admin_node, store_connection_info
+from palaver.cli.local_node import CONNECTION_FILE, LocalNodeClient, NodeError, find_admin_node, store_connection_info
 from palaver.errors import SettingsError
 from palaver.settings.tls import read_certificate
 
@@ -96,7 +96,7 @@ async def test_commands_on_the_same_machine_know_the_node_by_its_certificate(tmp
         async with asyncio.timeout(PATIENCE):
             assert (await asyncio.to_thread(local.get, "/v1/rooms"))["rooms"] == []
             with pytest.raises(NodeError, match="its certificate is not trusted here"):
-                await asyncio.to_thread(LocalNode(node.http, ADMIN, other).get, "/v1/rooms")
+                await asyncio.to_thread(LocalNodeClient(node.http, ADMIN, other).get, "/v1/rooms")
 
 
 async def config(node: RunningNode, host: str, **forwarded: str) -> str:

@@ -14,7 +14,7 @@ from palaver.admin.node import NodeApi as NodeApi
 from palaver.admin.node import NodeSetupReport as NodeSetupReport
 from palaver.admin.node import NodeView as NodeView
 from palaver.admin.recordings import RecordingsApi as RecordingsApi
-from palaver.admin.refusals import RefusalsApi as RefusalsApi
+from palaver.admin.refusals import RefusedJoinsApi as RefusedJoinsApi
 from palaver.admin.requests import AdminResponse as AdminResponse
 from palaver.admin.requests import RequestExecutor as RequestExecutor
 from palaver.admin.rooms import RoomsApi as RoomsApi

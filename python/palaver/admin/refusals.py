@@ -36,7 +36,7 @@ class RefusalPage(ListPage):
     refusals: list[RefusalView]
 
 
-class RefusalsApi:
+class RefusedJoinsApi:
     def __init__(
         self, recent_refusals: Callable[[], list[RefusedJoin]], nodes: ClusterAdminClient | None = None
     ) -> None:
@@ -46,7 +46,7 @@ class RefusalsApi:
         self.list_operation = Operation("GET", "/v1/refusals", "listRefusals",
                                         "List clients refused in the last hour, with reasons.",
                                         self.list_refusals, RefusalPage, ListQuery)  # fmt: skip
-        """GET /v1/refusals, which other nodes also request to build a cluster-wide list."""
+        """Operation that lists the refused joins of this node. Other nodes also call it to build a cluster-wide list."""
 
     def list_refusals(self, call: OperationCall) -> RefusalPage:
         refusals, own_node = self._recent_refusals(), None if self._nodes is None else self._nodes.this_node()

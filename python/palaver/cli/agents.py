@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from palaver.cli.columns import TableLayout
-from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
@@ -43,7 +43,7 @@ def agents(
     show_or_watch(lambda: _fetch_view(node), live=watch, every=every, json=json)
 
 
-def _fetch_view(node: LocalNode) -> TableView:
+def _fetch_view(node: LocalNodeClient) -> TableView:
     rooms = [room for page in node.pages("/v1/rooms", cluster="true") for room in page["rooms"]]
     jobs = [{"room": room["id"], **job} for room in rooms for job in room.get("agents", ())]
     workers = [

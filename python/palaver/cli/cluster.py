@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from palaver.cli.local_node import AdminToken, LocalNode, NodeError, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNodeClient, NodeError, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose, find_state_dir, option_seconds
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_result, print_text
 
@@ -274,7 +274,7 @@ def _distribute(notices: list[bytes], url: str | None, token: str | None, state_
         raise typer.Exit(EXIT_FAILED) from None
 
 
-def _send_notices(node: LocalNode, notices: list[bytes]) -> int:
+def _send_notices(node: LocalNodeClient, notices: list[bytes]) -> int:
     encoded = [base64.b64encode(notice).decode() for notice in notices]
     accepted = 0
     for start in range(0, len(encoded), 100):

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlsplit
 import typer
 
 from palaver.cli.columns import TableLayout
-from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_json, print_text
 from palaver.cli.token import RoleName
@@ -90,7 +90,7 @@ def invite(
         )
 
 
-def find_meeting_page(node: LocalNode) -> str | None:
+def find_meeting_page(node: LocalNodeClient) -> str | None:
     """Return the URL of the meeting page, or None if the node does not serve one. Uses the gateway's URL if that has TLS."""
     settings = node.get("/v1/node")["settings"]
     if not settings["http"]["demo"]:

@@ -98,10 +98,10 @@ def store_connection_info(
             path.unlink(missing_ok=True)
 
 
-def find_node(url: str | None, token: str | None, state_dir: Path | None) -> LocalNode:
+def find_node(url: str | None, token: str | None, state_dir: Path | None) -> LocalNodeClient:
     """Return a client for the node given by --url and --admin-token, or else by the state directory. Raises NodeError."""
     if url is not None and token is not None:
-        return LocalNode(url, token)
+        return LocalNodeClient(url, token)
     directory = find_state_dir(state_dir)
     if (node := find_admin_node(directory, url, token)) is not None:
         return node
@@ -125,7 +125,7 @@ def missing_node_error(directory: Path, advice: str) -> NodeError:
     return NodeError(f"no node runs with the state directory {directory}: {advice}")
 
 
-def find_admin_node(directory: Path, url: str | None = None, token: str | None = None) -> LocalNode | None:
+def find_admin_node(directory: Path, url: str | None = None, token: str | None = None) -> LocalNodeClient | None:
     """Return the first running node of a state directory that has an admin API, at `url` if that is given."""
     for node in running_nodes(directory, token):
         if node.has_token and (url is None or side_port(url) == node.url):
@@ -138,10 +138,10 @@ def find_gateway_url(directory: Path) -> str | None:
     return next((info["gateway"] for info in _running_connection_infos(directory) if info.get("gateway")), None)
 
 
-def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNode]:
+def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNodeClient]:
     """Yield a client for each running node or worker of a state directory. Raises NodeError if permissions are missing."""
     for info in _running_connection_infos(directory):
-        yield LocalNode(info["http"], token or info["adminToken"], info.get("certificate", ""))
+        yield LocalNodeClient(info["http"], token or info["adminToken"], info.get("certificate", ""))
 
 
 def _running_connection_infos(directory: Path) -> Iterator[dict[str, Any]]:
@@ -151,7 +151,7 @@ def _running_connection_infos(directory: Path) -> Iterator[dict[str, Any]]:
             yield info
 
 
-class LocalNode:
+class LocalNodeClient:
     """Blocking HTTP client for the admin API and the health checks of one node."""
 
     def __init__(self, url: str, token: str, certificate: str = "") -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from palaver.cli.columns import TableLayout
-from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
@@ -39,7 +39,7 @@ def members(
     show_or_watch(lambda: members_view(node), live=watch, every=every, json=json)
 
 
-def members_view(node: LocalNode) -> TableView:
+def members_view(node: LocalNodeClient) -> TableView:
     """Query a node for the cluster's members, and return them as a table."""
     view, member_list = node.get("/v1/cluster"), sorted_by_name(node.members(with_rooms=True))
     title = f"{view['cluster']}, as {view['name']} sees it: {view['members']} take part"

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import typer
 
 from palaver.cli.columns import TableLayout
-from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
@@ -48,7 +48,7 @@ def rooms(
     show_or_watch(query, live=watch, every=every, json=json)
 
 
-def _all_rooms(node: LocalNode) -> TableView:
+def _all_rooms(node: LocalNodeClient) -> TableView:
     pages = list(node.pages("/v1/rooms", cluster="true"))
     room_list = [room for page in pages for room in page["rooms"]]
     nodes = pages[-1].get("nodes", ())
@@ -71,7 +71,7 @@ def _all_rooms(node: LocalNode) -> TableView:
     )
 
 
-def _one_room(node: LocalNode, name: str) -> TableView:
+def _one_room(node: LocalNodeClient, name: str) -> TableView:
     path = f"/v1/rooms/{quote(name, safe='')}"
     room = node.get(path)
     participants = [participant for page in node.pages(f"{path}/participants") for participant in page["participants"]]

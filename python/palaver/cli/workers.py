@@ -328,7 +328,7 @@ class _Supervisor:
         return await ended
 
     def _reload(self) -> None:
-        """Forward SIGHUP to the workers. Starting workers get it later, because it ends a process without a handler."""
+        """Forward SIGHUP to the workers. A starting worker gets the signal later, because it has no handler yet and would die."""
         with self._notifier.reloading():
             for number, process in self._processes.items():
                 if number in self._starting:

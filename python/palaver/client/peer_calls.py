@@ -184,7 +184,7 @@ class PeerCalls:
             self._media.spawn(self._reconnect_if_dead(call), f"check of the call with {call.peer}")
 
     async def _reconnect_if_dead(self, call: PeerCall) -> None:
-        """Replace a call's connection and offer again if it fails its connectivity check after a resume."""
+        """Replace a call's connection and offer again, if the connection fails its check after the session has resumed."""
         if not await call.is_alive():
             async with call.lock:
                 await call.replace_connection()

@@ -44,10 +44,10 @@ class ProtocolAdapters:
             from palaver.doors.livekit.adapter import LiveKitAdapter
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService
             from palaver.doors.livekit.agent_worker import AgentWorkerAdapter
-            from palaver.doors.livekit.room_service import AdminClient, AdminTokenVerifier, RoomService
+            from palaver.doors.livekit.room_service import AdminApiClient, AdminTokenVerifier, RoomService
             from palaver.doors.livekit.twirp import TwirpServer
 
-            admin = AdminClient(administer)
+            admin = AdminApiClient(administer)
             livekit = LiveKitAdapter(gateway, plane)
             services = {
                 "RoomService": RoomService(admin).methods,

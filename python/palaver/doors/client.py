@@ -52,14 +52,14 @@ class _ReplyOrEvent(Struct):
     error: _Error | None = None
 
 
-class _EventSequence(Struct):
+class _EventSeqField(Struct):
     """Parameters of an event, reduced to the event's sequence number in the room's log."""
 
     seq: int = 0
 
 
 _decode: Final = msgspec.msgpack.Decoder(_ReplyOrEvent).decode
-_decode_sequence: Final = msgspec.msgpack.Decoder(_EventSequence).decode
+_decode_sequence: Final = msgspec.msgpack.Decoder(_EventSeqField).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 EVENTS: Final = {event.method: event for event in events.Event.__subclasses__()}

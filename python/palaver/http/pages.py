@@ -38,7 +38,7 @@ _ASSET_URL = re.compile(rb'((?:src|href)=")([\w-]+\.(?:css|js))(?=")')
 """Pattern of the `src` and `href` attributes that load a script or style sheet in an HTML page."""
 
 
-class PageFile(Struct, frozen=True):
+class StaticFile(Struct, frozen=True):
     body: bytes
     content_type: str
     etag: str
@@ -50,20 +50,20 @@ class PageFile(Struct, frozen=True):
         return self.etag.strip('"')
 
 
-def load_page(path: str) -> PageFile:
+def load_page(path: str) -> StaticFile:
     """Load the static file for a URL path. In HTML, the URLs of scripts and style sheets get their content hash as a query."""
     name, content_type = (PAGE_FILES | CONSOLE_FILES)[path]
     body = (files("palaver.http") / "static" / name).read_bytes()
     if content_type == _HTML:
         body = _ASSET_URL.sub(lambda match: b"%b%b?%b" % (*match.groups(), _version_of(match[2].decode())), body)
-    return PageFile(body, content_type, _quoted_digest(body))
+    return StaticFile(body, content_type, _quoted_digest(body))
 
 
 @cache
-def with_preload(page: PageFile, module: str) -> PageFile:
+def with_preload(page: StaticFile, module: str) -> StaticFile:
     """Return the page with a preload link for a module, which would otherwise load only after the script that imports it."""
     body = page.body.replace(b"</head>", b'  <link rel="modulepreload" href="%b">\n</head>' % module.encode())
-    return PageFile(body, page.content_type, _quoted_digest(body))
+    return StaticFile(body, page.content_type, _quoted_digest(body))
 
 
 def _version_of(name: str) -> bytes:
@@ -95,7 +95,7 @@ def accepts_gzip(accept_encoding: str) -> bool:
     return False
 
 
-def etag_with(file: PageFile, headers: Mapping[str, str]) -> str:
+def etag_with(file: StaticFile, headers: Mapping[str, str]) -> str:
     """Return an ETag for the file with these headers (RFC 9110 § 8.8.3).
 
     The headers are hashed, too, because the Content-Security-Policy can change with the host and the settings.

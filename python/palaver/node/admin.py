@@ -15,7 +15,7 @@ from palaver.admin import (
     InvitationsApi,
     NodeApi,
     RecordingsApi,
-    RefusalsApi,
+    RefusedJoinsApi,
     RequestExecutor,
     RoomsApi,
 )
@@ -54,7 +54,7 @@ def create_admin(node: NodeComponents) -> NodeAdminService:
     internal_operations = (*node.doors.operations, *node.agents.operations)
     nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
-    refusals = RefusalsApi(plane.refused_joins.recent, nodes)
+    refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
     agents = AgentsApi(administration, sessions)
     feature_operations = (
         *InvitationsApi(administration).operations,

@@ -71,7 +71,7 @@ def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
 
 
 def _former_workers(base: Path, worker_count: int) -> Iterator[Path]:
-    """Yield the state directories of workers that an earlier run had in excess of the current `worker_count`."""
+    """Yield the state directories that are left over from an earlier run with more than `worker_count` workers."""
     for directory in sorted(base.glob("node-*")):
         number = directory.name.removeprefix("node-")
         if number.isdecimal() and int(number) > worker_count:

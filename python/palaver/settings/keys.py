@@ -230,7 +230,7 @@ def was_invited(directory: Path) -> bool:
 
 
 def _expand_variables(path: Path, environ: Mapping[str, str]) -> Path:
-    """Expand $VARIABLES in the path, because systemd and Docker do not expand them in files with variables."""
+    """Expand $VARIABLES in the path, because systemd and Docker do not expand them in environment files."""
     if "$" not in str(path) or path.exists():
         return path
     return Path(Template(str(path)).safe_substitute(environ))

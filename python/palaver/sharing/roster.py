@@ -25,7 +25,7 @@ MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool]
 this node may own rooms yet (`NodeRoster.is_settled`)."""
 
 
-class StallDetector:
+class ProcessStallDetector:
     """Detector of periods in which this process did not run, as in a live migration of its virtual machine.
 
     Call `check` several times a second, and before handling any data from a socket.

@@ -45,7 +45,7 @@ from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
-from palaver.sharing.roster import PROBE_NUMBER, NodeRoster, StallDetector
+from palaver.sharing.roster import PROBE_NUMBER, NodeRoster, ProcessStallDetector
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
@@ -103,7 +103,7 @@ class RoomRouter:
         self._write = write
         self._local_nodes: frozenset[str] = frozenset()
         """Ids of the nodes on this machine. These nodes fail together, so replicas go to other machines if there are any."""
-        self._stall_detector = StallDetector(clock)
+        self._stall_detector = ProcessStallDetector(clock)
         self._buffered: list[tuple[NodeIncarnation, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
         self._pieces: dict[NodeIncarnation, bytearray] = {}

@@ -238,7 +238,7 @@ def require_media(sdp: str, rights: MediaRights) -> None:
 T = TypeVar("T")
 
 
-class WaitWithTimeout(Protocol):
+class TimeLimitedAwait(Protocol):
     """Function that awaits a media node's reply, and cancels the request and raises TimeoutError after a time limit."""
 
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
@@ -250,7 +250,7 @@ class MediaNegotiator:
 
     streams: StreamRouter
     settings: LiveSettings
-    with_timeout: WaitWithTimeout
+    with_timeout: TimeLimitedAwait
 
     def check(self, sdp: str, *, for_peer: bool = True) -> None:
         """Validate an SDP. Raise ProtocolError too_large or bad_sdp.

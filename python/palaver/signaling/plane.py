@@ -37,7 +37,7 @@ from palaver.signaling.media import (
     ProducerManager,
     StreamRouter,
     T,
-    WaitWithTimeout,
+    TimeLimitedAwait,
     mark_transports_failed,
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
@@ -88,7 +88,7 @@ class SignalingPlane:
         observer: Observer | None = None,
         tracer: Tracer | None = None,
         forwarding: ClientForwarder | None = None,
-        within: WaitWithTimeout = _without_timeout,
+        within: TimeLimitedAwait = _without_timeout,
         join_policy: JoinPolicy | None = None,
         expects_media: bool = False,
         refetch_keys: RefetchKeys = lambda: None,

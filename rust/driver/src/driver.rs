@@ -29,7 +29,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 
 /// Event queue, heartbeat count and counters, shared between the node's thread and its [`Driver`].
 #[derive(Debug)]
-pub(crate) struct SharedState {
+pub(crate) struct SharedDriverState {
     pub(crate) events: Arc<EventQueue>,
     pub(crate) heartbeats: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
@@ -80,7 +80,7 @@ pub struct Reachability {
 /// Cluster node that runs on its own thread. Dropping it ends the node without leaving the cluster.
 #[derive(Debug)]
 pub struct Driver {
-    shared: Arc<SharedState>,
+    shared: Arc<SharedDriverState>,
     jobs: SyncSender<Job>,
     waker: Waker,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -120,7 +120,7 @@ impl Driver {
         let poll = Poll::new().map_err(StartError::System)?;
         let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
-        let shared = Arc::new(SharedState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
+        let shared = Arc::new(SharedDriverState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog)
             .map_err(StartError::System)?;

@@ -14,7 +14,7 @@ use palaver_gossip::{Error, Vitals};
 use crate::clock::{moment, monotonic, thread_cpu};
 use crate::counters::DriverCounters;
 use crate::disk::MembershipStorage;
-use crate::driver::{Job, JoinProgress, SharedState};
+use crate::driver::{Job, JoinProgress, SharedDriverState};
 use crate::event_queue::{DriverEvent, LinkSocket};
 use crate::sockets::BoundSockets;
 use crate::streams::{ReceivedStream, TcpStreams};
@@ -39,7 +39,7 @@ pub(crate) struct Reactor {
     pub(crate) streams: TcpStreams,
     poll: Poll,
     disk: Option<MembershipStorage>,
-    shared: Arc<SharedState>,
+    shared: Arc<SharedDriverState>,
     jobs: Receiver<Job>,
     output: Output,
     counters: DriverCounters,
@@ -57,7 +57,7 @@ impl Reactor {
         mut sockets: BoundSockets,
         poll: Poll,
         disk: Option<MembershipStorage>,
-        shared: Arc<SharedState>,
+        shared: Arc<SharedDriverState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
     ) -> io::Result<Self> {

@@ -11,11 +11,11 @@ use crate::log::Log;
 /// Log with a thread that syncs it. The thread starts with the first unsynced change.
 #[derive(Debug)]
 pub struct SharedLog {
-    shared: Arc<LogWithLocks>,
+    shared: Arc<SyncedLogState>,
 }
 
 #[derive(Debug)]
-struct LogWithLocks {
+struct SyncedLogState {
     state: Mutex<LogState>,
     /// Held during a sync, and acquired before `state`. With two simultaneous syncs, one could miss the other's error.
     sync_lock: Mutex<()>,
@@ -34,7 +34,7 @@ struct LogState {
     is_closing: bool,
 }
 
-impl LogWithLocks {
+impl SyncedLogState {
     fn lock(&self) -> MutexGuard<'_, LogState> {
         // A panic has already been reported to its caller, and the log counts only what has been written.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -79,7 +79,7 @@ impl SharedLog {
     pub fn new(log: Log) -> Self {
         let state = Mutex::new(LogState { log, has_thread: false, is_idle: false, is_closing: false });
         let (sync_lock, process, wake_up) = (Mutex::new(()), std::process::id(), Condvar::new());
-        Self { shared: Arc::new(LogWithLocks { state, sync_lock, process, wake_up }) }
+        Self { shared: Arc::new(SyncedLogState { state, sync_lock, process, wake_up }) }
     }
 
     /// Run `action` with exclusive access to the log.

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::envelope::{HEAD, PAIRWISE};
 use crate::packet_key::{PacketKey, TAG};
-use crate::peer_restarts::LinksAcrossPeerRestarts;
+use crate::peer_restarts::RestartAwareLinks;
 use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
 
@@ -50,7 +50,7 @@ pub struct PairwiseLinks {
     cluster: ClusterTag,
     next_seq: u64,
     max_peers: usize,
-    links: HashMap<NodeId, LinksAcrossPeerRestarts<LinkCryptoState>, IdHashBuilder>,
+    links: HashMap<NodeId, RestartAwareLinks<LinkCryptoState>, IdHashBuilder>,
     dropped: DroppedLinks,
 }
 
@@ -144,7 +144,7 @@ impl PairwiseLinks {
         let link = LinkCryptoState { hello: theirs.clone(), send_key, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
-            None => LinksAcrossPeerRestarts::of(link),
+            None => RestartAwareLinks::of(link),
         };
         self.links.insert(node_id, epochs);
         Ok(())

@@ -3,14 +3,14 @@
 /// Encrypted link to a peer's latest epoch (process start). After the peer restarts, the link to its previous process is kept until a
 /// packet of the new process has been decrypted.
 #[derive(Debug, Clone)]
-pub(crate) struct LinksAcrossPeerRestarts<L> {
+pub(crate) struct RestartAwareLinks<L> {
     pub(crate) latest: L,
     earlier: Option<Box<L>>,
     /// Whether outgoing packets use the link to the peer's previous process, from before its unconfirmed restart.
     sends_to_earlier: bool,
 }
 
-impl<L> LinksAcrossPeerRestarts<L> {
+impl<L> RestartAwareLinks<L> {
     pub(crate) fn of(link: L) -> Self {
         Self { latest: link, earlier: None, sends_to_earlier: false }
     }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn the_previous_epoch_is_kept_until_a_packet_of_the_new_one_is_decrypted() {
-        let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2);
+        let mut epochs = RestartAwareLinks::of(1).add_later(2);
         assert_eq!((*epochs.selected(), epochs.latest), (2, 2));
         assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected() == 1);
         epochs.confirm(|epoch| *epoch == 1);
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn only_the_latest_unconfirmed_epoch_is_kept_beside_the_confirmed_one() {
-        let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2).add_later(3);
+        let mut epochs = RestartAwareLinks::of(1).add_later(2).add_later(3);
         assert!([1, 3].iter().all(|epoch| epochs.select(|other| other == epoch)));
         assert!(!epochs.select(|epoch| *epoch == 2));
     }

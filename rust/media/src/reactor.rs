@@ -17,7 +17,7 @@ use crate::events::{EngineEvent, EventQueue};
 use crate::send_pool::SendPool;
 use crate::sockets::{UdpTcpSocketPair, send_outbox};
 use crate::tcp::TcpConnections;
-use crate::wakeups::WakeupCoalescing;
+use crate::wakeups::WakeupCoalescer;
 
 pub(crate) const WAKER: Token = Token(0);
 /// `mio` token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
@@ -50,7 +50,7 @@ pub(crate) struct Reactor {
     poll: Poll,
     sockets: Vec<UdpTcpSocketPair>,
     inbox: Inbox,
-    wakeups: WakeupCoalescing,
+    wakeups: WakeupCoalescer,
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
@@ -80,7 +80,7 @@ impl Reactor {
             poll,
             sockets,
             inbox: Inbox::default(),
-            wakeups: WakeupCoalescing::new(Instant::now()),
+            wakeups: WakeupCoalescer::new(Instant::now()),
             connections,
             send_pool,
             jobs,

@@ -14,7 +14,7 @@ const IDLE_PAUSE: Duration = Duration::from_millis(20);
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Policy that decides after each iteration of the reactor's loop whether to pause.
-pub(crate) struct WakeupCoalescing {
+pub(crate) struct WakeupCoalescer {
     /// Whether RTCP or STUN has arrived in this iteration.
     has_control: bool,
     /// Whether media, a data channel message or a request from Python has arrived in this iteration.
@@ -22,7 +22,7 @@ pub(crate) struct WakeupCoalescing {
     last_urgent: Instant,
 }
 
-impl WakeupCoalescing {
+impl WakeupCoalescer {
     pub(crate) fn new(now: Instant) -> Self {
         Self { has_control: false, has_urgent: false, last_urgent: now }
     }
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn only_rounds_with_control_packets_alone_pause_a_reactor_with_many_peers() {
         let start = Instant::now();
-        let mut wakeups = WakeupCoalescing::new(start);
+        let mut wakeups = WakeupCoalescer::new(start);
         let rounds: [(u64, usize, &[bool], Duration); 7] = [
             (0, 500, &[true], ACTIVE_PAUSE),
             (10, 500, &[], Duration::ZERO),

@@ -83,9 +83,9 @@ struct ProbePadding {
     size: usize,
 }
 
-/// Actions that an RTCP packet of the peer calls for.
+/// Result of processing an RTCP packet of the peer: the actions that remain for the caller.
 #[derive(Default)]
-pub(crate) struct ReactionsToRtcp {
+pub(crate) struct ProcessedRtcp {
     /// Sections that need a key frame.
     pub(crate) keyframes: Vec<Mid>,
     /// Whether packets are pending for retransmission.
@@ -258,10 +258,10 @@ impl Egress {
     // --- feedback ---
 
     /// Decrypt and process an SRTCP packet. Return None if authentication fails, or while there are no keys.
-    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<ReactionsToRtcp> {
+    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<ProcessedRtcp> {
         let (_, decryptor) = self.ciphers.as_mut()?;
         let bytes = decryptor.decrypt(encrypted)?;
-        let mut reactions = ReactionsToRtcp::default();
+        let mut reactions = ProcessedRtcp::default();
         let streams = &mut self.streams;
         rtcp::parse(&bytes, |report| match report {
             RtcpFeedbackItem::Nack(ssrc, numbers) => {

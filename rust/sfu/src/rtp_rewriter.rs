@@ -10,14 +10,14 @@ use crate::packet::Packet;
 const FIRST_SEQ: u64 = 1_000;
 /// Jump of the RTP timestamp between two packets, beyond the elapsed time, above which the publisher's clock counts as reset.
 const MAX_CLOCK_JUMP: Duration = Duration::from_secs(5);
-/// Maximum number of past offsets (`OffsetRange`) that are kept to renumber packets that arrive out of order.
+/// Maximum number of past offsets (`SequenceOffsetRange`) that are kept to renumber packets that arrive out of order.
 const MAX_RANGES: usize = 64;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
 pub(crate) struct RtpRewriter {
     /// Offsets that renumber each range of source packets, newest last. Empty until the first packet after a source change or a pause.
-    ranges: VecDeque<OffsetRange>,
+    ranges: VecDeque<SequenceOffsetRange>,
     /// Highest sequence number of the source, whether forwarded or dropped.
     newest: u64,
     last_seq: u64,
@@ -32,7 +32,7 @@ pub(crate) struct RtpRewriter {
 
 /// Offsets to add to the sequence numbers and picture ids of source packets, from the source sequence number `from` on.
 #[derive(Clone, Copy)]
-struct OffsetRange {
+struct SequenceOffsetRange {
     from: u64,
     seqs: u64,
     pictures: u16,
@@ -111,7 +111,7 @@ impl RtpRewriter {
             self.base_shift = self.last_base.wrapping_add(1).wrapping_sub(descriptor.base.unwrap_or(0));
         }
         let seqs = (self.last_seq.max(FIRST_SEQ) + 1).wrapping_sub(packet.seq);
-        self.ranges.push_back(OffsetRange { from: packet.seq, seqs, pictures });
+        self.ranges.push_back(SequenceOffsetRange { from: packet.seq, seqs, pictures });
         (self.newest, self.skipped_picture) = (packet.seq, None);
     }
 
@@ -130,7 +130,7 @@ impl RtpRewriter {
         } else if self.ranges.len() == MAX_RANGES {
             self.ranges.pop_front();
         }
-        self.ranges.push_back(OffsetRange {
+        self.ranges.push_back(SequenceOffsetRange {
             from: packet.seq + 1,
             seqs: range.seqs.wrapping_sub(1),
             pictures: range.pictures.wrapping_sub(u16::from(is_new_picture)),

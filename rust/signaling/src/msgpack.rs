@@ -1,4 +1,4 @@
-//! Fast-path parser for a subset of MessagePack: the same values as `json.rs` accepts.
+//! Fast-path parser for client requests in MessagePack. Accepts the same subset of values as the JSON parser in `json.rs`.
 
 use std::ops::Range;
 

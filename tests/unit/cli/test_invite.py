@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from palaver.cli.invite import find_meeting_page
-from palaver.cli.local_node import LocalNode
+from palaver.cli.local_node import LocalNodeClient
 
 
-class Told(LocalNode):
+class Told(LocalNodeClient):
     """A node that has these settings."""
 
     def __init__(self, demo: bool, gateway: str) -> None:

@@ -11,14 +11,14 @@ from livekit.protocol.models import Room
 
 from palaver.admin.agents import JobList
 from palaver.admin.schemas import JobView
-from palaver.doors.livekit.room_service import AdminClient, require_admin
+from palaver.doors.livekit.room_service import AdminApiClient, require_admin
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.rooms.jobs import ROOM_AGENT
 from palaver.rooms.rights import Claims
 
 
 class AgentDispatchService:
-    def __init__(self, admin: AdminClient) -> None:
+    def __init__(self, admin: AdminApiClient) -> None:
         self._call = admin.call
         self.methods = {
             "CreateDispatch": Method(api.CreateAgentDispatchRequest, self.create_dispatch),

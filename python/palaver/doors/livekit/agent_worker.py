@@ -38,7 +38,7 @@ from livekit.protocol.models import ParticipantInfo, Room
 from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
-from palaver.doors.livekit.room_service import AdminClient
+from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.room_view import with_metadata
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import address_of, bearer_of, claims_of
@@ -103,7 +103,7 @@ class CurrentJobOfferResult(Result):
 
 class AgentWorkerAdapter:
     def __init__(
-        self, gateway: ClientGateway, plane: SignalingPlane, admin: AdminClient, create_token: CreateToken
+        self, gateway: ClientGateway, plane: SignalingPlane, admin: AdminApiClient, create_token: CreateToken
     ) -> None:
         self._gateway = gateway
         self._verify = plane.auth.verify_server
@@ -172,7 +172,7 @@ class AgentWorker(ClientEventListener):
         self,
         websocket: web.WebSocketResponse,
         connect: Callable[[ClientEventListener], InProcessClient],
-        admin: AdminClient,
+        admin: AdminApiClient,
         create_token: CreateToken,
     ) -> None:
         self.id = f"AW_{secrets.token_hex(6)}"

@@ -48,7 +48,7 @@ WAIT_SECONDS: Final = 300
 """Time that a new room waits for its first participant by default, in seconds, as at LiveKit's server."""
 
 
-class AdminClient:
+class AdminApiClient:
     """Client of the admin API for LiveKit's services. Converts error responses to TwirpError."""
 
     def __init__(self, administer: Callable[[AdminRequest], Awaitable[AdminResponse]]) -> None:
@@ -76,7 +76,7 @@ class AdminClient:
 class AdminTokenVerifier:
     """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant `roomAdmin`."""
 
-    def __init__(self, plane: SignalingPlane, admin: AdminClient) -> None:
+    def __init__(self, plane: SignalingPlane, admin: AdminApiClient) -> None:
         self._verify = plane.auth.verify_server
         self._rooms = plane.sessions.rooms
         self._call = admin.call
@@ -105,7 +105,7 @@ class AdminTokenVerifier:
 
 
 class RoomService:
-    def __init__(self, admin: AdminClient) -> None:
+    def __init__(self, admin: AdminApiClient) -> None:
         self._call = admin.call
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),

@@ -148,7 +148,7 @@ class NatsDiscovery:
         return link is not None and link.member.life >= member.life
 
     def _establish(self, member: NodeIncarnation, greeting: Greeting) -> None:
-        """Verify the signature of a greeting, and end the link with an earlier process of the node."""
+        """Derive the link keys from a member's signed greeting. If the member has restarted, end the link to its old process."""
         self.pairwise.establish(greeting.hello)
         link = self._links.link_with(member.node)
         if link is not None and link.member != member:

@@ -15,7 +15,7 @@ from msgspec import Struct
 from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, room_of
-from palaver.sharing.media.sections import RoomSectionAllocator
+from palaver.sharing.media.sections import RoomSdpSectionAllocator
 from palaver.signaling.ports import (
     BadSdp,
     CodecUnsupported,
@@ -58,7 +58,7 @@ class RemoteMediaNode:
         self._numbers = count(1)
         self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
         """Commands without a reply so far, by number."""
-        self._sections: defaultdict[str, RoomSectionAllocator] = defaultdict(RoomSectionAllocator)
+        self._sections: defaultdict[str, RoomSdpSectionAllocator] = defaultdict(RoomSdpSectionAllocator)
         """Predicted assignment of consumers to SDP media sections, by room."""
 
     def __getattr__(self, method: str) -> Callable[..., Any]:

@@ -11,7 +11,7 @@ from palaver.sdp.streams import find_section
 from palaver.signaling.ports import Kind, SdpWithConsumerMids, SfuTransportId
 
 
-class TransportSections:
+class TransportSdpSections:
     """Assignment of consumers to the SDP media sections of one transport."""
 
     def __init__(self) -> None:
@@ -57,18 +57,18 @@ class TransportSections:
         return find_section(kind, sync_group, self._sections, self._streams, groups_by_mid)
 
 
-class RoomSectionAllocator:
+class RoomSdpSectionAllocator:
     """Assignment of consumers to SDP media sections, for all transports of one room."""
 
     def __init__(self) -> None:
-        self.transports: dict[SfuTransportId, TransportSections] = {}
+        self.transports: dict[SfuTransportId, TransportSdpSections] = {}
         self._producers: dict[str, str] = {}
         """Id of the producer that each consumer receives, by consumer id."""
-        self._consumers: dict[str, dict[str, TransportSections]] = {}
+        self._consumers: dict[str, dict[str, TransportSdpSections]] = {}
         """Sections of each consumer's transport, by producer id and consumer id."""
 
-    def transport(self, handle: SfuTransportId) -> TransportSections:
-        return self.transports.setdefault(handle, TransportSections())
+    def transport(self, handle: SfuTransportId) -> TransportSdpSections:
+        return self.transports.setdefault(handle, TransportSdpSections())
 
     def consume(self, handle: SfuTransportId, consumer: str, producer: str, kind: Kind, sync_group: str) -> str | None:
         sections = self.transport(handle)

@@ -33,7 +33,7 @@ PIECE_BYTES: Final = 1 << 20
 ConfirmedCallback = Callable[[], None]
 
 
-class PendingConfirmations:
+class PendingReplicationAcks:
     """Callbacks that wait until a successor has applied the changes of a room, such as the sending of a reply to a client."""
 
     def __init__(self, links: Links) -> None:
@@ -114,7 +114,7 @@ class ReplicaSender:
         self._clock = clock
         self._soon = soon
         self._term_of = term_of
-        self.confirmations = PendingConfirmations(links)
+        self.confirmations = PendingReplicationAcks(links)
         self._weights: dict[str, int] = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
         self._legacy_members: frozenset[NodeIncarnation] = frozenset()

@@ -6,7 +6,7 @@ use super::config::{EngineConfig, PacketEncryption};
 use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::peer_restarts::LinksAcrossPeerRestarts;
+use crate::peer_restarts::RestartAwareLinks;
 use crate::replay::ReplayWindow;
 use crate::{
     ClusterTag, DecryptedPacket, Error, IdHashBuilder, KeyExchangeParams, NodeId, PacketHeader, PairwiseLinks,
@@ -115,7 +115,7 @@ pub(super) struct SimulatedLinks {
     next_seq: u64,
     max_peers: usize,
     replay_window: bool,
-    peers: HashMap<NodeId, LinksAcrossPeerRestarts<SimulatedLink>, IdHashBuilder>,
+    peers: HashMap<NodeId, RestartAwareLinks<SimulatedLink>, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone)]
@@ -144,7 +144,7 @@ impl SimulatedLinks {
         let link = SimulatedLink { epoch: contact.epoch, received: None };
         let epochs = match self.peers.remove(&contact.id) {
             Some(epochs) => epochs.add_later(link),
-            None => LinksAcrossPeerRestarts::of(link),
+            None => RestartAwareLinks::of(link),
         };
         self.peers.insert(contact.id, epochs);
         Ok(())
