@@ -1,13 +1,143 @@
-"""Backoff of the Python client between rounds of reconnection attempts."""
+"""From a lost socket to one at a node that answers: who is tried, in which order, after which pauses."""
+
+from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
+import time
+from itertools import chain
 
 import pytest
 
-from palaver.client import ConnectionLost
+from harness.media import eventually
+from harness.unreachable_addresses import refusing_address, silent_address
+from palaver.client import ConnectionLost, Event, RequestRefused, race
 from palaver.client.node_selector import NodeSelector
-from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector
+from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success
+
+from .conftest import NoWait, Refusal, ScriptedNode, scripted_node
+
+
+async def hang() -> str:
+    await asyncio.Event().wait()
+    return "never"
+
+
+async def fail(text: str) -> str:
+    raise OSError(text)
+
+
+async def succeed(text: str) -> str:
+    return text
+
+
+async def test_an_attempt_that_hangs_holds_the_next_one_for_a_moment_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
+    dropped: list[str] = []
+    assert await first_success(iter([hang(), fail("a"), hang(), succeed("b")]), dropped.append) == "b"
+    assert dropped == []
+
+
+async def test_a_loop_that_was_busy_does_not_take_an_attempt_for_slow(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.05)
+
+    async def busy() -> str:
+        time.sleep(0.2)  # as a program does that has other work
+        await asyncio.sleep(0.001)
+        return "a"
+
+    more = iter(["b"])
+    attempts = (busy() if which == "a" else succeed(which) for which in chain("a", more))
+    assert await first_success(attempts, lambda late: None) == "a"
+    assert list(more) == ["b"], "nobody else was asked"
+
+
+async def test_where_all_fail_the_last_failure_is_told() -> None:
+    with pytest.raises(OSError, match="b"):
+        await first_success(iter([fail("a"), fail("b")]), lambda late: None)
+
+
+async def test_what_a_slower_attempt_brings_all_the_same_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
+
+    async def stubborn() -> str:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        return "late"
+
+    dropped: list[str] = []
+    assert await first_success(iter([stubborn(), succeed("b")]), dropped.append) == "b"
+    assert dropped == ["late"]
+
+
+@pytest.mark.parametrize("code", [4001, 4010])
+async def test_who_is_closed_without_an_address_comes_back_at_once(node: ScriptedNode, code: int) -> None:
+    pauses = NoWait()
+    async with node.client(chance=pauses) as client:
+        await client.join("r")
+        node.sockets[0].close(code)
+        await node.socket(1)
+        await eventually(lambda: client.state == "joined", "it is back")
+    assert pauses.longest == [0.1]
+
+
+async def test_pauses_come_and_grow_once_all_nodes_were_tried(node: ScriptedNode) -> None:
+    others = [refusing_address(), refusing_address()]
+    unavailable = Refusal("unavailable", "same")
+    node.answers["join"] = lambda _: unavailable if len(node.sockets) in (2, 3) else node.join(nodes=others)
+    pauses, attempts = NoWait(), list[Event]()
+    async with node.client(chance=pauses) as client:
+        client.on("reconnecting", attempts.append)
+        await client.join("r")
+        node.sockets[0].cut()
+        await node.socket(3)
+        await eventually(lambda: client.state == "joined", "it is back")
+    assert [event["url"] for event in attempts] == [node.url, *others, node.url, *others, node.url]
+    assert pauses.longest == [0.1, 0.5, 1.0]
+
+
+async def test_a_list_of_nodes_that_has_changed_comes_with_a_heartbeat(node: ScriptedNode) -> None:
+    node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20, "graceMs": 10_000}}
+    other = refusing_address()
+    node.answers["heartbeat"] = lambda params: {"t": params["t"], "serverTime": 0, "seq": 0, "nodes": [other]}
+    attempts: list[Event] = []
+    async with node.client() as client:
+        client.on("reconnecting", attempts.append)
+        await client.join("r")
+        await eventually(lambda: client.rtt_seconds is not None, "the first answer")
+        node.answers["join"] = lambda params: None
+        node.sockets[0].cut()
+        (await node.socket(1)).cut()
+        await eventually(lambda: len(attempts) > 1, "it goes on")
+    assert [event["url"] for event in attempts[:2]] == [node.url, other]
+
+
+async def test_what_one_node_of_a_cluster_refuses_for_good_ends_the_session(node: ScriptedNode) -> None:
+    attempts: list[Event] = []
+    async with node.client() as client:
+        client.on("reconnecting", attempts.append)
+        node.join_reply = {"nodes": [refusing_address()]}
+        await client.join("r")
+        node.answers["join"] = lambda params: Refusal("banned")
+        node.sockets[0].cut()
+        with pytest.raises(RequestRefused, match="banned"):
+            async for _ in client.events():
+                pass
+    assert len(attempts) == 1
+
+
+async def test_clients_of_a_killed_node_go_on_at_the_next_past_one_that_is_silent(node: ScriptedNode) -> None:
+    attempts: list[Event] = []
+    with silent_address() as silent:
+        async with scripted_node() as there, node.client() as client:
+            client.on("reconnecting", attempts.append)
+            node.join_reply = {"nodes": [silent, there.url]}
+            await client.join("r")
+            node.stop()
+            node.sockets[0].cut()
+            await eventually(lambda: (client.url, client.state) == (there.url, "joined"), "it goes on", 5)
+    assert [event["url"] for event in attempts] == [node.url, silent, there.url]
 
 
 @pytest.mark.parametrize("rounds", [10, 1_025, 1_000_000])
