@@ -18,7 +18,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {}
 
 TABLE: Final = """
 acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
-admin: Attention=HealthIssueView NodeReport=NodeSetupReport
+admin: Answer=AdminResponse Attention=HealthIssueView ClusterPort=ClusterAdmin NodeReport=NodeSetupReport
+    Place=RoomLocation RefusalsApi=RefusedJoinsApi Responder=RequestExecutor
 admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
 admin.cluster: http.cluster_api ClusterPort=ClusterAdmin
 admin.cluster_client: http.nodes Nodes=ClusterAdminClient Place=RoomLocation
@@ -107,6 +108,7 @@ core._native: ClientLink=ClientTrafficLink Dialogue=RequestTracker FastPaths=Fas
     HeartbeatCache=HeartbeatReplyCache HeartbeatCaches=HeartbeatReplyContext LinkPipe=EncryptedLinkPipe
     Listener=RoomEventListener LogTail=EventLogTail RelayCopies=RelayReplicationQueue mend_text=replace_lone_surrogates
     tell_all=broadcast_event
+doctor: LOOKS=CHECKS Running=RunningNode Subject=CheckTarget examine=run_checks
 doctor.certificate: about_end=check_expiry look=check
 doctor.certificate_trust: doctor.trust meaning=explain_error refusal=verification_error
 doctor.check_target: doctor.subject Running=RunningNode Subject=CheckTarget
@@ -166,7 +168,10 @@ gossip.memory_transport: cluster.memory_transport
 gossip.notice: cluster.notice AuthoritySet=AuthorityKeysUpdate CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
 gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEUED_PAYLOADS
 gossip.udp_transport: cluster.udp_transport
-http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin SidePort=SidePortHttpServer
+http: AdminApi=palaver.admin.AdminApi Answer=palaver.admin.AdminResponse ClusterPort=palaver.admin.ClusterAdmin
+    Desk=palaver.admin.RequestExecutor EventsApi=palaver.admin.EventsApi NodeApi=palaver.admin.NodeApi
+    NodeRef=palaver.admin.NodeRef NodeReport=palaver.admin.NodeSetupReport NodeView=palaver.admin.NodeView
+    Place=palaver.admin.RoomLocation RoomsApi=palaver.admin.RoomsApi SidePort=SidePortHttpServer
 http.key_sets: MAX_BYTES=MAX_KEY_SET_BYTES
 http.pages: PageFile=StaticFile console_policy=console_security_headers host_asked=requested_host
     policy=security_headers seen_through=gateway_url_for
@@ -191,7 +196,7 @@ links.nats.roster: cluster.nats_roll NatsRoll=NatsMemberList shown=as_gossip_mem
 links.port: routing.ports Member=NodeIncarnation
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 listening: takes_both=is_dual_stack why_not=explain_bind_error
-media: AiortcMediaNode=palaver.media.node.AiortcMediaNode
+media: AiortcMediaNode=palaver.media.node.AiortcMediaNode own_port=with_free_port
 media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
 nats_client: NatsTrouble=NatsConnectionError
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
@@ -212,7 +217,7 @@ node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_u
 node.wiring: node_directory ClusterDirectory=ClusterRoomDirectory SingleNodeDirectory=SingleNodeRoomDirectory
 node.worker_handoff: node_siblings Client=TransferredClient Hello=WorkerAnnouncement Siblings=WorkerHandoff
 observe: IdleCpu=IdleCpuMeter Report=DiagnosticReport Source=MetricSource SpanExport=BackgroundSpanExporter
-    Summary=GossipSummary
+    Spare=IdleCpuMeter Summary=GossipSummary
 observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
 observe.logs: observe.trace KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS traced=trace_context
 observe.loop_lag: observe.lag
