@@ -56,9 +56,9 @@ class ReplicationCheckStage(Stage):
         sessions = successor.sessions
         sessions._epoch, sessions._version = self.plane.sessions._epoch, self.plane.sessions._version
         for room in self.plane.sessions.rooms.values():
-            records = msgspec.msgpack.encode(replica.take(room))
+            records = msgspec.msgpack.encode(replica.take_snapshot(room))
             known = msgspec.msgpack.decode(records, type=replica.Snapshot)
-            replica.rebuild(known, sessions, CLOCK_OFFSET_SECONDS)
+            replica.restore_room(known, sessions, CLOCK_OFFSET_SECONDS)
         for session in sessions.sessions.values():
             successor.auth.token_expiry.schedule(session)
         shadows = {caller.connection: self._attach(successor, caller) for caller in callers}
