@@ -21,7 +21,7 @@ impl<'py> FromPyObject<'_, 'py> for IncarnationArgument {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        let number = object.cast::<PyInt>().map_err(|_| wrong_type("an incarnation is an int", &object))?;
+        let number = object.cast::<PyInt>().map_err(|_| wrong_type("an incarnation must be an int", &object))?;
         Ok(Self(number.extract().map_err(|_| Error::Incarnation)?))
     }
 }
@@ -77,7 +77,8 @@ impl<'a, 'py> FromPyObject<'a, 'py> for BytesOrText<'a> {
 
 /// Extract a non-negative int. `what` names the counted objects in errors.
 pub(crate) fn count(number: &Bound<'_, PyAny>, what: &'static str) -> CoreResult<usize> {
-    let number = number.cast::<PyInt>().map_err(|_| wrong_type(&format!("the number of {what} is an int"), number))?;
+    let number =
+        number.cast::<PyInt>().map_err(|_| wrong_type(&format!("the number of {what} must be an int"), number))?;
     Ok(number.extract().map_err(|_| Error::Count { what })?)
 }
 

@@ -13,7 +13,7 @@ fn integer<T: TryFrom<u64>>(given: &Bound<'_, PyAny>, what: &'static str, max: u
     match number.map(T::try_from) {
         Ok(Ok(number)) => Ok(number),
         Err(error) if !error.is_instance_of::<PyOverflowError>(given.py()) => {
-            Err(with_rule(error, &format!("{what} is an int"), given))
+            Err(with_rule(error, &format!("{what} must be an int"), given))
         }
         Ok(Err(_)) | Err(_) => Err(CoreException::from(Error::Whole { what, max }).into()),
     }

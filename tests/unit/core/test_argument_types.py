@@ -189,9 +189,7 @@ def test_a_whole_number_says_its_name_and_range(argument: Argument, tmp_path: Pa
         with pytest.raises(ArgumentError, match=rule):
             called(argument, beyond, tmp_path)()
     for other in (1.5, "1", b"1"):
-        with pytest.raises(
-            TypeError, match=f"{what} (is|must be) an int, not {type(other).__name__}; nothing was changed"
-        ):
+        with pytest.raises(TypeError, match=f"{what} must be an int, not {type(other).__name__}; nothing was changed"):
             called(argument, other, tmp_path)()
     try:
         called(argument, most, tmp_path)()
