@@ -15,6 +15,7 @@ from harness.unreachable_addresses import refusing_address, silent_address
 from palaver.client import ConnectionLost, Event, RequestRefused, race
 from palaver.client.node_selector import NodeSelector
 from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success
+from palaver.client.websocket import SessionSocket
 
 from .conftest import NoWait, Refusal, ScriptedNode, scripted_node
 
@@ -127,7 +128,12 @@ async def test_what_one_node_of_a_cluster_refuses_for_good_ends_the_session(node
     assert len(attempts) == 1
 
 
-async def test_clients_of_a_killed_node_go_on_at_the_next_past_one_that_is_silent(node: ScriptedNode) -> None:
+async def test_clients_of_a_killed_node_go_on_at_the_next_past_one_that_is_silent(
+    node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # No timeout ends the attempt at the silent node, so the next attempt has to overlap with it.
+    open_socket = SessionSocket.open
+    monkeypatch.setattr(SessionSocket, "open", lambda self, seconds, *options: open_socket(self, 3600, *options))
     attempts: list[Event] = []
     with silent_address() as silent:
         async with scripted_node() as there, node.client() as client:
@@ -136,7 +142,7 @@ async def test_clients_of_a_killed_node_go_on_at_the_next_past_one_that_is_silen
             await client.join("r")
             node.stop()
             node.sockets[0].cut()
-            await eventually(lambda: (client.url, client.state) == (there.url, "joined"), "it goes on", 5)
+            await eventually(lambda: (client.url, client.state) == (there.url, "joined"), "it goes on")
     assert [event["url"] for event in attempts] == [node.url, silent, there.url]
 
 

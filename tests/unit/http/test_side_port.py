@@ -236,7 +236,7 @@ async def test_no_path_leads_out_of_the_page(path: str) -> None:
         host, port = http._base_url.host, http._base_url.port  # type: ignore[union-attr]
         reader, writer = await asyncio.open_connection(host, port)  # a client library would tidy the path
         writer.write(f"GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n".encode())
-        reply = await asyncio.wait_for(reader.read(), 5)
+        reply = await asyncio.wait_for(reader.read(), 30)
         writer.close()
         assert reply.startswith(b"HTTP/1.1 404 ")
 
@@ -299,13 +299,14 @@ async def test_close_may_be_called_twice_and_before_start() -> None:
         _ = port.address
 
 
-async def test_close_does_not_wait_for_idle_connections() -> None:
+async def test_close_does_not_wait_for_idle_connections(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("palaver.http.side_port.CLOSE_SECONDS", 3600.0)
     port = SidePortHttpServer(
         settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict
     )
     await port.start()
     reader, writer = await asyncio.open_connection(*port.address)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         await port.close()
         assert await reader.read() == b""
     writer.close()

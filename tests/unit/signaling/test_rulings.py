@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sqlite3
-import time
 from contextlib import closing
 from pathlib import Path
 from zlib import crc32
@@ -66,9 +65,11 @@ def test_whether_it_can_be_written_again_is_found_out_without_waiting(tmp_path: 
     ledger._file.record_error(OSError("locked"))
     with closing(sqlite3.connect(tmp_path / "rulings.sqlite")) as other:
         other.execute("BEGIN IMMEDIATE")
-        began = time.monotonic()
+        statements: list[str] = []
+        ledger._file.database.set_trace_callback(statements.append)
         assert ledger.why_not_ready() is not None
-        assert time.monotonic() - began < LOCKED_SECONDS
+    assert statements[:2] == ["PRAGMA busy_timeout = 0", "BEGIN IMMEDIATE"], "the probe does not wait for the lock"
+    assert ledger._file.database.execute("PRAGMA busy_timeout").fetchone() == (1000 * LOCKED_SECONDS,)
     ledger._file._next_probe = 0.0
     assert ledger.why_not_ready() is None
     ledger.close()

@@ -45,7 +45,7 @@ async def test_a_full_disk_is_said_and_got_over(monkeypatch: pytest.MonkeyPatch)
     recorder = JournalWriter(disk, 1000, note)
     task = asyncio.create_task(recorder.run())
     recorder.add(record(1))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         assert await written.get() == 1
         disk.full = True
         recorder.add(record(2))

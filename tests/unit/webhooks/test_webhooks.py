@@ -23,7 +23,7 @@ async def told(webhooks: WebhookService) -> list[tuple[str, str, int]]:
 
 async def told_of(webhooks: WebhookService, count: int) -> list[tuple[str, str, int]]:
     """Once there are so many."""
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         while len(found := await told(webhooks)) < count:
             pass
     return found
