@@ -165,7 +165,8 @@ def test_an_engine_that_is_built_behind_a_node_ends_with_it(clone: Path) -> None
         while not (told.exists() and told.read_text()):
             assert build.poll() is None
         cargo = Path("/proc", told.read_text().strip())
-        assert os.sched_getscheduler(int(cargo.name)) == os.SCHED_IDLE, "only time that nobody else wants"
+        assert os.getpriority(os.PRIO_PROCESS, int(cargo.name)) == min(os.nice(0) + install.BACKGROUND_NICENESS, 19)
+        assert os.sched_getscheduler(int(cargo.name)) != os.SCHED_IDLE, "a busy call would stop the build"
         assert build.stdin is not None
         build.stdin.close()  # as by a node that ends, in whatever way
         assert build.wait(60) == -signal.SIGTERM

@@ -5,13 +5,14 @@
 The native core compiles while pip downloads packages, and one line shows the progress of both. The first build deletes its
 intermediate files, because they are large and a user who only runs a node does not need them. Later builds are those of a
 developer, and keep the files in target/. The media engine takes several times as long to compile as the core, and the first
-node runs without the engine.
+node runs without the engine. A build of the engine alone reports its progress to running nodes, in engine.json.
 """
 
 from __future__ import annotations
 
 import argparse
 import fcntl
+import json
 import os
 import re
 import shutil
@@ -62,6 +63,12 @@ Kinds without an entry build the core alone.
 
 EXTRAS = {"node": "", "tools": "[dev]", "dist": "[dev,dist]"}
 """Extras in pyproject.toml by kind of packages."""
+
+BACKGROUND_NICENESS = 5
+"""Nice value of a build in the background, which then gets a third of the processor time of a normal process.
+
+Clients wait for this build, and a call on aiortc can keep two cores busy. With SCHED_IDLE, the build would stand still then.
+"""
 
 ActivityParser = Callable[[str], str | None]
 """Function that returns the current activity for a line of a command's output, or None if the line shows none."""
@@ -122,7 +129,33 @@ def pip_activity(line: str) -> str | None:
     return " ".join(filter(None, ("fetching", verb[2], verb[3])))
 
 
-def build_core(step: InstallationStep, venv: Path, kind: str) -> None:
+class ProgressFile:
+    """File from which running nodes learn how far the build of the media engine is. `palaver.cli.native_build` reads the file."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._fields: dict[str, float | str] = {"pid": os.getpid()}
+        self._write()
+
+    def record_output(self, line: str) -> str | None:
+        """Record the progress in a line of cargo's output, and return the activity as `cargo_activity` does."""
+        if (bar := _CARGO_BAR.search(line)) and int(bar[1]) != self._fields.get("done"):
+            now = time.time()
+            self._fields = {"began": now, "reused": int(bar[1])} | self._fields
+            self._write(updated=now, done=int(bar[1]), total=int(bar[2]))
+        return cargo_activity(line)
+
+    def record_failure(self, reason: str) -> None:
+        self._write(failure=reason)
+
+    def _write(self, **fields: float | str) -> None:
+        self._fields |= fields
+        fresh = self._path.with_suffix(f".{os.getpid()}")
+        fresh.write_text(json.dumps(self._fields))
+        fresh.replace(self._path)
+
+
+def build_core(step: InstallationStep, venv: Path, kind: str, activity: ActivityParser = cargo_activity) -> None:
     """Compile the native core and replace its library at once, so that a running node keeps the previous one.
 
     The kind `node` has no load generator and no simulator. The kind `tested` has debug assertions, and also builds all programs
@@ -135,7 +168,7 @@ def build_core(step: InstallationStep, venv: Path, kind: str) -> None:
     command: list[str | Path] = ["cargo", "build", "--profile", profile, "--target-dir", target]
     command += ["--features", "pyo3/extension-module", *what]
     bar = {"CARGO_TERM_PROGRESS_WHEN": "always", "CARGO_TERM_PROGRESS_WIDTH": "100", "CARGO_TERM_COLOR": "never"}
-    step.run(command, cargo_activity, PYO3_NO_PYTHON="1", **bar)
+    step.run(command, activity, PYO3_NO_PYTHON="1", **bar)
     for name, place in libraries.items():
         fresh = place.with_suffix(".fresh")
         shutil.copy(target / ("debug" if profile == "dev" else profile) / f"lib{name}.so", fresh)
@@ -154,12 +187,12 @@ def engine_is_old() -> bool:
 
 
 def run_in_background(venv: Path) -> IO[str]:
-    """Run with the lowest priority, and end when standard input closes.
+    """Run with a low priority, and end when standard input closes.
 
     Wait until no other background build of this tree is running, and return the lock that makes later ones wait.
     """
     os.setsid()
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    os.nice(BACKGROUND_NICENESS)
 
     def end() -> None:
         sys.stdin.read()
@@ -304,6 +337,7 @@ def main() -> None:
         lock = run_in_background(venv)  # noqa: F841 - the lock lasts until this process ends
         if ENGINE.exists():
             return
+    progress = ProgressFile(venv / "engine.json") if asked.core == "engine" else None
     steps, work = [], []
     with ThreadPoolExecutor() as threads:
         try:
@@ -311,7 +345,8 @@ def main() -> None:
                 check_cargo(asked.core)
                 name, log = ("media engine", "engine.log") if asked.core == "engine" else ("native core", "core.log")
                 steps.append(InstallationStep(name, venv / log))
-                work.append(threads.submit(build_core, steps[-1], venv, asked.core))
+                activity = cargo_activity if progress is None else progress.record_output
+                work.append(threads.submit(build_core, steps[-1], venv, asked.core, activity))
             if asked.packages:
                 steps.append(InstallationStep("Python packages", venv / "packages.log"))
                 if asked.packages == "wheel":
@@ -327,6 +362,8 @@ def main() -> None:
                 if each.done():
                     each.result()
         except CommandFailed as error:
+            if progress is not None:  # clients see this text, so it has no absolute paths
+                progress.record_failure(f"see {venv.name}/engine.log" if steps else str(error).splitlines()[0])
             sys.exit(str(error).rstrip())
         except KeyboardInterrupt:
             sys.exit(130)
