@@ -63,6 +63,8 @@ Kinds without an entry build the core alone.
 
 EXTRAS = {"node": "", "tools": "[dev]", "dist": "[dev,dist]"}
 """Extras in pyproject.toml by kind of packages."""
+TOOLS_LOCK = ROOT / "tests/locks/tools.txt"
+"""Versions of all packages in an environment with extras. A node alone gets the newest versions, like an installed wheel."""
 
 BACKGROUND_NICENESS = 5
 """Nice value of a build in the background, which then gets a third of the processor time of a normal process.
@@ -209,7 +211,8 @@ def install_packages(step: InstallationStep, venv: Path, extra: str) -> None:
     pip = pip_in(step, venv)
     wheel = editable_wheel(venv)
     there = any(venv.glob("lib/python*/site-packages/palaver_rtc-*"))
-    step.run([*pip, f"{wheel}{extra}"], pip_activity)
+    constraints = ["--constraint", str(TOOLS_LOCK)] if extra else []
+    step.run([*pip, *constraints, f"{wheel}{extra}"], pip_activity)
     if there:  # pip skips a package whose version is installed, even if its metadata has changed
         step.run([*pip, "--quiet", "--no-deps", "--force-reinstall", wheel], pip_activity)
     wheel.unlink()

@@ -39,10 +39,14 @@ def run(*command: str | Path, cwd: Path) -> str:
 
 @cache
 def installed(path: str, project: Path = CLIENT) -> Path:
-    """Return a file of an npm package, in the version from the project's package.json. Installs the package if necessary."""
-    with (project / "package.json").open() as lock:
+    """Return a file of an npm package, in the version of the project's lock file. Install the packages if necessary."""
+    marker = project / "node_modules/.installed-lock.json"
+    with (project / "package-lock.json").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
-        run("npm", "install", "--silent", "--no-package-lock", cwd=project)
+        locked = lock.read()
+        if not marker.exists() or marker.read_text() != locked:
+            run("npm", "ci", "--loglevel=error", "--no-audit", "--no-fund", cwd=project)
+            marker.write_text(locked)
     return project / "node_modules" / path
 
 

@@ -52,11 +52,12 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("npm")
     (packed,) = json.loads(run("npm", "pack", "--json", "--pack-destination", folder, cwd=CLIENT))
     project = folder / "project"
-    shutil.copytree(TYPESCRIPT, project, ignore=shutil.ignore_patterns("node_modules"))
+    shutil.copytree(TYPESCRIPT, project, ignore=shutil.ignore_patterns("node_modules", "package-lock.json"))
     manifest = json.loads((project / "package.json").read_text())
-    del manifest["devDependencies"]["typescript"]  # the largest by far, and installed already
+    del manifest["devDependencies"]  # installed already
     (project / "package.json").write_text(json.dumps(manifest))
-    run("npm", "install", "--silent", folder / packed["filename"], cwd=project)
+    run("npm", "install", "--silent", "--offline", folder / packed["filename"], cwd=project)
+    (project / "node_modules/@types").symlink_to(installed("@types", TYPESCRIPT))
     for number, code in enumerate(code_blocks("clients/js/README.md", "typescript")):
         (project / f"printed-{number}.ts").write_text(f"{KNOWN}\n{code}")
     run(compiler(), cwd=project)
@@ -106,7 +107,7 @@ def test_it_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) 
     project = tmp_path / "project"
     project.mkdir()
     (project / "package.json").write_text('{"type": "module"}')
-    run("npm", "install", "--silent", source, cwd=project)
+    run("npm", "install", "--silent", "--offline", source, cwd=project)
     assert run("node", "--input-type=module", "--eval", IMPORTS, cwd=project).split() == ["function"] * 4
     assert run("node", "--input-type=commonjs", "--eval", REQUIRES, cwd=project).split() == ["function"] * 2
 

@@ -6,7 +6,6 @@ import array
 import asyncio
 import contextlib
 import subprocess
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -47,9 +46,7 @@ async def wait_for_echo(caller: Client, previous: str = "") -> str:
 
 @pytest.mark.timeout(900)  # the first run installs Pipecat
 async def test_a_pipecat_agent_echoes_the_caller_and_survives_its_worker(tmp_path: Path) -> None:
-    # With Palaver's own dependencies, the installation also shows that both packages fit into one environment.
-    dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    python = python_with("pipecat-ai[livekit]==1.15.0", *dependencies)
+    python = python_with("pipecat")
     async with (
         running_node(doors={"livekit": True}, rooms={"agents": ("echo",)}) as node,
         connect(node.url, node.token("alice", "r"), addresses=["127.0.0.1"]) as alice,

@@ -19,8 +19,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.venvs import python_with
 from palaver.server import make_token
 
-SDK = "livekit-agents==1.8.10"
-"""Requirement for the SDK, which needs other versions of LiveKit's packages than the tests."""
+SDK = "livekit-agents"
+"""Name of the lock file for the SDK, which needs other versions of LiveKit's packages than the tests."""
 
 
 @contextlib.asynccontextmanager
