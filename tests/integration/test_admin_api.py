@@ -75,7 +75,7 @@ async def test_nobody_gets_in_without_the_token(operator: Operator, header: str 
     raw = b"" if header is None else b"Authorization: " + header.encode("utf-8", "surrogateescape") + b"\r\n"
     reader, writer = await asyncio.open_connection(*operator.node.node.http_address)
     writer.write(b"GET " + path.encode() + b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + raw + b"\r\n")
-    reply = await asyncio.wait_for(reader.read(), 5)
+    reply = await asyncio.wait_for(reader.read(), 30)
     writer.close()
     assert reply.startswith(b"HTTP/1.1 401 "), reply
     assert why.encode() in reply

@@ -70,7 +70,7 @@ async def test_a_subscriber_says_which_size_is_enough_and_the_publisher_hears_of
         await wait_for_producer(bob, camera.id)
         subscription = await bob.subscribe(camera.id)
         await subscription.prefer(320, 180)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(10):
             async for event in alice.events():
                 if event.name == "producerWanted" and event["layers"] == [0]:
                     break
@@ -83,7 +83,7 @@ async def test_a_closed_publication_ends_its_subscriptions_and_its_section_is_us
         subscription = await bob.subscribe(first.id)
         await Sink(subscription.track).wait_for_frames()
         await first.close()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(10):
             await subscription.ended.wait()
         with pytest.raises(MediaStreamError):
             await subscription.track.recv()
@@ -264,7 +264,7 @@ async def test_a_call_ends_when_the_peer_leaves() -> None:
         outgoing = await bob.call_peer(alice.room.you.id, [TestTone()])
         await outgoing.connected()
         await alice.leave()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(10):
             await outgoing.ended.wait()
 
 

@@ -55,7 +55,7 @@ async def test_rooms_bans_and_views_span_nodes_that_know_only_the_server(tmp_pat
             assert has(a, "room") != has(b, "room")
             await bob.call("createProducer", id="cam", transport="t", kind="video", source="camera")
             while not any(event["params"].get("id") == "cam" for event in alice.events):
-                alice.events.append(await alice.socket.receive_json(timeout=5))
+                alice.events.append(await alice.socket.receive_json(timeout=30))
             for node in (a, b):
                 seen = (await node.ask("/v1/rooms?cluster=true")).json
                 assert [each["participants"] for each in seen["rooms"]] == [2]

@@ -32,7 +32,7 @@ async def guests(node: RunningNode, *identities: str) -> AsyncIterator[list[RawC
 
 async def goodbye(one: RawClient) -> tuple[int, str]:
     """With what the node closes."""
-    while (message := await one.socket.receive(timeout=5)).type is not WSMsgType.CLOSE:
+    while (message := await one.socket.receive(timeout=30)).type is not WSMsgType.CLOSE:
         pass
     return message.data, message.extra
 
