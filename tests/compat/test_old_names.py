@@ -8,6 +8,7 @@ import pytest
 
 from palaver import core
 from palaver.moved import MOVED, RENAMED
+from palaver.observe import LoopLag, counters, gauges
 
 
 def test_the_native_core_works_by_its_earlier_names() -> None:
@@ -22,6 +23,16 @@ def test_the_native_core_works_by_its_earlier_names() -> None:
     assert ferry.visitors is ferry.remote_clients
     assert passage.pass_on(b'{"jsonrpc":"2.0","id":1,"method":"leave","params":{}}')
     assert len(sent) == 1
+
+
+def test_counters_and_gauges_take_help_texts_as_an_argument() -> None:
+    values, texts = {"framesIn": 3, "framesOut": 4}, {"framesIn": "Frames received."}
+    for metrics in (counters("gateway", values, texts), gauges("gateway", values, help=texts)):
+        assert [metric.help for metric in metrics] == ["Frames received.", "Frames out of the gateway."]
+
+
+def test_loop_lag_records_a_tick_by_its_earlier_name() -> None:
+    assert LoopLag(0.1).ticked(0.6) == LoopLag(0.1).record_tick(0.6) > 0
 
 
 @pytest.mark.parametrize("old", MOVED)
