@@ -3,6 +3,13 @@
 `python tests/compat/surface.py FOLDER` writes them for the palaver that it imports. `surface-1/` beside this file has those of
 the first release, `surface-2/` those of the second, and so on; test_surface.py holds today's product to all of them.
 `surface-1/python.txt` has every module of its release, which did not say yet what programs may build on.
+
+| folder | commit | version |
+|---|---|---|
+| `surface-1/` | 4f86923 | 0.1.0 |
+| `surface-2/` | 596ca38 | 0.1.0 |
+| `additions-2/`, only lines that `surface-2/` lacks | ab7d816 | 0.2.0 |
+| `surface-3/` | f638f1e6 | 0.2.0 |
 """
 
 from __future__ import annotations
@@ -11,6 +18,7 @@ import ast
 import importlib
 import inspect
 import json
+import pkgutil
 import re
 import subprocess
 import sys
@@ -36,6 +44,15 @@ def python() -> Iterator[str]:
     for package in PACKAGES:
         for name, value in exported(package).items():
             yield from _described(f"palaver.{package}.{name}", value)
+
+
+def exports() -> Iterator[str]:
+    """Yield what the packages outside of PACKAGES export, with the arguments of functions and the members of classes."""
+    for module in pkgutil.walk_packages(palaver.__path__, "palaver."):
+        package = module.name.removeprefix("palaver.")
+        if module.ispkg and package.partition(".")[0] not in PACKAGES:
+            for name, value in exported(package).items():
+                yield from _described(f"{module.name}.{name}", value)
 
 
 def exported(package: str) -> dict[str, Any]:
@@ -90,7 +107,7 @@ def _taken(value: Any) -> str:
     """The parameters, as a `def` has them; a default is shown as 0, and types are left out."""
     try:
         signature = inspect.signature(value)
-    except (TypeError, ValueError):  # nothing is known about it
+    except (TypeError, ValueError, NameError):  # no signature, or one with a type that only type checkers import
         return ""
     parameters = [
         each.replace(
@@ -293,7 +310,7 @@ def _declared(types: Path) -> Iterator[str]:
 
 
 WRITERS: dict[str, Callable[[], Iterator[str]]] = {
-    each.__name__: each for each in (python, commands, settings, protocol, node, browser, npm)
+    each.__name__: each for each in (python, exports, commands, settings, protocol, node, browser, npm)
 }
 
 

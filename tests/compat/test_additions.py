@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.surface import found
-from compat.test_surface import broken, offered
+from compat.test_surface import broken, current_lines, released_lines
 
 ADDITIONS = sorted(Path(__file__).parent.glob("additions-*/*.txt"))
 
@@ -19,6 +18,5 @@ ADDITIONS = sorted(Path(__file__).parent.glob("additions-*/*.txt"))
 def test_additions_to_a_release_are_still_offered(file: Path) -> None:
     surface = file.parent.with_name(file.parent.name.replace("additions", "surface")) / file.name
     # Both files count, because a required field is only new if neither file has the field.
-    released = [line for part in (surface, file) for line in part.read_text("utf-8").splitlines()]
-    today = [found(line) or "" for line in released] if file.stem == "python" else offered(file.stem)
-    assert broken(today, released) == []
+    released = [line for part in (surface, file) for line in released_lines(part)]
+    assert broken(current_lines(file.stem, released), released) == []

@@ -10,15 +10,18 @@ from typing import Any
 
 import jwt
 import pytest
+from typer.testing import CliRunner
 
 from harness.cluster import TIMEOUT_SECONDS, ClusterNode, process_cluster
-from harness.command import palaver
+from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from palaver.cli.app import build_app
 from palaver.ledger import SqliteLedger
 
 HERE = Path(__file__).parent
 FORMATS = sorted(HERE.glob("state-*"))
+FORMATS_WITH_PREPARED_ROOMS = [each for each in FORMATS if each.name not in ("state-1", "state-2")]
 
 
 @pytest.fixture(params=FORMATS, ids=lambda each: each.name)
@@ -28,6 +31,13 @@ def written(request: pytest.FixtureRequest, tmp_path: Path) -> Any:
     for each in tmp_path.rglob("*"):
         each.chmod(0o700 if each.is_dir() else 0o600)
     return json.loads((tmp_path / "expected.json").read_text("utf-8"))
+
+
+def palaver(*arguments: str) -> str:
+    """Run a command and return its output. The command runs in this process, because starting Python is slow."""
+    result = CliRunner().invoke(build_app(), arguments, catch_exceptions=False)
+    assert result.exit_code == 0, result.output
+    return result.stdout
 
 
 def test_a_node_comes_back_as_who_it_was(written: Any, tmp_path: Path) -> None:
@@ -64,6 +74,14 @@ def test_revocations_are_read(written: Any, tmp_path: Path) -> None:
     finally:
         ledger.close()
     assert found == [("ban", "mallory"), ("ban", "möwe 🐦"), ("revoke", "carol")]
+
+
+@pytest.mark.parametrize("written", FORMATS_WITH_PREPARED_ROOMS, ids=lambda each: each.name, indirect=True)
+async def test_prepared_rooms_and_invitations_are_read(written: Any, tmp_path: Path) -> None:
+    expected = written["node"]
+    async with running_node(node={"state_dir": str(tmp_path / "node")}, http={"admin_token": ADMIN_TOKEN}) as node:
+        assert (await node.ask("/v1/rooms/lesson")).json["prepared"] == expected["prepared"]
+        assert (await node.ask("/v1/rooms/lesson/invitations")).json["invitations"] == expected["invitations"]
 
 
 def test_workers_come_back_as_who_they_were(written: Any, tmp_path: Path) -> None:

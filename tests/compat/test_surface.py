@@ -99,18 +99,44 @@ def promised(line: str) -> str:
     return re.sub(r"^([a-z_.]+[.][A-Z]\w*|[^(]+).*", r"\1", line)
 
 
+LOST_EXPORTS = frozenset(
+    line
+    for line in Path(__file__).with_name("lost-exports.txt").read_text("utf-8").splitlines()
+    if not line.startswith("#")
+)
+"""Arguments and members that a node's internal classes had lost before `exports.txt` was checked."""
+
+
 @cache
 def offered(part: str) -> list[str]:
     """Today."""
     return list(WRITERS[part]())
 
 
+def current_lines(part: str, released: Iterable[str]) -> list[str]:
+    """Return today's lines of a part. Python names are looked up one by one, because former names are not listed."""
+    return [found(line) or "" for line in released] if part in ("python", "exports") else offered(part)
+
+
+def released_lines(file: Path) -> list[str]:
+    """Return the lines of a release's file that must still hold."""
+    lines = file.read_text("utf-8").splitlines()
+    if file.stem == "exports":
+        return [line for line in lines if line not in LOST_EXPORTS and not is_gone(line)]
+    return list(dict.fromkeys(map(promised, lines)))
+
+
 @pytest.mark.parametrize("file", RELEASED, ids=lambda file: f"{file.parent.name}-{file.stem}")
 def test_what_a_release_offered_is_there(file: Path) -> None:
-    released = list(dict.fromkeys(map(promised, file.read_text("utf-8").splitlines())))
+    released = released_lines(file)
     assert len(released) > 40
-    today = [found(line) or "" for line in released] if file.stem == "python" else offered(file.stem)
+    today = current_lines(file.stem, released)
     assert [line for line in broken(today, released) if not is_gone(line)] == []
+
+
+def test_lost_exports_excuse_nothing_that_release_0_2_0_had() -> None:
+    released = Path(__file__).with_name("surface-3").joinpath("exports.txt").read_text("utf-8").splitlines()
+    assert len(broken(released, LOST_EXPORTS)) == len(LOST_EXPORTS)
 
 
 def test_classes_and_functions_of_the_second_release_can_be_imported() -> None:

@@ -15,10 +15,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from harness.cluster import ClusterNode, process_cluster, wait_until
+from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN
-from harness.process import serving_process
+from harness.process import poll_until, serving_process
 from palaver.client import connect
 
 ALWAYS = "36500d"
@@ -38,7 +38,7 @@ def _left(state: Path, to: Path) -> None:
 
 
 def node(folder: Path) -> dict[str, Any]:
-    """That of one node of a cluster that invites, with bans, a revocation and events."""
+    """That of one node of a cluster that invites, with bans, a revocation, a prepared room, a guest invitation and events."""
     with TemporaryDirectory() as place, process_cluster(Path(place)) as cluster:
         state = Path(place) / "a" / "state"
         token = json.loads(palaver("token", "--state-dir", str(state), "--room", "demo", "--identity", "ada", "--json"))
@@ -47,18 +47,22 @@ def node(folder: Path) -> dict[str, Any]:
         elsewhere = ("--set", "cluster.host=127.0.0.2")  # where a test that opens this finds nobody
         a = cluster.start("a", "--set", f"cluster.invitation={palaver(*invited, 'a').strip()}")
         b = cluster.start("b", *elsewhere, "--set", f"cluster.invitation={palaver(*invited, 'b').strip()}")
-        wait_until(cluster.is_settled)
+        poll_until(cluster.is_settled)
         a.post("/v1/bans", {"identity": "mallory", "reason": "spam"})
         a.post("/v1/bans", {"identity": "möwe 🐦", "reason": "„Lärm“", "room": "demo"})
         asyncio.run(_meet(a))
-        events: list[dict[str, Any]] = wait_until(
+        events: list[dict[str, Any]] = poll_until(
             lambda: (found := a.get("/v1/events?after=0")["events"])[2:] and found
         )
+        a.post("/v1/rooms", {"id": "lesson", "maxPeers": 12, "attributes": {"topic": "Brüche"}})
+        a.post("/v1/rooms/lesson/invitations", {"role": "observer", "ttlS": None, "uses": 5})
         expected = {
             "authority": json.loads(palaver("cluster", "keys", "list", "--state-dir", str(state), "--json")),
             "bans": a.get("/v1/bans")["bans"],
             "events": events,
             "incarnation": next(one["incarnation"] for one in a.members() if one["name"] == "a"),
+            "invitations": a.get("/v1/rooms/lesson/invitations")["invitations"],
+            "prepared": a.get("/v1/rooms/lesson")["prepared"],
             "members": {"a": a.node_id, "b": b.node_id},
             "other": b.gossip,
             "token": token,
