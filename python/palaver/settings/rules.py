@@ -52,7 +52,8 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from broken_nats_rules(settings, files)
     yield from broken_worker_rules(settings)
     yield from broken_port_rules(settings)
-    if settings.recording.folder and all(map(is_pem, settings.auth.keys.values())):
+    # A development node adds its own secret after these checks.
+    if settings.recording.folder and not dev and all(map(is_pem, settings.auth.keys.values())):
         message = "recording.folder requires a secret in auth.keys, which signs the tokens of the recorders"
         yield InvalidSetting(("recording.folder", "auth.keys"), message)
 
