@@ -16,7 +16,7 @@ from urllib.parse import quote, urlsplit
 
 import typer
 
-from palaver.cli.native_build import build_in_background, can_be_built
+from palaver.cli.native_build import BackgroundEngineBuild, can_be_built
 from palaver.cli.node_process import gateway_url, gossip_information, local_address, run_node, side_port_url
 from palaver.cli.options import (
     Assignments,
@@ -50,8 +50,9 @@ SECOND_NODE_HINT: Final = "or join the node that already runs here, on free port
 """Hint for the case that the default ports are in use, usually by another development node."""
 
 ENGINE_BUILD_NOTICE: Final = (
-    "palaver: the native media engine is being built in the background, which takes some minutes. The next start "
-    "uses it; until then, calls only support a handful of participants"
+    "palaver: the native media engine is being built in the background, which takes some minutes. This node then "
+    "switches to it by itself, and calls continue. Until then, calls only support a handful of participants, and OBS, "
+    "FFmpeg, players and applications made for LiveKit get an error with the time to wait"
 )
 
 PARTICIPANTS: Final[tuple[tuple[str, Role], ...]] = (("alice", "owner"), ("bob", "participant"))
@@ -109,9 +110,7 @@ def dev(
     directory = Path(settings.node.state_dir)
     node_directory = claim_state_dir(directory)
     settings = replace(settings, node=with_node_number(settings.node, node_directory))
-    builds_engine = can_be_built(settings.media)
-    if builds_engine:
-        settings = replace(settings, media=replace(settings.media, engine="aiortc"))
+    engine_build = BackgroundEngineBuild() if can_be_built(settings.media) else None
 
     def announce(node: SignalingNode) -> None:
         host, http_port = node.http_address
@@ -131,12 +130,12 @@ def dev(
             _print_panel(info)
         else:
             print_text(information_text(info, own_command()))
-        if builds_engine:
-            build_in_background()
+        if engine_build is not None:
+            engine_build.start()
             print_error(ENGINE_BUILD_NOTICE)
 
     try:
-        run_node(settings, announce)
+        run_node(settings, announce, engine_build=engine_build)
     except StartError as error:
         is_port_in_use = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
         if not is_port_in_use or node_directory == directory or settings.cluster.seeds:

@@ -5,24 +5,31 @@ These builds only run in a source tree. A wheel contains all parts.
 
 from __future__ import annotations
 
-import logging
+import json
 import os
 import shutil
 import subprocess
 import sys
-import threading
+import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import palaver
 from palaver.cli.output import print_error
 
 if TYPE_CHECKING:
+    from palaver.node.engine_switch import BuildStatus
     from palaver.settings import MediaSettings
 
-log = logging.getLogger(__name__)
-
 INSTALL: Final = Path(palaver.__file__).parents[2] / "tools/install.py"
+ENGINE: Final = Path(palaver.__file__).parent / "media/_engine.abi3.so"
+
+USUAL_BUILD_SECONDS: Final = 240.0
+"""Assumed duration of the engine's build until its speed has been measured, in seconds."""
+USUAL_WEIGHT: Final = 0.05
+"""Share of the work after which the measured speed counts as much as USUAL_BUILD_SECONDS. The first parts vary too much."""
+LAST_PARTS: Final = (0.25, 0.05, 0.05)
+"""Approximate shares of the work of the last parts, which are much larger than the others: str0m and its dependents."""
 
 
 def is_core_complete() -> bool:
@@ -64,19 +71,79 @@ def can_be_built(media: MediaSettings) -> bool:
     return False
 
 
-def build_in_background() -> None:
-    """Start a low-priority build of the native media engine. The build stops with this process, and resumes on the next call."""
-    build = subprocess.Popen(
-        [sys.executable, INSTALL, sys.prefix, "--core", "engine", "--behind"],
-        stdin=subprocess.PIPE,  # the end of this pipe tells the build that this process has ended
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-    )
-    threading.Thread(target=_log_build_result, args=(build,), name="media engine", daemon=True).start()
+class BuildProgress(NamedTuple):
+    """Content of the file in which tools/install.py reports on a build of the media engine. Parts are cargo's units of work."""
+
+    pid: int
+    total: int = 0
+    """Number of parts, or 0 before cargo has shown any progress."""
+    done: int = 0
+    reused: int = 0
+    """Number of parts that were done at `began`, mostly by an earlier build."""
+    began: float = 0.0
+    """Unix time at which cargo first showed its progress, in seconds."""
+    updated: float = 0.0
+    """Unix time at which `done` last changed, in seconds."""
+    failure: str = ""
+
+    def share_of_work(self, parts: int) -> float:
+        """Return the share of the whole build that the first `parts` parts take, from 0 to 1."""
+        early_parts = max(self.total - len(LAST_PARTS), 1)
+        late_share = sum(LAST_PARTS[: max(parts - early_parts, 0)])
+        return (1 - sum(LAST_PARTS)) * min(parts / early_parts, 1) + late_share
+
+    def seconds_left(self, now: float) -> float:
+        """Estimate the time until the build ends, from its speed so far. `now` is Unix time in seconds."""
+        if not self.total:
+            return USUAL_BUILD_SECONDS
+        share = self.share_of_work(self.done)
+        measured_share = share - self.share_of_work(self.reused)
+        whole_seconds = (self.updated - self.began + USUAL_WEIGHT * USUAL_BUILD_SECONDS) / (
+            measured_share + USUAL_WEIGHT
+        )
+        # The estimate counts down during a part, but rises again if the part takes much longer than expected.
+        current_part_seconds = max(now - self.updated, 0.0)
+        return max((1 - share) * whole_seconds - current_part_seconds, current_part_seconds / 4)
 
 
-def _log_build_result(build: subprocess.Popen[bytes]) -> None:
-    if build.wait() == 0:
-        log.warning("the native media engine is built: the next start uses it")
-    else:
-        log.warning("the native media engine cannot be built: see %s", Path(sys.prefix) / "engine.log")
+class BackgroundEngineBuild:
+    """Low-priority build of the native media engine, which stops with this process and resumes at the next start.
+
+    The nodes of one source tree share a build: each starts a process, and these take turns. The status therefore describes
+    whichever build is running, including one by `make engine`.
+    """
+
+    def __init__(self) -> None:
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        self._process = subprocess.Popen(
+            [sys.executable, INSTALL, sys.prefix, "--core", "engine", "--behind"],
+            stdin=subprocess.PIPE,  # the end of this pipe tells the build that this process has ended
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+
+    def status(self) -> BuildStatus | None:
+        """Return the state of the build, or None once the engine exists."""
+        from palaver.node.engine_switch import BuildStatus
+
+        # A build writes its result before it ends, so the result must be checked last.
+        has_ended = self._process is not None and self._process.poll() is not None
+        progress = _read_progress()
+        is_running = progress is not None and not progress.failure and Path(f"/proc/{progress.pid}").exists()
+        if ENGINE.exists():
+            return None
+        if progress is not None and is_running:
+            return BuildStatus(progress.seconds_left(time.time()), int(100 * progress.share_of_work(progress.done)))
+        if not has_ended:
+            return BuildStatus(USUAL_BUILD_SECONDS)
+        progress = _read_progress()
+        return BuildStatus(failure=(progress and progress.failure) or "the build was interrupted")
+
+
+def _read_progress() -> BuildProgress | None:
+    try:
+        return BuildProgress(**json.loads((Path(sys.prefix) / "engine.json").read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return None

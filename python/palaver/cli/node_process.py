@@ -20,6 +20,7 @@ from palaver.version import installed_twice
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
+    from palaver.node.engine_switch import EngineBuild
     from palaver.settings import Settings, Worker
 
 GARBAGE_THRESHOLDS: Final = (10_000, 10, 20)
@@ -36,6 +37,7 @@ def run_node(
     source: Callable[[], Settings] | None = None,
     worker: Worker | None = None,
     listeners: Sequence[socket.socket] = (),
+    engine_build: EngineBuild | None = None,
 ) -> None:
     """Start a node, call `announce` when it is listening, and return after its shutdown.
 
@@ -64,7 +66,7 @@ def run_node(
         assert main_task is not None, "a coroutine of the runner has a task"
         process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
-        node = SignalingNode(settings, source, worker)
+        node = SignalingNode(settings, source, worker, engine_build)
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
         collect_garbage_rarely()
         try:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from typing import Final
 
 from aiohttp import web
+from aiohttp.typedefs import Handler, Middleware
 
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation
@@ -12,8 +15,23 @@ from palaver.admin.requests import AdminRequest
 from palaver.doors.server import AdapterHttpServer
 from palaver.doors.whip import WhipAdapter
 from palaver.gateway import ClientGateway
+from palaver.protocol.errors import ProtocolError
 from palaver.settings.groups import DoorSettings
 from palaver.signaling.plane import SignalingPlane
+
+NEED_NATIVE_ENGINE: Final = {
+    ("GET", "rtc"): ("LiveKit clients", False),
+    ("POST", "whip"): ("WHIP encoders", True),
+    ("POST", "whep"): ("WHEP players", True),
+}
+"""Name of the clients and whether they work with aiortc, by the method and the first path segment of their joins.
+
+LiveKit's SDKs need data channels. WHIP and WHEP sessions cannot be renegotiated, so a switch of the engine would end them, and
+FFmpeg would not notice. Agent workers and LiveKit's server API have no media.
+"""
+
+EngineRefusal = Callable[[str, bool], ProtocolError | None]
+"""Function that takes a value of NEED_NATIVE_ENGINE, and returns the error for those clients, or None if they may join."""
 
 
 class ProtocolAdapters:
@@ -29,6 +47,7 @@ class ProtocolAdapters:
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
+        engine_refusal: EngineRefusal,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
@@ -63,7 +82,7 @@ class ProtocolAdapters:
             routes += whip.routes()
             self.operations += whip.operations
         self._gateway = gateway
-        self._server = AdapterHttpServer(routes)
+        self._server = AdapterHttpServer(routes, [_require_native_engine(engine_refusal)])
 
     async def start(self) -> None:
         await self._server.start()
@@ -71,3 +90,26 @@ class ProtocolAdapters:
 
     async def close(self) -> None:
         await self._server.close()
+
+
+def _require_native_engine(engine_refusal: EngineRefusal) -> Middleware:
+    """Return a middleware that refuses joins while the node lacks the media engine that they need."""
+
+    @web.middleware
+    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
+        clients = NEED_NATIVE_ENGINE.get((request.method, request.path.split("/")[1]))
+        error = None if clients is None else engine_refusal(*clients)
+        if error is None:
+            return await handler(request)
+        headers = {"Access-Control-Allow-Origin": "*", "Access-Control-Expose-Headers": "retry-after"}
+        if error.after_ms is not None:
+            headers["Retry-After"] = str(error.after_ms // 1000)
+        # LiveKit's JavaScript SDK shows the text only for 401 and 403. The other SDKs send neither of these headers.
+        is_script = "Origin" in request.headers or "Sec-Fetch-Mode" in request.headers
+        hides_text = is_script and request.path.endswith("/validate")
+        status = HTTPStatus.FORBIDDEN if hides_text else HTTPStatus.SERVICE_UNAVAILABLE
+        # FFmpeg prints the reason phrase, and not the body.
+        reason = " ".join(str(error).encode("ascii", "replace").decode().split())
+        return web.Response(status=status, reason=reason, text=f"{error}\n", headers=headers)
+
+    return check

@@ -11,6 +11,7 @@ from typing import Final
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
+from aiohttp.typedefs import Middleware
 
 from palaver.gateway.handshake import MAX_HEAD_BYTES
 
@@ -31,10 +32,10 @@ class AdapterHttpServer:
     room. `AdapterHttpConnection.release` exempts a WebSocket from these limits once its client has joined.
     """
 
-    def __init__(self, routes: Sequence[web.RouteDef]) -> None:
+    def __init__(self, routes: Sequence[web.RouteDef], middlewares: Sequence[Middleware] = ()) -> None:
         self._paths = frozenset(re.findall(rb"^/\w+", route.path.encode())[0] for route in routes)
         """First path segments of the routes, such as "/whip"."""
-        app = web.Application(client_max_size=MAX_BODY_BYTES)
+        app = web.Application(client_max_size=MAX_BODY_BYTES, middlewares=middlewares)
         app.add_routes(routes)
         app.on_response_prepare.append(_close_after_response)
         self._runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS, access_log=None)

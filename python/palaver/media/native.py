@@ -55,6 +55,7 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     codecs = CODECS
     data_channels = True
+    is_native = True
 
     def __init__(
         self,
@@ -290,6 +291,13 @@ class NativeConnection(MediaConnection):
                 self.sources[section.mid] = _IncomingSection(self._engine.engine, section.kind, section_id)
             else:
                 self.downtracks[section.mid] = _OutgoingSection(section.kind, section_id)
+        for section in description.sections:
+            # `addTrack` reuses a section that has only received so far (RFC 8829 § 4.1.2), which then has both directions.
+            starts_sending = section.mid in self.downtracks and section.mid not in self.sources
+            if starts_sending and section.direction == "sendrecv" and is_incoming(section, direction):
+                self.sources[section.mid] = _IncomingSection(
+                    self._engine.engine, section.kind, (self.peer, section.mid)
+                )
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 

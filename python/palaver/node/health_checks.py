@@ -143,6 +143,10 @@ def _names(members: Iterable[Member]) -> str:
 def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
     if node.media is None:
         return
+    if node.engine_switch.is_pending:
+        summary = "media use aiortc, which only supports a handful of participants"
+        advice = f"the native media engine {node.engine_switch.explain()[0]}"
+        yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
     for issue in node.media.issues():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
 

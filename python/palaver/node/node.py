@@ -9,14 +9,18 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.reload import ReloadContext
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
 from palaver.tasks import cancel_and_wait
+
+if TYPE_CHECKING:
+    from palaver.media import EmbeddedMediaNode
 
 log = logging.getLogger(__name__)
 
@@ -36,15 +40,17 @@ class SignalingNode:
         settings: Settings,
         source: Callable[[], Settings] | None = None,
         worker: Worker | None = None,
+        engine_build: EngineBuild | None = None,
     ) -> None:
         """Create a node that has not started yet.
 
         `source` loads the settings for a `reload`. It is called in a thread and raises SettingsError. `worker` is set
-        for one of several workers on a port. In this case, pass the result of `worker_settings` as settings.
+        for one of several workers on a port. In this case, pass the result of `worker_settings` as settings. With an
+        `engine_build`, the node starts with aiortc and switches to the native media engine after that build.
         """
-        parts = self._parts = NodeComponents(settings, source, worker)
+        parts = self._parts = NodeComponents(settings, source, worker, engine_build)
         self.name = parts.name
-        self.plane, self.media = parts.plane, parts.media
+        self.plane = parts.plane
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms = parts.cluster, parts.rooms
         self.webhooks, self.spans = parts.webhooks, parts.spans
@@ -58,6 +64,10 @@ class SignalingNode:
     @property
     def settings(self) -> Settings:
         return self._parts.live.tree
+
+    @property
+    def media(self) -> EmbeddedMediaNode | None:
+        return self._parts.media
 
     @property
     def gateway_address(self) -> tuple[str, int]:
@@ -102,6 +112,7 @@ class SignalingNode:
             asyncio.create_task(self._run_timers(), name="session timers"),
             asyncio.create_task(self.health.run(), name="attention"),
             asyncio.create_task(self.recorders.run(), name="recorders"),
+            asyncio.create_task(parts.engine_switch.run(), name="engine switch"),
         ]
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})

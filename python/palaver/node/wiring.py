@@ -13,7 +13,9 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, cast
+
+from msgspec.structs import replace
 
 from palaver.doors import ProtocolAdapters
 from palaver.gateway import ClientGateway
@@ -23,6 +25,7 @@ from palaver.node.admin import NodeAdminService, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
+from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
@@ -50,6 +53,8 @@ if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
 
 log = logging.getLogger(__name__)
+
+EngineName = Literal["auto", "native", "aiortc"]
 
 TICK_SECONDS: Final = 0.05
 """Interval at which the timers of sessions and rooms are processed, in seconds."""
@@ -148,7 +153,13 @@ class NodeComponents:
     Code that concerns the whole node takes this object: admin API, reports, health checks, metrics and the reload.
     """
 
-    def __init__(self, settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        source: Callable[[], Settings] | None,
+        worker: Worker | None,
+        engine_build: EngineBuild | None = None,
+    ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
         live = self.live = LiveSettings(settings)
         self.worker = worker
@@ -178,9 +189,7 @@ class NodeComponents:
         def create_engine(events: MediaEventListener) -> EmbeddedMediaNode | None:
             if not hosts_media:
                 return None
-            from palaver.media import media_node, with_free_port  # the import takes a second
-
-            return media_node(with_free_port(settings), name, events)
+            return self._create_engine(settings.media.engine if engine_build is None else "aiortc", events)
 
         async def wait_for_media_node(answer: Awaitable[T]) -> T:
             async with asyncio.timeout(live.media.answer_seconds):
@@ -219,7 +228,8 @@ class NodeComponents:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
         elif media := create_engine(plane.media_reports):
             media_nodes[name] = media
-        self.rooms, self.media = rooms, media
+        self.rooms, self.media, self._media_nodes = rooms, media, media_nodes
+        self.engine_switch = EngineSwitch(self, engine_build if hosts_media else None)
 
         # Clients.
         gateway = self.gateway = ClientGateway(
@@ -241,6 +251,7 @@ class NodeComponents:
             create_agent_token=lambda identity, room, **grants: mint_for_room(
                 live.auth, identity, room, time.time(), agent=True, **grants
             ),
+            engine_refusal=self.engine_switch.refusal,
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
         self.recorders = RecorderManager(live, plane.sessions, gateway, self.drain)
@@ -270,3 +281,20 @@ class NodeComponents:
             gateway=gateway,
         )
         self.reloader = SettingsReloader(self, source)
+
+    def replace_engine(self, engine: EngineName) -> None:
+        """Start another media engine, and report the previous one to its rooms as a lost media node.
+
+        The caller must close the previous engine. Raises StartError, in which case nothing has changed.
+        """
+        if self.rooms is None:
+            self.media = self._media_nodes[self.name] = self._create_engine(engine, self.plane.media_reports)
+            self.plane.media_reports.media_node_lost(self.name)
+        else:
+            self.media = self._create_engine(engine, cast("MediaEventListener", self.rooms.hosted_media))
+            self.rooms.router.replace_engine(self.media)
+
+    def _create_engine(self, engine: EngineName, events: MediaEventListener) -> EmbeddedMediaNode:
+        from palaver.media import media_node, with_free_port  # the import takes a second
+
+        return media_node(replace(with_free_port(self.live.tree), engine=engine), self.name, events)

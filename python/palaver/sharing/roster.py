@@ -159,6 +159,12 @@ class NodeRoster:
             if self.is_settled:
                 self._announce_status()
 
+    def announce_new_engine(self) -> None:
+        """Tell the other nodes that this node has replaced its media engine."""
+        self._own_status = replace(self._own_status, engine_generation=self._own_status.engine_generation + 1)
+        if self.is_settled:
+            self._announce_status()
+
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = wire.NodeStatus(0)
         self.lost_at.pop(member.node, None)

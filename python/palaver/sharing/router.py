@@ -54,7 +54,8 @@ from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, F
 log = logging.getLogger(__name__)
 
 REPLICATION_DELAY_SECONDS: Final = 0.25
-"""Delay before a room that was taken over is replicated, in seconds, so that its participants get their replies first."""
+"""Delay before a room that was taken over after a failure is replicated, in seconds, so that its participants get their replies
+first."""
 CLIENT_MESSAGES: Final = (
     wire.MessagesFromClient,
     wire.ClientAttached,
@@ -212,6 +213,11 @@ class RoomRouter:
         self.media.set_own_capacity(media)
         self.roster.set_capacity(weight, media)
 
+    def replace_engine(self, engine: MediaNode) -> None:
+        """Use another media engine. The owners of all rooms handle the previous engine as a lost media node."""
+        self.roster.announce_new_engine()
+        self.media.replace_own_engine(engine)
+
     def set_machines(self, machines: Mapping[str, str], own: str) -> None:
         """Record on which machine each node runs, by node id. `own` is this node's machine."""
         self.media.set_machines(machines)
@@ -291,7 +297,11 @@ class RoomRouter:
             snapshot = replace(snapshot, undelivered_events={})
         self._plane.continue_room(snapshot, replica.clock_offset, fell_silent=replica.is_owner_unreachable)
         self.ownership.opened(snapshot.room.id)
-        self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, snapshot.room.id))
+        if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
+            self.replica_sender.opened(snapshot.room.id)
+            self._soon(self.replica_sender.send_changes)
+        else:
+            self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, snapshot.room.id))
         self.takeovers.record_takeover(snapshot.room.id, len(snapshot.participants), replica.owner, reason)
 
     def merge_replica(self, replica: Replica) -> None:

@@ -118,6 +118,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     reads_answers: bool = False
     """Whether the sender accepts the deduplication records of `sendMessage` requests in `ReplicatedEvents.answers`. Older
     releases need a complete `ReplicatedParticipant` instead."""
+    engine_generation: int = 0
+    """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):

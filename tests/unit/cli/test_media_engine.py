@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import sys
-import threading
-from pathlib import Path
 
 import pytest
 
-from palaver.cli import native_build
-from palaver.cli.native_build import build_in_background, can_be_built
+from palaver.cli.native_build import USUAL_BUILD_SECONDS, BuildProgress, can_be_built
+from palaver.node.engine_switch import round_wait
 from palaver.settings import MediaSettings
 
 AUTO = MediaSettings(engine="auto")
@@ -28,15 +26,36 @@ def test_a_missing_one_is_built_for_a_node_that_would_have_it(monkeypatch: pytes
     assert not can_be_built(AUTO), "there is no cargo"
 
 
-@pytest.mark.parametrize(("code", "told"), [(0, "is built: the next start uses it"), (1, "engine.log")])
-def test_the_log_says_how_it_ended(
-    code: int, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    install = tmp_path / "install.py"
-    install.write_text(f"raise SystemExit({code})")
-    monkeypatch.setattr(native_build, "INSTALL", install)
-    build_in_background()
-    for thread in threading.enumerate():
-        if thread.name == "media engine":
-            thread.join()
-    assert told in caplog.text
+def progress(done: int, seconds: float, reused: int = 0) -> BuildProgress:
+    """Return the progress of a build of 103 parts that began at time 0 and finished its latest part after `seconds`."""
+    return BuildProgress(pid=1, total=103, done=done, reused=reused, updated=seconds)
+
+
+def test_a_build_without_progress_is_expected_to_take_the_usual_time() -> None:
+    assert BuildProgress(pid=1).seconds_left(now=5) == USUAL_BUILD_SECONDS
+    assert progress(0, 0).seconds_left(now=0) == pytest.approx(USUAL_BUILD_SECONDS)
+
+
+@pytest.mark.parametrize("whole_seconds", [120, 600, 3000])
+def test_the_estimate_follows_the_speed_of_the_build(whole_seconds: float) -> None:
+    elapsed = whole_seconds * progress(80, 0).share_of_work(80)
+    assert progress(80, elapsed).seconds_left(now=elapsed) == pytest.approx(whole_seconds - elapsed, rel=0.1)
+
+
+def test_parts_of_an_earlier_build_do_not_count_as_speed() -> None:
+    resumed, fast = progress(60, 10, reused=59), progress(60, 10)
+    assert resumed.seconds_left(now=10) > 5 * fast.seconds_left(now=10)
+
+
+def test_the_estimate_counts_down_during_a_part_and_rises_if_the_build_stalls() -> None:
+    last_parts = progress(100, 160)
+    assert last_parts.seconds_left(now=190) == pytest.approx(last_parts.seconds_left(now=160) - 30)
+    assert last_parts.seconds_left(now=2000) > last_parts.seconds_left(now=160)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "rounded"),
+    [(0, (10, "10 seconds")), (41, (50, "50 seconds")), (90, (90, "90 seconds")), (91, (120, "2 minutes"))],
+)
+def test_a_wait_is_rounded_up(seconds: float, rounded: tuple[int, str]) -> None:
+    assert round_wait(seconds) == rounded

@@ -73,6 +73,12 @@ class MediaRpcServer:
     def begin(self, links: Links, plane: SignalingPlane) -> None:
         self._links, self._plane = links, plane
 
+    def replace_engine(self, engine: MediaNode) -> None:
+        """Run further commands on another engine, and forget the rooms of the previous one."""
+        self.engine = engine
+        self._rooms.clear()
+        self._buffered_data.clear()
+
     # --- from a room's owner ---
 
     def handle_call(self, member: NodeIncarnation, message: wire.MediaRpcRequest) -> None:

@@ -47,6 +47,8 @@ class MediaNodes:
         self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
         self._free_capacities: dict[str, int] = {}
         """Free capacity of the engines by node id."""
+        self._engine_generations: dict[str, int] = {}
+        """Last announced `NodeStatus.engine_generation` by node id."""
         self._unreachable: set[NodeIncarnation] = set()
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
@@ -68,6 +70,12 @@ class MediaNodes:
 
         return min(self.by_node, key=rank)
 
+    def replace_own_engine(self, engine: MediaNode) -> None:
+        """Use another engine in this process, and notify the rooms that the previous one has served."""
+        self.hosted_media.replace_engine(engine)
+        self.by_node[self.links.me.node] = engine
+        self.plane.media_reports.media_node_lost(self.links.me.node)
+
     # --- membership ---
 
     def set_machines(self, machines: Mapping[str, str]) -> None:
@@ -78,8 +86,14 @@ class MediaNodes:
         self._free_capacities[self.links.me.node] = free_capacity
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
-        """Record a member's free media capacity. Stop using a draining member at once if there is another media node."""
+        """Record a member's free media capacity. Stop using a draining member at once if there is another media node.
+
+        A member that has replaced its engine counts as a lost media node and a new one.
+        """
         self._free_capacities[member.node] = status.media_capacity
+        if status.engine_generation != self._engine_generations.get(member.node, 0):
+            self._engine_generations[member.node] = status.engine_generation
+            self._remove(member)
         if not status.media_capacity:
             if len(self.by_node) > 1:
                 self._remove(member)
