@@ -30,6 +30,7 @@ from harness.video_measurements import NATIVE
 from palaver.client import Client, Event, connect, recording_folder
 from palaver.client.recording import RecordingError
 from palaver.client.room_recorder import RoomRecorder
+from palaver.protocol.close_codes import CloseCode
 from palaver.rtc import fanout, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
@@ -542,6 +543,35 @@ async def test_the_index_has_the_final_length_of_the_files_of_a_replaced_recorde
     index = json.loads((tmp_path / "recording.json").read_text())
     assert [file["file"] for file in index["files"]] == ["alice.webm", "alice-2.webm"]
     assert index["files"][0]["seconds"] == pytest.approx(duration(tmp_path / "alice.webm"), abs=0.2)
+
+
+async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_replacement(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A recorder whose machine was frozen can decide to stop before it learns that it has been replaced."""
+    async with running_node() as node, participant(node, "alice") as alice:
+        ends: list[Event] = []
+        alice.on("recordingEnded", ends.append)
+        token = node.token("recorder", "r", hidden=True, recorder=True)
+        stale, reports = connect(node.url, token, addresses=LOOPBACK, decode=False), Reports()
+        recording, call = RoomRecorder(stale, tmp_path, report=reports), stale.call
+
+        async def call_after_replacement(method: str, **params: Any) -> Any:
+            session = node.node.plane.sessions.index.sessions_of("recorder")[0]
+            socket, session.sink = session.sink, None  # the room's new owner cannot close this socket
+            assert socket is not None
+            await replacement.join("r")
+            socket.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
+            return await call(method, **params)
+
+        async with connect(node.url, token) as replacement, asyncio.TaskGroup() as group:
+            running = group.create_task(recording.run("r"))
+            await eventually(lambda: "progress" in reports, "the recorder runs")
+            monkeypatch.setattr(stale, "call", call_after_replacement)
+            recording.stop("everybody has left")
+            await running
+            await alice.call("heartbeat", t=0)  # the reply follows all earlier events
+            assert (alice.room.recorded, ends) == (True, [])
 
 
 async def test_everybody_is_told_why_a_recording_has_ended(tmp_path: Path, failing_disk_library: Path) -> None:

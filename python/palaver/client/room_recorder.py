@@ -18,7 +18,7 @@ from aiortc.mediastreams import MediaStreamError
 from av import Packet
 
 from palaver.client.client import Client
-from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused
+from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused, SessionLost
 from palaver.client.file_repair import start_repair
 from palaver.client.media_file import MediaFile
 from palaver.client.peer_calls import TRANSPORT
@@ -320,8 +320,14 @@ class RoomRecorder:
         if self._repair is not None:
             await self._repair.wait()
         if self.client.state == "joined" and not self._continues_elsewhere:
-            with contextlib.suppress(ClientError):  # nodes of earlier releases do not know this method
+            try:
                 await self.client.call("stopRecording", reason=self._error_message or None)
+            except SessionLost:
+                # The client has joined again, and may have displaced the recorder that replaced this one. Leaving would announce
+                # the end of that recording, whereas the node fills a kept seat with a new recorder.
+                self._continues_elsewhere = True
+            except ClientError:  # nodes of earlier releases do not know this method
+                pass
         await self.client.leave(keeps_seat=self._continues_elsewhere)
         self._report("ended", {"reason": reason, **self._folder.size})
 

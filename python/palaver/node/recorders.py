@@ -126,9 +126,11 @@ class RecorderManager:
         """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.
 
         If a room has moved to another node, its recorder follows the room, and the new owner disconnects the recorder
-        when the recording ends. Do nothing while this node drains.
+        when the recording ends. Do nothing while this node drains, or while it recovers from a stall: other nodes may own and
+        record its rooms by then.
         """
-        if self._drain.is_on:
+        may_read = self._gateway.table.may_read
+        if self._drain.is_on or (may_read is not None and not may_read()):
             return
         sessions = self._sessions
         wanted = {

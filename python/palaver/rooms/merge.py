@@ -59,8 +59,7 @@ def merge_rooms(
     with room.muting(by=EXTERNAL_ACTOR):
         room.mutes.merge(remote.room.mutes)
     room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)
-    if remote.room.recording and not room.recording.requested_id:
-        manager.index.record(room, remote.room.recording)
+    merger.merge_recording(remote)
     merger.merge_jobs(remote)
     restored = [(merger.restore_participant(record), record) for record in remote.participants if may_stay(record)]
     adopted = [(participant, record) for participant, record in restored if participant is not None]
@@ -93,7 +92,22 @@ class _RoomMerger(Struct, frozen=True):
     known_messages: frozenset[str]
     """Ids of the chat messages that the local participants have already received."""
 
-    # --- jobs and participants ---
+    # --- recording, jobs and participants ---
+
+    def merge_recording(self, remote: Snapshot) -> None:
+        """Adopt the recording of the remote copy, unless it has ended on either side.
+
+        A copy has ended a recording if it no longer requests the recording and has a tombstone of the other copy's recorder.
+        """
+        room, remote_id = self.room, remote.room.recording
+        recorder = room.find_participant(room.recording.requested_id)
+        if recorder is not None and recorder.identity != remote_id and remote.departed.get(recorder.peer) == "kicked":
+            room.recording.request("")
+        has_ended_here = any(
+            record.identity == remote_id and record.peer in room.departed.reasons for record in remote.participants
+        )
+        if remote_id and not room.recording.requested_id and not has_ended_here:
+            self.manager.index.record(room, remote_id)
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""

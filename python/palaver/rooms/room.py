@@ -67,7 +67,8 @@ class RecordingState:
 
     def note_end_reason(self, recorder: Participant, reason: str) -> None:
         """Store why a recorder is about to stop, and withdraw the request so that no new recorder is started."""
-        self._end_reason = reason
+        if self._room.recorders == {recorder.peer}:  # otherwise the recording continues, and ends for another reason
+            self._end_reason = reason
         if self.requested_id == recorder.identity:
             self.request("")
 
