@@ -32,7 +32,7 @@ class LinkedClusterAdminClient:
 
     def location(self, room: Room) -> RoomLocation:
         router = self._rooms.router
-        successor = router.replica_sender.successor(room.id)
+        successor = router.replica_sender.holder(room.id)
         return RoomLocation(
             node=self.this_node(),
             successor=None if successor is None else self._ref(successor.node),

@@ -143,6 +143,8 @@ class ReplicaSender:
         self.confirmations.set_members(members)
         for room in self._sessions.rooms.values():
             self.begin(room)
+        if self._changed:  # not at the next tick, because a room without a replica is lost if this node fails
+            self._soon(self.send_changes)
 
     def begin(self, room: Room) -> None:
         """Start to replicate a room. If its successor has changed, send a complete replica."""
@@ -179,6 +181,11 @@ class ReplicaSender:
         """Return the member that has a replica of the room, or is receiving one."""
         state = self._states.get(room)
         return None if state is None else state.successor
+
+    def holder(self, room: str) -> NodeIncarnation | None:
+        """Return the room's successor once the replica has been sent there, and None until then."""
+        state = self._states.get(room)
+        return state.successor if state is not None and state.room else None
 
     def next_successor(self, room: str) -> NodeIncarnation | None:
         """Return the member that rendezvous hashing now selects as the room's successor."""

@@ -1,0 +1,138 @@
+"""Recordings of rooms whose owner freezes and wakes up: only a real end is announced, and an end is final."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from harness.nodes import Cluster, ClusterClient
+from harness.takeover import drain
+from palaver.node.recorders import RecorderManager
+from palaver.rooms.room import Room
+from palaver.settings import LiveSettings
+from palaver.signaling.administration import OPERATOR
+
+RECORDING = "monday"
+
+
+class RecordedCall:
+    """Room with alice and a recorder, who are both connected to the room's first owner."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.first_owner = next(name for name, node in cluster.nodes.items() if node.router.ownership.is_first("room"))
+        self.alice = cluster.enter_at(self.first_owner, "alice")
+        cluster.nodes[self.first_owner].plane.sessions.index.record(self.room, RECORDING)
+        self.recorder = cluster.enter_at(self.first_owner, RECORDING, hidden=True, recorder=True)
+        cluster.advance(0.1)
+
+    @property
+    def room(self) -> Room:
+        return self.cluster.nodes[self.cluster.owner()].plane.sessions.rooms["room"]
+
+    def resume_alice(self, node: str) -> ClusterClient:
+        client = self.cluster.connect_at(node, bearer=self.cluster.token("alice"))
+        client.resume(self.alice)
+        self.alice = client
+        return client
+
+    def stop_recording(self) -> None:
+        plane = self.cluster.nodes[self.cluster.owner()].plane
+        assert plane.recordings.stop(self.room, OPERATOR)
+        plane.sessions.deliver_all()
+
+
+@pytest.fixture
+def call(cluster: Cluster) -> RecordedCall:
+    return RecordedCall(cluster)
+
+
+def hand_over(cluster: Cluster) -> None:
+    drain(cluster, cluster.owner())
+
+
+def undrain_all_other_nodes(cluster: Cluster) -> None:
+    """Drain all nodes except the owner, which leaves the room without a successor, and end their drains."""
+    others = [cluster.nodes[name].router.roster for name in cluster.others(cluster.owner())]
+    for roster in others:
+        roster.set_weight(0)
+    cluster.advance(0.5)
+    for roster in others:
+        roster.set_weight(1)
+
+
+@pytest.mark.parametrize("change", [undrain_all_other_nodes, hand_over], ids=["new successor", "new owner"])
+def test_recording_continues_when_the_owner_freezes_right_after_a_planned_change(
+    cluster: Cluster, call: RecordedCall, change: Callable[[Cluster], None]
+) -> None:
+    change(cluster)
+    cluster.pump()
+    frozen = cluster.owner()
+    cluster.stop(frozen)
+    cluster.advance(3.0)
+    alice = call.resume_alice(cluster.others()[0])
+    assert call.room.recorders
+    cluster.resume(frozen)
+    cluster.advance(3.0)
+    assert (call.room.recording.requested_id, bool(call.room.recorders)) == (RECORDING, True)
+    assert alice.take("recordingEnded", "recordingStarted") == []
+
+
+def test_successor_counts_as_holder_only_once_the_replica_is_sent(cluster: Cluster, call: RecordedCall) -> None:
+    sender = cluster.nodes[call.first_owner].router.replica_sender
+    members = cluster.nodes[call.first_owner].router.roster.members
+    (other,) = members - {sender.holder("room")}
+    sender.set_members(members, {other.node: 1}, frozenset())
+    assert (sender.successor("room"), sender.holder("room")) == (other, None)
+    cluster.pump()
+    assert sender.holder("room") == other
+
+
+@pytest.mark.parametrize("is_vacant", [False, True], ids=["new owner keeps the room", "woken owner keeps the room"])
+def test_recording_that_was_stopped_during_a_freeze_is_not_restarted(
+    cluster: Cluster, call: RecordedCall, is_vacant: bool
+) -> None:
+    cluster.stop(call.first_owner)
+    cluster.advance(3.0)
+    if not is_vacant:
+        call.resume_alice(cluster.owner())
+    call.stop_recording()
+    cluster.resume(call.first_owner)
+    cluster.advance(3.0)
+    assert (cluster.owner() == call.first_owner) is is_vacant
+    assert (call.room.recording.requested_id, call.room.recorders) == ("", set())
+
+
+def test_woken_owner_does_not_give_up_a_recording_before_it_knows_the_current_owner(
+    cluster: Cluster, call: RecordedCall
+) -> None:
+    """The stale room has no recorder, and the woken node has no `recording.folder` to start one."""
+    call.recorder.call("leave")
+    cluster.advance(0.1)
+    node, stale_room = cluster.nodes[call.first_owner], call.room
+    gateway = SimpleNamespace(table=SimpleNamespace(may_read=node.router.may_read))
+    no_drain = SimpleNamespace(is_on=False)
+    manager = RecorderManager(
+        LiveSettings(cluster.settings), node.plane.sessions, cast(Any, gateway), cast(Any, no_drain)
+    )
+    call.alice.take()
+    cluster.stop(call.first_owner)
+    cluster.advance(3.0)
+    cluster.enter_at(cluster.owner(), RECORDING, hidden=True, recorder=True)
+    manager._update_recorders()  # the node's timer fires before it reads from its links
+    assert stale_room.recording.requested_id == RECORDING
+    cluster.resume(call.first_owner)
+    cluster.advance(3.0)
+    assert call.alice.take("recordingEnded") == []
+
+
+def test_recorder_of_an_earlier_recording_does_not_set_the_end_reason(cluster: Cluster, call: RecordedCall) -> None:
+    stale = cluster.enter_at(call.first_owner, "sunday", hidden=True, recorder=True)
+    stale.call("stopRecording", reason="the disk is full")
+    stale.call("leave")
+    call.stop_recording()
+    cluster.pump()
+    assert [event.get("reason", "") for event in call.alice.take("recordingEnded")] == [""]
