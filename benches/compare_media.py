@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 import uvloop
 from loaded_node import LoadedNode, print_progress
 from media_callers import Callers, ReceivedVideo, Refused, dropped_datagrams
-from media_deaths import kill_media_node, kill_owner
+from media_deaths import kill_home, kill_media_node, kill_media_server, kill_owner
 from media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
 from media_floor import KernelFloor
 from media_pages import change_layers
@@ -388,13 +388,17 @@ async def switches(bench: Bench) -> AsyncIterator[Row]:
 
 
 async def killed(bench: Bench) -> AsyncIterator[Row]:
-    """Kill the owner of a room, then the media node of another. The worst of several kills counts."""
+    """Kill a node in each role that it can have for a room. The worst of several kills counts."""
     owners = [await kill_owner(bench.program) for _ in range(bench.extent.kills)]
-    longest = max(seen.freeze for seen in owners)
-    more = f" (longest time without a frame: {longest:.2f} s)"
-    yield row_with_verdict("the owner of a room is killed: frames lost", max(s.missed for s in owners), "d", 0, 0, more)
-    silence = max([await kill_media_node() for _ in range(bench.extent.kills)])
-    yield row_with_verdict("the media node of a room is killed: longest time without a frame, s", silence, ".2f", 2, 1)
+    yield row_with_verdict("the owner of a room is killed: frames lost", max(s.missed for s in owners), "d", 0, 0)
+    yield row_with_verdict("… longest time without a frame, s", max(s.freeze for s in owners), ".2f", 1, 0.5)
+    for victim, kill, bar, goal in (
+        ("the media node of a room", kill_media_node, 2, 1),
+        ("the home of a sender", kill_home, 1, 0.5),
+        ("one of two media servers", kill_media_server, 2, 1),
+    ):
+        silence = max([await kill() for _ in range(bench.extent.kills)])
+        yield row_with_verdict(f"{victim} is killed: longest time without a frame, s", silence, ".2f", bar, goal)
 
 
 PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {

@@ -12,13 +12,12 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from media_callers import Callers, ReceivedVideo, Refused
-from media_doors import LOOPBACK, NATIVE, PalaverSignaling
-
-from palaver.rtc.patterns import TestPicture
+from media_doors import LOOPBACK, PalaverSignaling
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode
+from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
 from harness.video_measurements import ROOM, joined_client, longest_freeze, media_node_of, send_video
 
 VIDEO_BITRATE: Final = 1_000_000
@@ -29,15 +28,9 @@ WATCH_SECONDS: Final = 5.0
 @asynccontextmanager
 async def three_nodes() -> AsyncIterator[list[ClusterNode]]:
     """Start three nodes, and yield the owner of a room with one participant first."""
-    with (
-        redirect_stdout(StringIO()),  # hides what the nodes print at their end
-        TemporaryDirectory() as folder,
-        process_cluster(Path(folder), "abc", *NATIVE) as cluster,
-    ):
-        await wait_until_clients_know_all_nodes(cluster)
-        async with joined_client(cluster.nodes["a"], "visitor"):
-            (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
-            yield [owner, *(each for each in cluster.nodes.values() if each is not owner)]
+    with redirect_stdout(StringIO()), TemporaryDirectory() as folder:  # hides what the nodes print at their end
+        async with room_on_loopback(Path(folder)) as (_, owner, others):
+            yield [owner, *others]
 
 
 async def check_media_node(node: ClusterNode, owner: ClusterNode) -> None:
@@ -68,10 +61,28 @@ async def kill_owner(program: Path) -> ReceivedVideo:
 async def kill_media_node() -> float:
     """Kill a media node without clients of its own, and return the longest time without a video frame, in seconds."""
     async with three_nodes() as (owner, one, other):
-        async with joined_client(one, "first") as first:
-            await first.publish(TestPicture())  # selects the media node of the room
+        await select_media_node(one)
         async with joined_client(other, "alice") as alice, joined_client(owner, "bob") as bob:
             sink = await send_video(alice, bob)
             await check_media_node(one, owner)
             one.process.kill()
+            return await longest_freeze(sink)
+
+
+async def kill_home() -> float:
+    """Kill the sender's home while another node forwards the media. Return the longest time without a frame, in seconds."""
+    async with three_nodes() as (owner, one, other):
+        await select_media_node(one)
+        async with joined_client(other, "alice") as alice, joined_client(one, "bob") as bob:
+            sink = await send_video(alice, bob)
+            await check_media_node(one, owner)
+            other.process.kill()
+            return await longest_freeze(sink)
+
+
+async def kill_media_server() -> float:
+    """Kill the one of two media servers that forwards a call. Return the longest time without a frame, in seconds."""
+    with redirect_stdout(StringIO()), TemporaryDirectory() as folder:
+        async with call_over_media_servers(Path(folder)) as (cluster, owner, sink):
+            cluster.nodes[await asyncio.to_thread(media_node_of, owner)].process.kill()
             return await longest_freeze(sink)

@@ -5,14 +5,20 @@
     make bench-networks ARGS="--only loss"  # one row
 
 Chromium runs the meeting page on two hosts of their own (network namespaces), as the sender and as the viewer. The viewer's
-link has the delay, loss and rate that a row names. The program needs root, `ip`, `nft`, a C compiler and Chromium.
+link has the delay, loss and rate that a row names. Further rows measure a single distant browser, the Python client in a new
+network, and calls in a partitioned cluster. The program needs root, `ip`, `nft`, a C compiler and Chromium.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shutil
 import sys
+import time
 from collections.abc import Awaitable, Callable
+from contextlib import redirect_stdout
+from functools import partial
+from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -22,6 +28,9 @@ from page import Row, describe_origin, options, row_with_verdict, table, write_s
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
+from harness import moving_client
+from harness.distant_browser import distant_browser
+from harness.failover_calls import calls_on_both_sides, room_on_hosts
 from harness.shaped_call import (
     SENDER,
     TEXT_SCREEN,
@@ -33,6 +42,8 @@ from harness.shaped_call import (
     shaped_call,
     video,
 )
+from harness.still_screen import STILL_SCREEN, wait_until_sharp
+from harness.video_measurements import longest_freeze, send_video
 
 SETTLE_SECONDS: Final = 10.0
 """Time that the bandwidth estimate has to settle before a measurement, in seconds."""
@@ -120,20 +131,111 @@ async def narrow_line(call: ShapedCall) -> list[Row]:
     return [row_with_verdict(name, seen.longest_gap, ".1f", 3, 2) for name, seen in zip(names, both, strict=True)]
 
 
-ROWS: Final[dict[str, Callable[[ShapedCall], Awaitable[list[Row]]]]] = {
-    "join": distant_join,
-    "delay": longer_route,
-    "loss": lossy_line,
-    "network": new_network,
-    "screen": shared_screen,
-    "narrow": narrow_line,
+async def late_joiner(call: ShapedCall) -> list[Row]:
+    sender = await call.join(SENDER, "ada", STILL_SCREEN)
+    await sender.wait_until_connected(1)
+    await sender.click("screen")
+    await asyncio.sleep(SETTLE_SECONDS)
+    seconds = await wait_until_sharp(await call.join(VIEWER, "ben"), "ada")
+    return [
+        row_with_verdict("Late joiner: from the connection to a sharp still screen, seconds", seconds, ".2f", 1, 0.5)
+    ]
+
+
+async def in_call(scenario: Callable[[ShapedCall], Awaitable[list[Row]]], folder: Path) -> list[Row]:
+    async with shaped_call(folder) as call:
+        return await scenario(call)
+
+
+async def chromium_handshake(folder: Path) -> list[Row]:
+    with distant_browser(folder) as distant:
+        round_trips = await distant.connect_chromium(300)
+    return [row_with_verdict("300 ms round trip: ICE and DTLS in Chromium, round trips", round_trips, ".1f", 4.5, 3.5)]
+
+
+async def firefox_handshake(folder: Path) -> list[Row]:
+    what = "300 ms round trip: ICE and DTLS in Firefox, round trips"
+    if shutil.which("firefox-esr") is None:
+        return [Row(what, "not measured: needs Firefox")]
+    with distant_browser(folder) as distant:
+        return [row_with_verdict(what, await distant.connect_firefox(300), ".1f", 4.5, 3.5)]
+
+
+async def page_load(folder: Path) -> list[Row]:
+    """Measure the load of the meeting page. TCP, the HTML and a script beyond TCP's first window take four round trips."""
+    rows = []
+    for language in ("en", "de"):
+        (folder / language).mkdir()
+        with distant_browser(folder / language) as distant:
+            async with distant.guest(language) as page:
+                round_trips = await distant.open_invitation(page, 600)
+        what = f"600 ms round trip: from an invitation to the name field (`{language}`), round trips"
+        rows.append(row_with_verdict(what, round_trips, ".1f", 7, 5))
+    return rows
+
+
+async def moving_python_client(folder: Path) -> list[Row]:
+    rows = []
+    for role, start_call in (
+        ("sender", partial(moving_client.call_over_node, moving_host=moving_client.ROBOT)),
+        ("receiver", partial(moving_client.call_over_node, moving_host=moving_client.VIEWER)),
+        ("peer", moving_client.peer_to_peer_call),
+    ):
+        (folder / role).mkdir()
+        async with start_call(folder / role) as (_, move):
+            began = time.monotonic()
+            await move()
+            seconds = time.monotonic() - began
+        what = f"Change of network, Python client as {role}: time without video, seconds"
+        rows.append(row_with_verdict(what, seconds, ".1f", 2, 1))
+    return rows
+
+
+async def cut_link(folder: Path) -> list[Row]:
+    async with (
+        room_on_hosts(folder) as room,
+        room.join(room.media_node, "alice") as alice,
+        room.join(room.third_node, "bob") as bob,
+    ):
+        sink = await send_video(alice, bob)
+        room.cut_owner_from_media_node()
+        freeze = await longest_freeze(sink)
+    return [row_with_verdict("Link between owner and media node cut: longest freeze, seconds", freeze, ".2f", 1, 0.5)]
+
+
+async def partition(folder: Path) -> list[Row]:
+    rows = []
+    async with room_on_hosts(folder) as room, calls_on_both_sides(room) as (sinks, _, _):
+        for what, change in (
+            ("Owner partitioned from all other nodes: longest freeze on either side, seconds", room.isolate_owner),
+            ("… longest freeze when the partition ends, seconds", room.cluster.network.remove_faults),
+        ):
+            change()
+            freezes = await asyncio.gather(*(longest_freeze(sink, 90) for sink in sinks))
+            rows.append(row_with_verdict(what, max(freezes), ".2f", 2, 1))
+    return rows
+
+
+ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
+    "join": partial(in_call, distant_join),
+    "delay": partial(in_call, longer_route),
+    "loss": partial(in_call, lossy_line),
+    "network": partial(in_call, new_network),
+    "screen": partial(in_call, shared_screen),
+    "narrow": partial(in_call, narrow_line),
+    "late": partial(in_call, late_joiner),
+    "chromium": chromium_handshake,
+    "firefox": firefox_handshake,
+    "page": page_load,
+    "python": moving_python_client,
+    "cut": cut_link,
+    "partition": partition,
 }
 
 
 async def measure(name: str) -> list[Row]:
-    with TemporaryDirectory() as folder:
-        async with shaped_call(Path(folder)) as call:
-            return await ROWS[name](call)
+    with redirect_stdout(StringIO()), TemporaryDirectory() as folder:  # hides what the nodes print at their end
+        return await ROWS[name](Path(folder))
 
 
 def main() -> None:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from harness.restored_audio import wait_for_restored_audio
 from harness.shaped_call import (
     CAMERA_LINES,
-    audio_samples,
     missing_requirement,
     shaped_call,
     video,
@@ -32,11 +32,8 @@ async def test_a_call_adapts_to_a_line_that_changes(tmp_path: Path) -> None:
         await wait_until_higher(viewer, camera, CAMERA_LINES)
 
         call.link.shape(round_trip_ms=40, loss=5)
-        played, concealed = await audio_samples(viewer)
-        ten_seconds = played + 10 * 48_000
-        while (now := await audio_samples(viewer))[0] < ten_seconds:
-            await viewer.wait_for_video("ada")
-        assert now[1] - concealed < 0.02 * (now[0] - played), "most lost audio is restored from redundant copies"
+        await wait_for_restored_audio(viewer, losses=20)
+        await viewer.wait_for_video("ada")
 
         call.link.shape(round_trip_ms=40, kbit=500)
         await wait_until_lower(viewer, camera, CAMERA_LINES // 2)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import count
 from typing import Any
 
 from playwright.async_api import Browser, expect
@@ -13,6 +12,8 @@ from harness.limited_udp_proxy import limited_udp_proxy
 from harness.media import eventually
 from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import RunningNode
+from harness.restored_audio import wait_for_restored_audio
+from harness.still_screen import STILL_SCREEN, wait_until_sharp
 
 # The network lets no datagram through: candidates of UDP lead nowhere.
 WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
@@ -66,56 +67,11 @@ _GOES_ON = """async ([identity, frames]) => {
 # The first codec of each audio section that sends.
 _AUDIO_CODECS = """() => kept.flatMap((pc) => pc.getSenders())
     .filter(({ track }) => track?.kind === "audio").map((sender) => sender.getParameters().codecs[0].mimeType)"""
-_FREEZES = """async () => {
+# The number of key frames that each received video has requested because it could not be decoded.
+_PICTURE_LOSSES = """async () => {
     const reports = await Promise.all(kept.map((pc) => pc.getStats()));
     const all = reports.flatMap((report) => [...report.values()]);
-    return all.filter(({ type, kind }) => type === "inbound-rtp" && kind === "video").map(({ freezeCount }) => freezeCount);
-}"""
-
-# A shared window with a still pattern of fine lines.
-STILL_SCREEN = """navigator.mediaDevices.getDisplayMedia = async () => {
-    const canvas = Object.assign(document.createElement("canvas"), { width: 1280, height: 720 });
-    const context = canvas.getContext("2d");
-    const stream = canvas.captureStream();
-    Object.assign(stream.getVideoTracks()[0], { contentHint: "text" });
-    setInterval(() => { // a canvas gives a frame for each time that it is painted
-        context.fillStyle = "white";
-        context.fillRect(0, 0, 1280, 720);
-        context.fillStyle = "black";
-        for (let x = 0; x < 1280; x += 8) context.fillRect(x, 0, 4, 720);
-    }, 100);
-    return stream;
-};"""
-# Resolves with how long after the connection the lines of the shared screen are there, black beside white.
-_SHARP_AFTER = """async (identity) => {
-    const context = new OffscreenCanvas(1280, 720).getContext("2d", { willReadFrequently: true });
-    const video = () => document.querySelector(`.screen[data-identity=${identity}] video`);
-    for (let connected = 0; ; ) {
-        await new Promise((done) => requestAnimationFrame(done));
-        if (kept.some((pc) => pc.connectionState === "connected")) connected ||= performance.now();
-        if (!video()?.videoWidth) continue;
-        context.drawImage(video(), 0, 0, 1280, 720);
-        const { data } = context.getImageData(640, 360, 16, 1);
-        const [black, white] = [data[4 * 2], data[4 * 6]];
-        if (black < 60 && white > 195) return performance.now() - connected;
-    }
-}"""
-
-# Resolves once at least five packets of audio were lost within five seconds, but no more than 0.5 % of the audio is missing.
-# A busy machine also conceals audio that has come in time, so it may need several tries.
-_HEARS_ALL = """async () => {
-    const read = async () => {
-        const reports = await Promise.all(kept.map((pc) => pc.getStats()));
-        const all = reports.flatMap((report) => [...report.values()]);
-        const audio = all.find(({ type, kind }) => type === "inbound-rtp" && kind === "audio");
-        return [audio.packetsLost, audio.concealedSamples, audio.totalSamplesReceived];
-    };
-    for (;;) {
-        const before = await read();
-        await new Promise((done) => setTimeout(done, 5000));
-        const [lost, concealed, all] = (await read()).map((value, index) => value - before[index]);
-        if (lost >= 5 && concealed <= 0.005 * all) return;
-    }
+    return all.filter(({ type, kind }) => type === "inbound-rtp" && kind === "video").map(({ pliCount }) => pliCount);
 }"""
 
 
@@ -129,15 +85,17 @@ async def gets(person: Participant, identity: str, width: int) -> None:
         await person.page.evaluate(_IS_WIDE, [identity, width])
 
 
-async def test_a_picture_is_as_large_as_its_tile_and_does_not_freeze(meeting: Meeting) -> None:
+async def test_a_picture_is_as_large_as_its_tile_and_stays_decodable(meeting: Meeting) -> None:
+    """`make bench-media` counts the freezes at changes of layer."""
     await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT], camera=OWN_CAMERA)
     ben = await meeting.join("ben", scripts=[SILENT, KEPT])
     await wait_for_mutual_video(anna, ben)
+    (losses,) = await ben.page.evaluate(_PICTURE_LOSSES)
     for window, width in ((1280, 900), 1280), ((400, 320), 320), ((900, 600), 640):
         await ben.page.set_viewport_size({"width": window[0], "height": window[1]})
         await gets(ben, "anna", width)
-    assert await ben.page.evaluate(_FREEZES) == [0]
+    assert await ben.page.evaluate(_PICTURE_LOSSES) == [losses]
     assert (anna.problems, ben.problems) == ([], [])
 
 
@@ -151,20 +109,16 @@ async def test_pictures_go_on_in_a_window_above_the_others(meeting: Meeting) -> 
         await small.evaluate(_GOES_ON, ["ben", 40])  # longer than a picture that nobody sees is sent
 
 
-async def test_a_late_joiner_sees_a_still_screen_sharply_within_a_second(browser: Browser, meeting: Meeting) -> None:
+async def test_a_late_joiner_sees_a_still_screen_sharply(browser: Browser, meeting: Meeting) -> None:
+    """`make bench-networks` measures how soon, and rust/sfu/tests/lines.rs checks the time on a simulated clock."""
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT, STILL_SCREEN])
     ben = await meeting.join("ben", scripts=[SILENT])
     await anna.wait_until_connected(2)
     await anna.click("screen")
     await expect(ben.page.locator(".screen.large")).to_have_count(1)
-    for attempt in count(1):  # a machine that is busy with something else may take longer now and then
-        async with participant(browser, join_url(node, "cleo"), "cleo", [SILENT, KEPT]) as cleo:
-            async with asyncio.timeout(DEADLINE):
-                passed = await cleo.page.evaluate(_SHARP_AFTER, "anna")
-        if passed < 1000:
-            break
-        assert attempt < 5, f"{passed:.0f} ms"
+    async with participant(browser, join_url(node, "cleo"), "cleo", [SILENT, KEPT]) as cleo:
+        await wait_until_sharp(cleo, "anna")
 
 
 async def test_a_narrow_line_brings_small_pictures_until_it_is_wide_again(meeting: Meeting) -> None:
@@ -189,7 +143,8 @@ async def test_audio_is_sent_with_redundancy(meeting: Meeting, mode: str) -> Non
         assert await each.page.evaluate(_AUDIO_CODECS) == ["audio/red"]
 
 
-async def test_5_percent_loss_takes_no_audio_away(meeting: Meeting) -> None:
+async def test_audio_is_restored_at_5_percent_loss(meeting: Meeting) -> None:
+    """`make bench-networks` measures how much audio is missing."""
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node)))
     anna = await meeting.join("anna")
@@ -197,8 +152,7 @@ async def test_5_percent_loss_takes_no_audio_away(meeting: Meeting) -> None:
     await anna.wait_until_connected(2)
     await ben.wait_for_audio("anna")
     line.lost_every = 20
-    async with asyncio.timeout(DEADLINE):
-        await ben.page.evaluate(_HEARS_ALL)
+    await wait_for_restored_audio(ben, losses=12)
 
 
 async def test_a_guest_whose_network_blocks_media_is_told_so_and_may_write(meeting: Meeting) -> None:

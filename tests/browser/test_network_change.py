@@ -10,13 +10,25 @@ import pytest
 import pytest_asyncio
 
 from harness import shaped_call
-from harness.browser import SMALL_CAMERA
+from harness.browser import DEADLINE, SMALL_CAMERA
 from harness.meeting_page import MODES
-from harness.shaped_call import SENDER, VIEWER, ShapedCall, record_frames, video
+from harness.shaped_call import SENDER, VIEWER, ShapedCall, video
 
 pytestmark = pytest.mark.skipif(
     shaped_call.missing_requirement() is not None, reason=str(shaped_call.missing_requirement())
 )
+
+# Resolves after three seconds' worth of frames, which is more than a jitter buffer holds. Returns whether one of the page's
+# connections has failed or has been replaced meanwhile.
+_PLAYS_AGAIN = """async (selector) => {
+    const video = document.querySelector(selector);
+    const connections = kept.length;
+    let hasFailed = false;
+    for (const pc of kept)
+        pc.addEventListener("connectionstatechange", () => (hasFailed ||= pc.connectionState === "failed"));
+    for (let frames = 0; frames < 30; frames++) await new Promise((done) => video.requestVideoFrameCallback(done));
+    return { hasFailed, isReplaced: kept.length > connections };
+}"""
 
 
 @pytest_asyncio.fixture(loop_scope="package")
@@ -26,14 +38,15 @@ async def call(tmp_path: Path) -> AsyncIterator[ShapedCall]:
 
 
 @MODES
-async def test_media_come_back_soon_after_a_change_of_network(call: ShapedCall, mode: str) -> None:
+async def test_media_come_back_after_a_change_of_network_before_a_connection_fails(call: ShapedCall, mode: str) -> None:
     """Browsers give a dead connection up after 15 s. `make bench-networks` measures how soon media are really back."""
     ada = await call.join(SENDER, "ada", camera=SMALL_CAMERA, mode=mode, fps=10)
     ben = await call.join(VIEWER, "ben", camera=SMALL_CAMERA, mode=mode, fps=10)
     await ben.wait_for_video("ada")
     await ada.wait_for_video("ben")
     call.network.change_address(VIEWER)
-    for seen in await asyncio.gather(
-        *(record_frames(who, video(other), 12) for who, other in ((ben, "ada"), (ada, "ben")))
-    ):
-        assert seen.shown[-1][0] > seen.end - 3, "the video is playing again"
+    async with asyncio.timeout(DEADLINE):
+        seen = await asyncio.gather(
+            *(who.page.evaluate(_PLAYS_AGAIN, video(other)) for who, other in ((ben, "ada"), (ada, "ben")))
+        )
+    assert seen == 2 * [{"hasFailed": False, "isReplaced": False}]

@@ -2,77 +2,38 @@
 
 from __future__ import annotations
 
-import json
-import urllib.request
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import pytest
 from playwright.async_api import Page, Route, expect
 
 from harness import shaped_link
-from harness.browser import chromium, chromium_path, participant
+from harness.browser import chromium_path
 from harness.console import node_of_an_operator
-from harness.host_network import HostNetwork, needs_hosts
-from harness.meeting_page import ROOM, Meeting
-from harness.process import serving_process
+from harness.distant_browser import distant_browser
+from harness.host_network import needs_hosts
+from harness.meeting_page import Meeting
 
-NODE, PHONE = 1, 2
-ADMIN_TOKEN: Final = "an-admin-token-for-a-node-of-a-test"
-SETTINGS: Final = f"""
-[gateway]
-host = "0.0.0.0"
-[http]
-host = "0.0.0.0"
-demo = true
-admin_token = "{ADMIN_TOKEN}"
-"""
-ROUND_TRIP_MS: Final = 600
-MOST_ROUND_TRIPS: Final = 7
-"""Four are for TCP, the HTML, and a script that is longer than TCP's first window. The others leave time to a busy machine."""
-# Resolves with the milliseconds from the beginning of the navigation until a guest can write a name.
-NAME_FIELD: Final = """() => new Promise((done) => {
-    const field = () => document.querySelector("#guest-name");
-    const look = () => (field()?.checkVisibility() ? done(performance.now()) : requestAnimationFrame(look));
-    look();
-})"""
+FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/demo-bundle.css", "/config.json"}
+"""Paths of the HTML and of the files that it names, which a browser requests all at once."""
 
 
 @needs_hosts()
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")
 @pytest.mark.parametrize("language", ["en", "de"])
-async def test_a_distant_guest_can_write_a_name_after_few_round_trips(language: str, tmp_path: Path) -> None:
-    network = HostNetwork()
-    try:
-        network.add(NODE)
-        link = network.add_shaped(PHONE)
-        with serving_process(tmp_path, SETTINGS, before=network.command(NODE)) as node:
-            page = f"http://{network.address(NODE)}:{node.http.rpartition(':')[2]}"
-            with network.inside(NODE):
-                code = invitation(page)
-            browser = tmp_path / "chromium"
-            browser.write_text(f'#!/bin/sh\nexec {" ".join(network.command(PHONE))} {chromium_path()} "$@"\n')
-            browser.chmod(0o755)
-            trusted = f"--unsafely-treat-insecure-origin-as-secure={page}"
-            async with (
-                chromium(str(browser), trusted) as there,
-                participant(there, f"{page}/livez", "nobody"),  # so that the hosts know each other's hardware address
-                participant(there, "about:blank", "anna", locale=language) as anna,
-            ):
-                link.shape(round_trip_ms=ROUND_TRIP_MS, kbit=1600)
-                await anna.page.goto(f"{page}/#{code}", wait_until="commit")
-                assert await anna.page.evaluate(NAME_FIELD) < MOST_ROUND_TRIPS * ROUND_TRIP_MS
-    finally:
-        network.close()
-
-
-def invitation(page: str) -> str:
-    headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "application/json"}
-    request = urllib.request.Request(f"{page}/v1/rooms/{ROOM}/invitations", b"{}", headers)
-    with urllib.request.urlopen(request) as answer:
-        code: str = json.load(answer)["code"]
-    return code
+async def test_a_distant_guest_can_write_a_name_with_only_the_first_files(language: str, tmp_path: Path) -> None:
+    """`make bench-networks` measures how long the guest waits."""
+    needed = FIRST_FILES | {f"/demo-words-{language}.js"}  # a translation takes one more request
+    with distant_browser(tmp_path) as distant:
+        async with distant.guest(language) as page:
+            # All other requests and the WebSocket stay without an answer.
+            await page.route(lambda url: urlsplit(url).path not in needed, lambda route: None)
+            await page.route_web_socket("ws://**", lambda socket: None)
+            await distant.open_invitation(page, round_trip_ms=600)
+            await expect(page.locator("#guest-name")).to_be_editable()
 
 
 async def lose(route: Route) -> None:

@@ -71,18 +71,15 @@ _STREAMS = """() => kept.filter(({ remoteDescription }) => remoteDescription).ma
     const streams = [...new Set(sections.map(([, stream]) => stream))];
     return sections.map(([kind, stream]) => `${kind} ${streams.indexOf(stream)}`);
 })"""
-# Resolves once ten frames of a shared screen in a row have come at this rate. A busy machine may need several tries.
-_COMES_AT = """async ([identity, rate]) => {
+# Resolves after ten more frames of a shared screen.
+_TEN_FRAMES = """async (identity) => {
     const video = document.querySelector(`.screen[data-identity=${identity}] video`);
-    const times = [];
-    const frame = () => new Promise((done) => video.requestVideoFrameCallback((_, shown) => done(shown)));
-    for (;;) {
-        const { presentedFrames, expectedDisplayTime } = await frame();
-        times.push([presentedFrames, expectedDisplayTime]);
-        const first = times.findLast(([number]) => number <= presentedFrames - 10);
-        if (first && (1000 * (presentedFrames - first[0])) / (expectedDisplayTime - first[1]) >= rate) return;
-    }
+    for (let frames = 0; frames < 10; frames++) await new Promise((done) => video.requestVideoFrameCallback(done));
 }"""
+# The limit on the frame rate of each encoding of a shared text, or null for none.
+_RATE_LIMITS = """() => kept.flatMap((pc) => pc.getSenders())
+    .filter(({ track }) => track?.getSettings().width === 1920)
+    .flatMap((sender) => sender.getParameters().encodings.map(({ maxFramerate }) => maxFramerate ?? null))"""
 
 
 async def test_a_screen_is_seen_and_heard_beside_the_camera(meeting: Meeting) -> None:
@@ -119,15 +116,17 @@ async def test_the_other_one_is_large_and_a_screen_only_once_it_comes(meeting: M
     assert anna.problems == []
 
 
-async def test_a_shared_text_has_at_least_12_frames_a_second(meeting: Meeting) -> None:
+async def test_no_encoding_limits_the_frame_rate_of_a_shared_text(meeting: Meeting) -> None:
+    """Chromium applies the limit of one encoding to all of them. `make bench-networks` measures the frame rate."""
     await meeting.node(media={"engine": "native"})
-    anna = await meeting.join("anna", scripts=[SILENT, TYPING])
+    anna = await meeting.join("anna", scripts=[SILENT, KEPT, TYPING])
     ben = await meeting.join("ben", scripts=[SILENT])
     await anna.wait_until_connected(2)
     await anna.click("screen")
     await expect(ben.page.locator(".screen.large")).to_have_count(1)
     async with asyncio.timeout(DEADLINE):
-        await ben.page.evaluate(_COMES_AT, ["anna", 12])
+        await ben.page.evaluate(_TEN_FRAMES, "anna")
+    assert await anna.page.evaluate(_RATE_LIMITS) == [None, None, None]
 
 
 @MODES

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from harness import host_network, shaped_link
-from harness.browser import DEADLINE, Participant, chromium, chromium_path, join_link, participant
+from harness.browser import DEADLINE, KEPT, Participant, chromium, chromium_path, join_link, participant
 from harness.host_network import HostNetwork
 from harness.process import NodeProcess, serving_process
 
@@ -29,14 +29,6 @@ host = "0.0.0.0"
 demo = true
 """
 
-# Stores all connections of a page for their statistics.
-_CONNECTIONS: Final = """{
-    const Connection = RTCPeerConnection;
-    window.connections = [];
-    window.RTCPeerConnection = class extends Connection {
-        constructor(...options) { super(...options); connections.push(this); }
-    };
-}"""
 # The viewer's own camera would only use processor time.
 _NO_DEVICES: Final = (
     """navigator.mediaDevices.getUserMedia = async () => { throw new DOMException("none", "NotFoundError"); };"""
@@ -82,7 +74,7 @@ _RESIZED: Final = """async ([selector, least, most]) => {
 # Returns the number of played audio samples, and how many of them replaced missing packets.
 _SAMPLES: Final = """async () => {
     let [all, concealed] = [0, 0];
-    for (const connection of connections)
+    for (const connection of kept)
         for (const stats of (await connection.getStats()).values())
             if (stats.type === "inbound-rtp" && stats.kind === "audio") {
                 all += stats.totalSamplesReceived;
@@ -160,7 +152,7 @@ class ShapedCall:
         there = await self._stack.enter_async_context(chromium(str(browser), *flags))
         link = join_link(page, self._node.token(name), ROOM, mode, auto)
         window = {"width": 1920, "height": 1200}
-        visitor = participant(there, link, name, [_CONNECTIONS, *scripts], camera=camera, viewport=window)
+        visitor = participant(there, link, name, [KEPT, *scripts], camera=camera, viewport=window)
         return await self._stack.enter_async_context(visitor)
 
     async def begin(self, *scripts: str) -> tuple[Participant, Participant]:

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from unittest.mock import patch
+
+from aiortc import MediaStreamTrack
+from aiortc.mediastreams import MediaStreamError
 
 from harness.cluster import ClusterNode
 from harness.media import LOOPBACK, Sink
-from harness.media_room import subscribe_and_wait
-from palaver.client import Client, connect
-from palaver.rtc.patterns import TestPicture
+from harness.media_room import subscribe_and_wait, wait_for_producer
+from palaver.client import Client, connect, subscription
+from palaver.rtc import fanout
+from palaver.rtc.patterns import TestPicture, read_number
 
 ROOM = "garden"
 NATIVE = (
@@ -18,6 +23,9 @@ NATIVE = (
     *("--set", "media.engine=native", "--set", "media.port=0"),
 )
 """Flags for a node with the native media engine on a free port."""
+
+without_ice_timeout = patch("aioice.ice.CONSENT_FAILURES", 1_000_000)
+"""Decorator for a test whose clients never give up a silent connection (RFC 7675), so only signaling can restore their media."""
 
 
 @asynccontextmanager
@@ -32,6 +40,38 @@ async def joined_client(node: ClusterNode, identity: str, addresses: Sequence[st
 async def send_video(sender: Client, receiver: Client) -> Sink:
     """Send a camera from one client to another. Return when video has arrived."""
     return await subscribe_and_wait(receiver, await sender.publish(TestPicture()))
+
+
+class NumberedSink(Sink):
+    """Sink of a `TestPicture` that records the number of each frame."""
+
+    def __init__(self, track: MediaStreamTrack) -> None:
+        super().__init__(track)
+        self._numbers: list[int] = []
+
+    async def missing_frames(self, count: int = 60) -> list[int]:
+        """Wait for `count` more frames, and return the numbers that were skipped among them."""
+        latest = len(self._numbers) - 1
+        await self.wait_for_frames(count)
+        numbers = self._numbers[latest:]
+        return sorted(set(range(numbers[0], numbers[-1])) - set(numbers))
+
+    async def _run(self) -> None:
+        with suppress(MediaStreamError):
+            while True:
+                self.last = await self.track.recv()
+                self._numbers.append(read_number(self.last))
+                self.frames += 1
+
+
+async def send_numbered_video(sender: Client, receiver: Client) -> NumberedSink:
+    """Send a camera like `send_video`, but let neither client skip frames when the machine is busy."""
+    with patch.dict(fanout._BACKLOG, video=1000), patch.dict(subscription.BACKLOG, video=1000):
+        camera = await sender.publish(TestPicture())
+        await wait_for_producer(receiver, camera.id)
+        sink = NumberedSink((await receiver.subscribe(camera.id)).track)
+    await sink.wait_for_frames()
+    return sink
 
 
 async def longest_freeze(sink: Sink, frames: int = 60) -> float:

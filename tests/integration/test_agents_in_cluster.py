@@ -1,4 +1,7 @@
-"""Agents in a cluster of real processes, whose workers are killed and frozen again and again."""
+"""Agents in a cluster of real processes, whose workers are killed and frozen again and again.
+
+unit/signaling/test_agents.py checks the time of a takeover on a simulated clock, and `make soak-agents` measures it.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,10 @@ ROOMS = 6
 WORKERS = 5
 
 
-async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
+async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expire(tmp_path: Path) -> None:
     rng = random.Random(1)
-    with process_cluster(tmp_path, "abc") as cluster:
+    # Sessions outlast the wait for the next agent, so only the missing reports of an agent can end its job.
+    with process_cluster(tmp_path, "abc", "--set", "rooms.grace_ms=60000") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             nodes = [node.running for node in cluster.alive]
@@ -38,27 +42,20 @@ async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
                 await asyncio.to_thread(cluster.alive[0].post, f"/v1/rooms/room-{number}/agents", {"agent": "counter"})
             for caller in callers:
                 await caller.wait_for_message(0)
-            pauses: dict[str, list[float]] = {"killed": [], "frozen": []}
             for how in 3 * ("killed", "frozen"):
                 victim = workers.pop(rng.randrange(len(workers)))
                 lost = [caller for caller in callers if caller.messages[-1]["pid"] == victim.pid]
                 counts = [len(caller.messages) for caller in lost]
                 victim.send_signal(signal.SIGKILL if how == "killed" else signal.SIGSTOP)
-                began = time.monotonic()
                 for caller, count in zip(lost, counts, strict=True):
                     agent = await caller.wait_for_message(count)
                     assert agent["pid"] != victim.pid
-                    pauses[how].append(agent["at"] - began)
                 workers.append(stack.enter_context(agent_worker(rng.choice(nodes).url)))
                 victim.send_signal(signal.SIGCONT)  # a thawed worker must not return to its jobs
-            # With twelve processes per core, agents were missing for 0.6 s after a kill, and for 1.5 s after a freeze.
-            print({how: [round(pause, 2) for pause in sorted(times)] for how, times in pauses.items()})
             for caller in callers:
                 states = [agent["state"] for agent in caller.messages]
                 assert states == ["".join(map(str, range(1, n + 1))) for n in range(1, len(states) + 1)]
                 assert len(caller.client.room.peers) == 1
-            assert max(pauses["killed"]) < 10 * 0.6
-            assert max(pauses["frozen"]) < 10 * 1.5
 
 
 async def test_an_agent_is_replaced_if_its_worker_its_node_and_the_rooms_owner_are_killed_together(
