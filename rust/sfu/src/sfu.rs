@@ -146,6 +146,10 @@ impl Sfu {
     pub fn accept(&mut self, id: PeerId, answer: &str, now: Instant) -> Result<(), NegotiationError> {
         let answer = guarded(|| SdpAnswer::from_sdp_string(answer).map_err(RtcError::Sdp))?;
         self.peers.get(id).ok_or(NegotiationError::NothingToNegotiate)?.accept(answer)?;
+        // A section may have got its source before this answer. Forwarding starts with an allocation, which audio never triggers later.
+        if self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
+            self.tracks.request_keyframes(&mut self.peers, now);
+        }
         self.finish_negotiation(id, now);
         Ok(())
     }
