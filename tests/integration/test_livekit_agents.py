@@ -10,15 +10,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from av import AudioFrame
 from livekit import api
 from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse, MigrateJobRequest, UpdateWorkerStatus
 from livekit.protocol.models import ParticipantInfo
 
 from harness.cluster import process_cluster
 from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
+from harness.livekit.client import python_client
+from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
+from harness.media import DEADLINE, LOOPBACK, Sink, eventually
 from harness.node import running_node, wait_until
 from harness.settings import KEY_ID, SECRET
+from harness.whip import endpoint_url, player
 from palaver.client import connect
 from palaver.server import make_token
 
@@ -31,22 +36,27 @@ async def test_another_worker_continues_when_a_process_is_killed_or_frozen() -> 
         running_node(doors={"livekit": True}) as node,
         sdk_worker(node) as one,
         sdk_worker(node) as other,
-        connect(node.url, make_token(KEY_ID, SECRET, "alice", "r", roomConfig=TONE)) as alice,
+        connect(node.url, make_token(KEY_ID, SECRET, "alice", "r", roomConfig=TONE), addresses=LOOPBACK) as alice,
     ):
         await alice.join("r")
 
         (job,) = node.node.plane.sessions.rooms["r"].jobs.values()
+        heard: set[str] = set()
 
         async def agent_after(losses: int) -> tuple[str, int]:
-            """Return the peer id and the process of the agent, once it has published and said how many messages it knows."""
+            """Return the peer id and the process of the agent, once it is heard and has said how many messages it knows."""
             answers = [str(number) for number in range(1, 2 * losses + 2, 2)]
             async with asyncio.timeout(180):  # the SDK takes a minute to start on a busy machine
+                while not (voices := alice.room.producers.keys() - heard):
+                    await asyncio.sleep(0.01)
+                heard.add(voice := voices.pop())
+                await wait_for_sound(Sink((await alice.subscribe(voice)).track))
                 while [message.content for message in job.chat if message.role == "assistant"] != answers:
                     await asyncio.sleep(0.01)
                 while True:
                     for peer in alice.room.peers.values():
                         pids = json.loads(peer.attributes.get("pids", "[]"))
-                        if len(pids) > losses and alice.room.producers:
+                        if len(pids) > losses:
                             return peer.id, pids[-1]
                     await asyncio.sleep(0.01)
 
@@ -72,6 +82,46 @@ async def test_another_worker_continues_when_a_process_is_killed_or_frozen() -> 
         await alice.say("Thank you!")
         await wait_until(lambda: not alice.room.peers)
         assert not node.node.plane.sessions.rooms["r"].jobs
+
+
+@pytest.mark.timeout(600)  # the first run installs the SDK
+async def test_a_voice_agent_is_heard_by_livekit_clients_palaver_clients_and_whep_players() -> None:
+    """Each listener is the only subscriber in its room, and so must make the agent speak."""
+    async with running_node(doors={"livekit": True, "whip": True}) as node, sdk_worker(node):
+        rooms = node.node.plane.sessions.rooms
+        async with asyncio.timeout(180):  # the SDK takes a minute to start on a busy machine
+            while "agents:tone" not in rooms:
+                await asyncio.sleep(0.01)
+
+        def token(room: str) -> str:
+            return make_token(KEY_ID, SECRET, "alice", room, roomConfig=TONE)
+
+        async with python_client() as lena:
+            await lena.join(livekit_url(node), token("livekit"))
+            await eventually(lambda: bool(rooms["livekit"].jobs), "the agent is requested")
+            (identity,) = rooms["livekit"].jobs
+            await lena.hears(identity)
+
+        async with connect(node.url, token("palaver"), addresses=LOOPBACK) as alice:
+            await alice.join("palaver")
+            await eventually(lambda: bool(alice.room.producers), "the agent has published")
+            (voice,) = alice.room.producers
+            await wait_for_sound(Sink((await alice.subscribe(voice)).track))
+
+        async with connect(node.url, token("whep")) as alice:
+            await alice.join("whep")
+            await eventually(lambda: bool(alice.room.producers), "the agent has published")
+            async with player(endpoint_url(node, "/whep/whep"), node.token("viewer", "whep")) as viewer:
+                await wait_for_sound(viewer.audio)
+
+
+async def wait_for_sound(sink: Sink, frames: int = 20) -> None:
+    """Wait for a number of loud audio frames. A track of an agent that does not speak carries silence."""
+    async with asyncio.timeout(DEADLINE):
+        while frames:
+            await sink.wait_for_frames(1)
+            assert isinstance(sink.last, AudioFrame)
+            frames -= int(sink.last.to_ndarray().max() >= 1000)
 
 
 @pytest.mark.timeout(600)  # the first run installs the SDK

@@ -183,6 +183,23 @@ async def test_a_resumed_client_learns_what_has_changed_meanwhile(node: RunningN
         assert [quality.enabled for quality in wanted.subscribed_qualities] == [True, True, False]
 
 
+async def test_a_resumed_client_learns_of_a_subscriber_who_came_and_went(ann: Ann, bob: Client) -> None:
+    async with ann.connected():
+        id = await ann.publish()
+    await bob.call("createConsumer", transport="t", producer=id, id="brief", paused=False)
+    await bob.call("closeConsumer", id="brief")
+    async with ann.connected():
+        assert producer_of((await ann.receive("track_subscribed")).track_subscribed.track_sid) == id
+
+
+async def test_a_resumed_client_learns_of_a_first_subscriber_who_comes_later(ann: Ann, bob: Client) -> None:
+    async with ann.connected():
+        id = await ann.publish()
+    async with ann.connected():
+        await bob.call("createConsumer", transport="t", producer=id, paused=False)
+        assert producer_of((await ann.receive("track_subscribed")).track_subscribed.track_sid) == id
+
+
 async def test_the_sync_state_replaces_requests_that_were_lost(ann: Ann, bob: Client) -> None:
     names = ("unsubscribed", "disabled", "enabled")
     for id in names:

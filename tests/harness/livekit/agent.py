@@ -1,4 +1,4 @@
-"""Agent with LiveKit's Agents SDK, which publishes a tone and talks to itself. The command `start` runs a worker."""
+"""Voice agent with LiveKit's Agents SDK and its defaults, whose voice is a tone. The command `start` runs a worker."""
 
 from __future__ import annotations
 
@@ -7,11 +7,9 @@ import os
 from typing import Any
 
 import numpy as np
-from livekit import rtc
-from livekit.agents import Agent, AgentServer, AgentSession, JobContext, cli, llm
-from livekit.agents.voice.room_io import RoomOptions
+from livekit.agents import Agent, AgentServer, AgentSession, JobContext, cli, llm, tts
 
-RATE = 48_000
+RATE = 24_000
 server = AgentServer(host="127.0.0.1", port=0, num_idle_processes=1, load_fnc=lambda: 0.1)
 
 
@@ -29,6 +27,23 @@ class Answer(llm.LLMStream):
         self._event_ch.send_nowait(llm.ChatChunk(id="answer", delta=delta))
 
 
+class Beeper(tts.TTS):
+    """Speech synthesizer that speaks each character as one second of a tone."""
+
+    def __init__(self) -> None:
+        super().__init__(capabilities=tts.TTSCapabilities(streaming=False), sample_rate=RATE, num_channels=1)
+
+    def synthesize(self, text: str, *, conn_options: Any = None) -> Any:
+        return Beep(tts=self, input_text=text, conn_options=conn_options)
+
+
+class Beep(tts.ChunkedStream):
+    async def _run(self, output_emitter: tts.AudioEmitter) -> None:
+        second = (np.sin(np.arange(RATE) * 2 * np.pi * 400 / RATE) * 10_000).astype(np.int16)
+        output_emitter.initialize(request_id="beep", sample_rate=RATE, num_channels=1, mime_type="audio/pcm")
+        output_emitter.push(second.tobytes() * len(self.input_text))
+
+
 @server.rtc_session(agent_name=os.environ["AGENT_NAME"])
 async def run(context: JobContext) -> None:
     """Show the ids of all processes that have had the job, which the stored state contains. Any message ends the job."""
@@ -36,19 +51,14 @@ async def run(context: JobContext) -> None:
     history = llm.ChatContext.empty()
     for message in json.loads(context.job.attributes.get("palaver.chat", "[]")):
         history.add_message(**message)
-    session: AgentSession[None] = AgentSession(llm=Counter())
-    silent = RoomOptions(audio_input=False, audio_output=False)
-    await session.start(Agent(instructions="Count.", chat_ctx=history), room=context.room, room_options=silent)
+    session: AgentSession[None] = AgentSession(llm=Counter(), tts=Beeper())
+    await session.start(Agent(instructions="Count.", chat_ctx=history), room=context.room)
     context.room.on("data_received", lambda packet: context.shutdown())
     await context.connect()
     await session.generate_reply(user_input="How many?")
-    source = rtc.AudioSource(RATE, 1)
     me = context.room.local_participant
-    await me.publish_track(rtc.LocalAudioTrack.create_audio_track("tone", source))
     await me.set_attributes({"palaver.state": json.dumps(pids), "pids": json.dumps(pids)})
-    tone = (np.sin(np.arange(RATE // 100) * 2 * np.pi * 400 / RATE) * 10_000).astype(np.int16)
-    while context.room.isconnected():
-        await source.capture_frame(rtc.AudioFrame(tone.tobytes(), RATE, 1, len(tone)))
+    session.say("This sentence takes long enough for the slowest listener.", add_to_chat_ctx=False)
 
 
 if __name__ == "__main__":

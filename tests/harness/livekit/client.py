@@ -7,7 +7,7 @@ import contextlib
 import json
 import os
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
@@ -54,6 +54,11 @@ class LiveKitClient:
                 lambda state, key=key: state["received"].get(key, 0) > before.get(key, 0) + 2, f"received {key}"
             )
 
+    async def hears(self, identity: str, frames: int = 20) -> None:
+        """Wait for further loud audio frames of another participant. Only the Python SDK counts loud frames."""
+        goal = (await self._run(["state"]))["loud"].get(identity, 0) + frames
+        await self.until(lambda state: state["loud"].get(identity, 0) >= goal, f"hears {identity}")
+
     async def sees_height(self, identity: str, height: int) -> None:
         """Wait until the video of another participant has this height, in pixels."""
         await self.until(lambda state: state["heights"].get(identity) == height, f"sees {identity} with {height} lines")
@@ -66,8 +71,15 @@ Sdk = Callable[[], AbstractAsyncContextManager[LiveKitClient]]
 @contextlib.asynccontextmanager
 async def python_client(has_two_connections: bool = False) -> AsyncIterator[LiveKitClient]:
     """Run LiveKit's Python SDK in a process of its own. With two peer connections, the SDK behaves as those for phones."""
+    async with process_client([sys.executable, "-m", "harness.livekit.python_sdk"], has_two_connections) as client:
+        yield client
+
+
+@contextlib.asynccontextmanager
+async def process_client(program: Sequence[str | Path], has_two_connections: bool) -> AsyncIterator[LiveKitClient]:
+    """Run a program that reads commands from stdin and writes answers to stdout, both as JSON lines."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "harness.livekit.python_sdk"),
+        *program,
         env=os.environ | {"PYTHONPATH": str(HERE.parents[1])},
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,

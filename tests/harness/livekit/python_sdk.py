@@ -22,6 +22,8 @@ SOURCES = {
     rtc.TrackSource.SOURCE_SCREENSHARE_AUDIO: "screenAudio",
 }
 RATE = 48_000
+LOUD = 1000
+"""Minimum peak of a loud audio frame, as a 16-bit sample. The SDK delivers silent frames even if no packet arrives."""
 
 
 class Participant:
@@ -32,6 +34,8 @@ class Participant:
         self.messages: list[list[Any]] = []
         self.received: dict[str, int] = {}
         """Frames by identity and kind of media."""
+        self.loud: dict[str, int] = {}
+        """Number of loud audio frames by identity."""
         self.heights: dict[str, int] = {}
         """Height of the last video frame by identity, in pixels."""
         self.speakers: list[str] = []
@@ -56,6 +60,8 @@ class Participant:
             auto_subscribe=options.get("autoSubscribe", True),
             dynacast=options.get("dynacast", False),
         )
+        if key := options.get("sharedKey"):
+            settings.encryption = rtc.E2EEOptions(rtc.KeyProviderOptions(shared_key=key.encode()))
         await self.room.connect(url, token, settings)
         self.room.local_participant.register_rpc_method("greet", self._greet)
 
@@ -73,6 +79,7 @@ class Participant:
                 for who in everybody.values()
             },
             "received": self.received,
+            "loud": self.loud,
             "heights": self.heights,
             "speakers": self.speakers,
             "messages": self.messages,
@@ -94,6 +101,10 @@ class Participant:
         microphone = rtc.LocalAudioTrack.create_audio_track("sound", audio)
         options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_MICROPHONE)
         self._published["microphone"] = await self.room.local_participant.publish_track(microphone, options)
+
+    async def begin(self, command: str) -> None:
+        """Start a command without waiting for its end."""
+        self._start(getattr(self, command)())
 
     async def simulcast(self) -> None:
         """Publish a camera with three simulcast layers, of 180, 360 and 540 lines."""
@@ -213,6 +224,8 @@ class Participant:
             self.received[key] = self.received.get(key, 0) + 1
             if is_video:
                 self.heights[identity] = event.frame.height
+            elif np.max(event.frame.data) >= LOUD:
+                self.loud[identity] = self.loud.get(identity, 0) + 1
 
     def _start(self, work: Any) -> None:
         task = asyncio.ensure_future(work)

@@ -16,11 +16,12 @@ from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
     first_tracks,
     name_tracks,
+    receiving_sections,
     sent_tracks,
     shown_tracks,
     sort_layers,
 )
-from palaver.doors.livekit.room_view import RoomView
+from palaver.doors.livekit.room_view import RoomView, Track
 from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import JoinResult, OwnPeerInfo, PeerInfo, RoomProperties, SessionInfo
@@ -59,7 +60,7 @@ def test_tracks_of_an_offer_are_those_that_the_client_sends() -> None:
             section("application", "3", "sendrecv"),
         )
     )
-    assert sent_tracks(offer) == {"1": PublishedTrack("video", "camera-1"), "3": PublishedTrack("appli", "")}
+    assert sent_tracks(offer) == {"1": PublishedTrack("video", "camera-1")}
 
 
 @pytest.mark.parametrize(
@@ -88,6 +89,23 @@ def test_an_answer_names_tracks_and_deactivates_free_sections() -> None:
     assert shown_tracks(in_sync) == {"0": "mic"}
     assert first_tracks(named) == {"0": "", "1": "", "2": ""}
     assert first_tracks(in_sync) == {"0": "mic", "1": "", "2": ""}
+
+
+def test_the_ids_of_a_track_precede_its_ssrcs() -> None:
+    ssrcs = ("a=ssrc-group:FID 1 2", "a=ssrc:1 cname:c", "a=ssrc:2 cname:c")
+    named = name_tracks(section("video", "0", "sendonly", *ssrcs), {"0": SubscribedTrack("p1", "cam", "camera")})
+    assert named == section("video", "0", "sendonly", "a=msid:PA_p1|camera TR_cam", *ssrcs)
+
+
+def test_a_section_that_also_sends_counts_as_receiving() -> None:
+    directions = ("recvonly", "sendrecv", "sendonly", "inactive")
+    offer = "".join(section("audio", str(mid), direction) for mid, direction in enumerate(directions))
+    assert receiving_sections(offer + section("application", "4", "sendrecv")) == {"audio": 2}
+
+
+def test_a_data_section_keeps_its_direction() -> None:
+    data = section("application", "0", "sendrecv")
+    assert name_tracks(data, {}) == data
 
 
 def test_track_ids_survive_any_producer_id() -> None:
@@ -169,6 +187,15 @@ def test_participants_who_stop_speaking_are_reported(view: RoomView) -> None:
     assert speakers("p1") == {"PA_p1": True}
     assert speakers("me") == {"PA_me": True, "PA_p1": False}
     assert speakers() == {"PA_me": False}
+
+
+def test_a_publisher_is_told_of_the_first_subscriber_only(view: RoomView) -> None:
+    view.tracks["own"] = Track("own", "me", "audio", "microphone", is_muted=False)
+    for layers, sids in (([], []), ([0], ["TR_own"]), ([], []), ([0], [])):
+        messages = view.apply(events.ProducerWanted("own", layers))
+        assert [
+            message.track_subscribed.track_sid for message in messages if message.HasField("track_subscribed")
+        ] == sids
 
 
 def test_publishers_send_all_layers_up_to_the_highest_with_viewers(view: RoomView) -> None:

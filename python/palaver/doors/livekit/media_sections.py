@@ -16,7 +16,9 @@ from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 _SECTIONS: Final = re.compile(r"^(?=m=)", re.MULTILINE)
 _MID: Final = re.compile(r"^a=mid:(\S+)", re.MULTILINE)
 _SENDS: Final = re.compile(r"^a=(?:sendonly|sendrecv)\b", re.MULTILINE)
+_RECEIVES: Final = re.compile(r"^a=(?:recvonly|sendrecv)\b", re.MULTILINE)
 _MSID: Final = re.compile(r"^a=msid:(\S+) +(\S+)", re.MULTILINE)
+_SSRC_LINES: Final = re.compile(r"^(?=a=ssrc[:-])", re.MULTILINE)
 _STREAM_LINES: Final = re.compile(r"^a=(?:msid:|ssrc:\d+ msid:).*\n", re.MULTILINE)
 _SIMULCAST: Final = re.compile(r"^(a=simulcast:send )(~?[qhf](?:;~?[qhf])*)(?=\s)", re.MULTILINE)
 _RIDS: Final = "qhf"
@@ -58,8 +60,7 @@ class RequiredMediaSections(NamedTuple):
 
 def receiving_sections(offer: str) -> Counter[str]:
     """Return the number of sections on which the client wants to receive, by kind of media."""
-    sections = _SECTIONS.split(offer)[1:]
-    return Counter(section[2:7] for section in sections if "\na=recvonly" in section)
+    return Counter(section[2:7] for _, section, _ in _sections_with_mid(offer) if _RECEIVES.search(section))
 
 
 def sort_layers(offer: str) -> str:
@@ -75,10 +76,19 @@ def sort_layers(offer: str) -> str:
 
 
 def _sections_with_mid(sdp: str) -> Iterator[tuple[str, str, re.Match[str] | None]]:
-    """Yield the mid, the text and the `a=msid` match (stream id, track id) of each media section that has a mid."""
+    """Yield the mid, the text and the `a=msid` match (stream id, track id) of each audio and video section."""
     for section in _SECTIONS.split(sdp)[1:]:
-        if mid := _MID.search(section):
-            yield mid[1], section, _MSID.search(section)
+        if mid := _track_mid(section):
+            yield mid, section, _MSID.search(section)
+
+
+def _track_mid(section: str) -> str | None:
+    """Return the mid of an audio or video section, or None for any other section.
+
+    The direction does not show whether a section carries a track: Pion writes `a=sendrecv` in its data section, too.
+    """
+    mid = _MID.search(section)
+    return mid[1] if mid and section.startswith(("m=audio ", "m=video ")) else None
 
 
 def sent_tracks(offer: str) -> dict[str, PublishedTrack]:
@@ -114,13 +124,15 @@ def name_tracks(sdp: str, tracks: Mapping[str, SubscribedTrack]) -> str:
     first, *sections = _SECTIONS.split(sdp)
     named = [first]
     for section in sections:
-        mid = _MID.search(section)
+        mid = _track_mid(section)
         if mid is None or not _SENDS.search(section):
             named.append(section)
             continue
         section = _STREAM_LINES.sub("", section)
-        if track := tracks.get(mid[1]):
-            section = f"{section.rstrip()}\r\na=msid:{track.stream} {track.sid}\r\n"
+        if track := tracks.get(mid):
+            # Pion reads attributes in order, and gives each SSRC the ids of the preceding `a=msid` line.
+            head, *ssrcs = _SSRC_LINES.split(section, maxsplit=1)
+            section = f"{head.rstrip()}\r\na=msid:{track.stream} {track.sid}\r\n{''.join(ssrcs)}"
         else:
             section = section.replace("\na=sendonly", "\na=inactive").replace("\na=sendrecv", "\na=recvonly")
         named.append(section)
@@ -141,7 +153,7 @@ class SubscriberSectionMap:
         self._may_request = False
         """Whether the node may ask the client for another SDP offer. False while a requested offer is outstanding."""
         self._offered = Counter[str]()
-        """Number of `recvonly` media sections in the client's last offer, by kind."""
+        """Number of media sections in the client's last offer that can receive, by kind."""
         self._requested = Counter[str]()
         """Number of media sections that the node has asked the client to add and has not seen in an SDP offer yet, by kind.
 

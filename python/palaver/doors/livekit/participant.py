@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 from aiohttp import web
 from google.protobuf.message import DecodeError
 from livekit.protocol import rtc
-from livekit.protocol.models import Codec, DisconnectReason, ParticipantInfo, ServerInfo, VideoLayer
+from livekit.protocol.models import Codec, DisconnectReason, Encryption, ParticipantInfo, ServerInfo, VideoLayer
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
@@ -79,6 +79,7 @@ AGENT_STORE: Final = "palaver.state"
 LEAVE_SECONDS: Final = 0.5
 """Delay between the failure of a client's transport and the request to rejoin, in seconds. A client that is leaving
 sends `leave` within this time."""
+NO_ENCRYPTION: Final = "end-to-end encryption of tracks is not supported"
 DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
 IGNORED: Final = frozenset({"trickle", "update_layers"})
 """Request types that need no action. Trickled candidates are unused: the node learns the client's address from ICE checks."""
@@ -125,7 +126,8 @@ class LiveKitParticipant(ClientEventListener):
         self._sections = SubscriberSectionMap()
         self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
-        if request.path == "/rtc":  # clients of /rtc/v1 use one peer connection
+        # Clients that send `join_request` use one peer connection. Most send it to /rtc/v1, but the Go SDK to /rtc.
+        if request.path == "/rtc" and "join_request" not in request.query:
             self._subscriber = SubscriberConnection(self.client, self._sections, self._tracks_of, socket.send)
         self._view: RoomView | None = None
         self._early_events: list[events.Event] = []
@@ -144,6 +146,8 @@ class LiveKitParticipant(ClientEventListener):
         """Id of the first producer that each media section has carried, by mid. Used to detect reused sections."""
         self._announced: dict[str, PendingTrack] = {}
         """Announced tracks that no offer has contained yet, by the client's track id."""
+        self._sent: Mapping[str, PublishedTrack] = {}
+        """Tracks in the client's last SDP offer on this connection, by mid. Used to detect reused sections."""
         self._permission: rtc.SubscriptionPermission | None = None
         """Client's rule for who may subscribe to its tracks. None allows everybody."""
         self._subscriptions: Subscriptions | None = None
@@ -278,7 +282,8 @@ class LiveKitParticipant(ClientEventListener):
             if id not in self.view.tracks:
                 with contextlib.suppress(DecodeError):
                     request = rtc.AddTrackRequest.FromString(serialized)
-                    self._announced[request.cid] = PendingTrack(id, request)
+                    if request.encryption == Encryption.NONE:  # nodes of release 0.2 accept encrypted tracks
+                        self._announced[request.cid] = PendingTrack(id, request)
 
     def _request_rejoin(self) -> None:
         """Ask the client to join again with new peer connections. The new session replaces the current one."""
@@ -310,6 +315,7 @@ class LiveKitParticipant(ClientEventListener):
 
     async def serve(self, request: rtc.JoinRequest) -> None:
         """Handle requests until the client leaves, disconnects or is removed."""
+        self._socket.on_pong = self._refresh_token  # for clients that send no pings
         if request.HasField("sync_state"):
             await self._handle("sync_state", request.sync_state)
         for track in request.add_track_requests:
@@ -408,7 +414,10 @@ class LiveKitParticipant(ClientEventListener):
     # --- publishing ---
 
     async def _add_track(self, request: rtc.AddTrackRequest) -> None:
-        """Assign an id to a track that the client is about to offer."""
+        """Assign an id to a track that the client is about to offer, or refuse the track if it is encrypted."""
+        if request.encryption != Encryption.NONE:
+            await self._refuse_encryption(request)
+            return
         if len(self._announced) >= MAX_ANNOUNCED:
             del self._announced[next(iter(self._announced))]
         announced = self._announced[request.cid] = PendingTrack(secrets.token_hex(8), request)
@@ -416,6 +425,21 @@ class LiveKitParticipant(ClientEventListener):
         response = rtc.TrackPublishedResponse(cid=request.cid, track=track.info)
         self._refresh_token()  # first, so that a client that knows the id can resume with the announcement
         self._socket.send(SignalResponse(track_published=response))
+
+    async def _refuse_encryption(self, request: rtc.AddTrackRequest) -> None:
+        """Refuse an end-to-end encrypted track, and remove the client from the room.
+
+        Producers cannot be marked as encrypted, and SDKs send media in the clear if the node describes their track as
+        unencrypted. A refusal alone is not enough, because the Python and Go SDKs ignore it and report only a timeout.
+        """
+        identity = self.view.participants[self.view.own_peer].identity
+        log.warning(
+            "disconnecting the LiveKit client %r from room %r: %s", identity, self.view.room.name, NO_ENCRYPTION
+        )
+        refusal = RequestResponse(reason=RequestResponse.UNSUPPORTED_TYPE, message=NO_ENCRYPTION, add_track=request)
+        self._socket.send(SignalResponse(request_response=refusal))
+        self._send_leave(DisconnectReason.MEDIA_FAILURE, LeaveRequest.DISCONNECT)
+        await self.client.leave()
 
     async def _mute(self, request: rtc.MuteTrackRequest) -> None:
         id = producer_of(request.sid)
@@ -454,24 +478,26 @@ class LiveKitParticipant(ClientEventListener):
         """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending."""
         view = self.view
         own = {track.mid: track for track in view.tracks_of(view.own_peer)}
-        announced = {mid: self._pop_announcement(track, mid in own) for mid, track in sent.items()}
+        # The `add_track` for a reused section may come later and ask for encryption, so the old producer must not forward it.
+        continued = {mid for mid, track in sent.items() if mid in own and self._sent.get(mid, track) == track}
+        self._sent = sent
+        announced = self._pop_announcements(sent, continued)
         for mid, track in own.items():
-            if mid is not None and (mid not in sent or announced[mid] is not None):
+            if mid is not None and (mid not in continued or mid in announced):
                 del view.tracks[track.id]
                 await self.client.call("closeProducer", CloseProducer(track.id), ChangedFlagResult)
         for mid, announcement in announced.items():
-            if announcement is None:
-                continue
             track = _track_of(announcement, view.own_peer)
             track.mid = mid
             track.allow = self._allowed_for(track.id)
+            view.tracks[track.id] = track  # first, because events about the producer can arrive together with the reply
             try:
                 await self._create_producer(track)
-                view.tracks[track.id] = track
             except RequestRefused as error:
+                view.tracks.pop(track.id, None)
                 log.debug("a LiveKit client may not publish: %s", error)
                 self._socket.send(_unpublished(track))
-        if any(announced.values()) or {track.mid for track in view.tracks_of(view.own_peer)} != own.keys():
+        if announced or {track.mid for track in view.tracks_of(view.own_peer)} != own.keys():
             self._socket.send(view.own_update())
 
     async def _create_producer(self, track: Track) -> None:
@@ -519,17 +545,20 @@ class LiveKitParticipant(ClientEventListener):
             if allowed.all_tracks or sid in allowed.track_sids
         ) - {""}
 
-    def _pop_announcement(self, sent: PublishedTrack, is_published: bool) -> PendingTrack | None:
-        """Remove and return the `add_track` announcement for a track in an SDP offer, or return None.
+    def _pop_announcements(self, sent: Mapping[str, PublishedTrack], published: set[str]) -> dict[str, PendingTrack]:
+        """Remove and return the `add_track` announcements for the tracks in an SDP offer, by mid.
 
-        Some browsers use a different track id in the offer. For an unpublished section with an unknown id, take the
-        oldest announcement of the same kind.
+        Some browsers use a different track id in the offer. A section with an unknown id, unless its mid is in `published`,
+        therefore gets the oldest announcement of the same kind that no other section names.
         """
-        if sent.id not in self._announced and not is_published:
-            kind = int(sent.kind == "video")
-            same_kind = (cid for cid, (_, request) in self._announced.items() if request.type == kind)
-            return self._announced.pop(next(same_kind, ""), None)
-        return self._announced.pop(sent.id, None)
+        found = {mid: self._announced.pop(track.id) for mid, track in sent.items() if track.id in self._announced}
+        for mid, track in sent.items():
+            if mid not in found and mid not in published:
+                kind = int(track.kind == "video")
+                same_kind = (cid for cid, (_, request) in self._announced.items() if request.type == kind)
+                if (cid := next(same_kind, None)) is not None:
+                    found[mid] = self._announced.pop(cid)
+        return found
 
     # --- receiving ---
 

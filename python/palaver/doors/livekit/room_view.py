@@ -30,6 +30,7 @@ from livekit.protocol.rtc import (
     SubscribedCodec,
     SubscribedQuality,
     SubscribedQualityUpdate,
+    TrackSubscribed,
 )
 from msgspec import Struct
 
@@ -76,6 +77,8 @@ class Track(Struct):
     """Simulcast layers of the client's own video, the smallest first."""
     allow: frozenset[str] | None = None
     """Identities that may receive the client's own track. None: everybody."""
+    was_subscribed: bool = False
+    """Whether this connection has told the client that its own track has a subscriber."""
 
     @classmethod
     def of(cls, producer: ProducerInfo | events.ProducerAdded) -> Track:
@@ -216,10 +219,11 @@ class RoomView:
         """Yield the messages that bring a resuming client up to date.
 
         `missed` are the events that the client has missed, and `own` its producers. The view already has the current participants
-        and tracks, so only departures, active speakers, requested layers and mutes are replayed.
+        and tracks, so only departures, active speakers, first subscriptions, requested layers and mutes are replayed.
         """
         speakers: list[str] | None = None
         wanted: dict[str, events.ProducerWanted] = {}
+        subscribed: set[str] = set()
         muted: set[str] = set()
         for event in missed:
             params = event["params"]
@@ -231,6 +235,8 @@ class RoomView:
                     speakers = params["peers"]
                 case events.ProducerWanted.method:
                     wanted[params["id"]] = msgspec.convert(params, events.ProducerWanted)
+                    if params["layers"]:
+                        subscribed.add(params["id"])
                 case events.YouMuted.method:
                     muted.update(msgspec.convert(params, events.YouMuted).producers)
         yield self.update(self.participants)
@@ -241,6 +247,8 @@ class RoomView:
         for producer in own:
             if producer.paused_by.moderator or (producer.paused and producer.id in muted):
                 yield mute_request(producer.id)
+            if producer.id in subscribed:
+                yield from self._first_subscription(producer.id)
             if producer.id in wanted:
                 yield from self.apply(wanted[producer.id])
 
@@ -281,6 +289,8 @@ class RoomView:
             case events.PeerQuality():
                 yield _quality_update(event)
             case events.ProducerWanted():
+                if event.layers:
+                    yield from self._first_subscription(event.id)
                 yield _dynacast_update(event)
             case events.ProducerLayers() if track := self.tracks.get(event.id):
                 track.sizes = layer_sizes(event.layers)
@@ -291,6 +301,13 @@ class RoomView:
             case events.RecordingStarted() | events.RecordingEnded():
                 self.room.active_recording = isinstance(event, events.RecordingStarted)
                 yield SignalResponse(room_update=RoomUpdate(room=self.room))
+
+    def _first_subscription(self, producer: str) -> Iterator[SignalResponse]:
+        """Yield `track_subscribed` once for each of the client's own tracks. Voice agents wait for it before they speak."""
+        track = self.tracks.get(producer)
+        if track is not None and not track.was_subscribed:
+            track.was_subscribed = True
+            yield SignalResponse(track_subscribed=TrackSubscribed(track_sid=track_sid(producer)))
 
     def _mute(self, producers: Iterable[str], is_muted: bool) -> Iterator[SignalResponse]:
         tracks = [self.tracks[id] for id in producers if id in self.tracks]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 from aiohttp import WSMsgType, web
@@ -16,6 +17,8 @@ from palaver.signaling.message import RateLimiter
 
 PING_SECONDS: Final = 5
 """Interval at which clients send pings, in seconds."""
+HEARTBEAT_SECONDS: Final = 10.0
+"""Time without a message after which the node sends a WebSocket ping, in seconds. The Go SDK sends no pings of its own."""
 SILENT_SECONDS: Final = 15
 """Time after which a client that has sent nothing counts as disconnected, in seconds."""
 REQUESTS_PER_SECOND: Final = 200
@@ -34,14 +37,17 @@ class SignalSocket:
     """
 
     def __init__(self, settings: GatewaySettings, heartbeat_seconds: float | None = None) -> None:
-        """Create the socket. With `heartbeat_seconds`, send pings at that interval, and close if a pong takes half as long."""
+        """Create the socket. Send a ping after `heartbeat_seconds` of silence, and close if the pong takes half as long."""
         self._settings = settings
         self.websocket = web.WebSocketResponse(
             receive_timeout=SILENT_SECONDS,
             compress=False,
             max_msg_size=settings.max_message_bytes,
-            heartbeat=heartbeat_seconds,
+            heartbeat=heartbeat_seconds or HEARTBEAT_SECONDS,
+            autoping=False,
         )
+        self.on_pong: Callable[[], None] = lambda: None
+        """Function that `receive` calls when the client answers a WebSocket ping."""
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
         self._has_work = asyncio.Event()
@@ -69,11 +75,20 @@ class SignalSocket:
     async def receive(self) -> SignalRequest | None:
         """Return the next request, or None if the client has disconnected, is silent, or sends invalid or too many messages."""
         try:
-            message = await self.websocket.receive()
-            if message.type != WSMsgType.BINARY or self._rate_limiter.admit(time.monotonic()) > 0:
-                return None
-            return SignalRequest.FromString(message.data)
-        except (TimeoutError, DecodeError):
+            while True:
+                message = await self.websocket.receive()
+                if self._rate_limiter.admit(time.monotonic()) > 0:
+                    return None
+                match message.type:
+                    case WSMsgType.BINARY:
+                        return SignalRequest.FromString(message.data)
+                    case WSMsgType.PING:
+                        await self.websocket.pong(message.data)
+                    case WSMsgType.PONG:
+                        self.on_pong()
+                    case _:
+                        return None
+        except (TimeoutError, ConnectionError, DecodeError):
             return None
 
     def finish(self) -> None:

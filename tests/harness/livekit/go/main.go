@@ -1,0 +1,119 @@
+// Participant with LiveKit's Go SDK, which takes commands from stdin as JSON lines: [name, …arguments].
+//
+// The commands are a subset of those of ../python_sdk.py. The SDK has no encoders, so the program publishes the files
+// in its arguments: first Opus in Ogg, then VP8 in IVF.
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"sync"
+
+	"github.com/livekit/protocol/livekit"
+	lksdk "github.com/livekit/server-sdk-go/v2"
+	"github.com/pion/webrtc/v4"
+)
+
+type joinOptions struct {
+	SinglePeerConnection bool
+	// SpeakAtJoin puts the microphone into the join request, which needs a single peer connection.
+	SpeakAtJoin bool
+}
+
+type participant struct {
+	audioFile, videoFile string
+	room                 *lksdk.Room
+
+	lock sync.Mutex
+	// received is the number of RTP packets by identity and kind of media.
+	received map[string]int
+}
+
+func (p *participant) run(name string, arguments []json.RawMessage) (any, error) {
+	switch name {
+	case "join":
+		var url, token string
+		var options joinOptions
+		for index, target := range []any{&url, &token, &options} {
+			if err := json.Unmarshal(arguments[index], target); err != nil {
+				return nil, err
+			}
+		}
+		return nil, p.join(url, token, options)
+	case "speak":
+		return nil, p.publish(p.audioFile, livekit.TrackSource_MICROPHONE)
+	case "publish":
+		if err := p.publish(p.videoFile, livekit.TrackSource_CAMERA); err != nil {
+			return nil, err
+		}
+		return nil, p.publish(p.audioFile, livekit.TrackSource_MICROPHONE)
+	case "state":
+		p.lock.Lock()
+		defer p.lock.Unlock()
+		return map[string]any{"received": maps.Clone(p.received)}, nil
+	}
+	return nil, fmt.Errorf("unknown command %q", name)
+}
+
+func (p *participant) join(url, token string, options joinOptions) (err error) {
+	var connectOptions []lksdk.ConnectOption
+	if options.SinglePeerConnection {
+		connectOptions = append(connectOptions, lksdk.WithSinglePeerConnection())
+	}
+	if options.SpeakAtJoin {
+		track, err := lksdk.NewLocalFileTrack(p.audioFile)
+		if err != nil {
+			return err
+		}
+		microphone := &lksdk.TrackPublicationOptions{Source: livekit.TrackSource_MICROPHONE}
+		connectOptions = append(connectOptions, lksdk.WithTrack(track, microphone))
+	}
+	callback := &lksdk.RoomCallback{ParticipantCallback: lksdk.ParticipantCallback{OnTrackSubscribed: p.count}}
+	p.room, err = lksdk.ConnectToRoomWithToken(url, token, callback, connectOptions...)
+	return err
+}
+
+func (p *participant) publish(file string, source livekit.TrackSource) error {
+	track, err := lksdk.NewLocalFileTrack(file)
+	if err != nil {
+		return err
+	}
+	_, err = p.room.LocalParticipant.PublishTrack(track, &lksdk.TrackPublicationOptions{Source: source})
+	return err
+}
+
+func (p *participant) count(track *webrtc.TrackRemote, _ *lksdk.RemoteTrackPublication, sender *lksdk.RemoteParticipant) {
+	key := sender.Identity() + " " + track.Kind().String()
+	go func() {
+		for {
+			if _, _, err := track.ReadRTP(); err != nil {
+				return
+			}
+			p.lock.Lock()
+			p.received[key]++
+			p.lock.Unlock()
+		}
+	}()
+}
+
+func main() {
+	p := &participant{audioFile: os.Args[1], videoFile: os.Args[2], received: map[string]int{}}
+	commands, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for {
+		var command []json.RawMessage
+		var name string
+		if commands.Decode(&command) != nil || json.Unmarshal(command[0], &name) != nil {
+			return
+		}
+		result, err := p.run(name, command[1:])
+		answer := map[string]any{"result": result}
+		if err != nil {
+			answer = map[string]any{"error": err.Error()}
+		}
+		if answers.Encode(answer) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,111 @@
+"""Programs with LiveKit's Go SDK publish and receive tracks, with two peer connections (the default) or one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from harness.livekit.client import LiveKitClient, process_client, python_client
+from harness.livekit.go_sdk import build_go_participant, needs_go
+from harness.livekit.scenarios import ROOM, join, ours
+from harness.node import RunningNode, running_node, wait_until
+from palaver.doors.client import InProcessClient
+from palaver.doors.livekit import signal_socket
+from palaver.rtc.patterns import TestPicture, TestTone
+
+pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
+
+
+@pytest.fixture(scope="session")
+def program(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
+    return build_go_participant(tmp_path_factory.mktemp("go"))
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[RunningNode]:
+    async with running_node(doors={"livekit": True}) as running:
+        yield running
+
+
+@pytest.fixture(params=[True, False], ids=["two connections", "one connection"])
+async def gus(program: list[Path], request: pytest.FixtureRequest) -> AsyncIterator[LiveKitClient]:
+    async with process_client(program, has_two_connections=request.param) as client:
+        yield client
+
+
+async def test_the_go_sdk_receives_tracks_published_before_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
+    async with ours(node, "otto") as otto:
+        await otto.publish(TestPicture(160, 90, fps=5), source="camera")
+        await otto.publish(TestTone(), source="microphone")
+        await join(gus, node, "gus")
+        await gus.receives("otto", "audio", "video")
+
+
+async def test_the_go_sdk_receives_audio_published_after_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
+    await join(gus, node, "gus")
+    async with ours(node, "otto") as otto, ours(node, "nora") as nora:
+        await otto.publish(TestTone(), source="microphone")
+        await gus.receives("otto", "audio")
+        await nora.publish(TestTone(), source="microphone")
+        await gus.receives("nora", "audio")
+        await nora.publish(TestPicture(160, 90, fps=5), source="camera")
+        await gus.receives("nora", "video", "audio")
+
+
+async def test_tracks_of_the_go_sdk_are_heard_and_seen(node: RunningNode, gus: LiveKitClient) -> None:
+    async with python_client() as lena:
+        await join(lena, node, "lena")
+        await join(gus, node, "gus")
+        await gus.run("publish")
+        await lena.hears("gus")
+        await lena.sees_height("gus", 90)
+
+
+async def test_two_go_programs_receive_each_others_audio(
+    node: RunningNode, gus: LiveKitClient, program: list[Path]
+) -> None:
+    async with process_client(program, has_two_connections=True) as gina:
+        await join(gus, node, "gus")
+        await join(gina, node, "gina")
+        await gina.run("speak")
+        await gus.receives("gina", "audio")
+        await gus.run("speak")
+        await gina.receives("gus", "audio")
+        await gus.receives("gina", "audio")
+
+
+async def test_the_go_sdk_receives_more_tracks_after_it_has_published(node: RunningNode, gus: LiveKitClient) -> None:
+    """With one connection, the SDK offers three audio sections, and publishes in one of them."""
+    await join(gus, node, "gus")
+    await gus.run("speak")
+    async with AsyncExitStack() as stack:
+        for number in range(4):  # the node forwards five microphones
+            guest = await stack.enter_async_context(ours(node, f"guest{number}"))
+            await guest.publish(TestTone(), source="microphone")
+            await gus.receives(f"guest{number}", "audio")
+
+
+async def test_an_idle_go_program_keeps_its_connection(
+    node: RunningNode, program: list[Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The SDK sends no pings. Its answers to those of the node also confirm the events that it has received."""
+    monkeypatch.setattr(signal_socket, "HEARTBEAT_SECONDS", 2.0)
+    async with process_client(program, has_two_connections=True) as gus:
+        await join(gus, node, "gus")
+        (participant,) = node.node.plane.sessions.rooms[ROOM].participants.values()
+        connection = participant.session.sink
+        assert isinstance(connection, InProcessClient)
+        for identity in ("otto", "nora"):  # the SDK's last offer may confirm the first events
+            async with ours(node, identity):
+                await wait_until(lambda: connection.acknowledged_seq == connection.resume_point.last_seq)
+        assert participant.session.sink is connection
+
+
+async def test_a_track_in_the_join_request_of_the_go_sdk_is_heard(node: RunningNode, program: list[Path]) -> None:
+    async with python_client() as lena, process_client(program, has_two_connections=False) as gus:
+        await join(lena, node, "lena")
+        await join(gus, node, "gus", speakAtJoin=True)
+        await lena.hears("gus")
