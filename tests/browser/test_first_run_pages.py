@@ -1,0 +1,40 @@
+"""Pages at the node of a first `make run`, before and after its switch to the native media engine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from playwright.async_api import Browser, Error
+
+from harness.browser import join_link, participant
+from harness.first_run import FreshClone
+from harness.livekit.client import javascript_client
+from harness.media import eventually
+from harness.meeting_page import wait_for_mutual_video
+from harness.operator import metrics
+
+
+async def test_a_call_on_the_meeting_page_continues_after_the_switch(browser: Browser, tmp_path: Path) -> None:
+    clone = FreshClone(tmp_path)
+    with clone.node() as node:
+        links = [join_link(node.http, person["token"], "demo") for person in node.where["participants"]]
+        async with participant(browser, links[0], "alice") as alice, participant(browser, links[1], "bob") as bob:
+            await wait_for_mutual_video(alice, bob)
+            await bob.wait_for_audio("alice")
+
+            clone.tell_cargo("finish")
+            await eventually(lambda: node.has_switched, "the node reports the switch")
+            await eventually(
+                lambda: metrics(node.http)["palaver_media_frames_forwarded_total"] > 200, "the new engine forwards"
+            )
+            await wait_for_mutual_video(alice, bob)
+            await bob.wait_for_audio("alice")
+            await alice.wait_for_audio("bob")
+
+
+async def test_the_javascript_sdk_of_livekit_shows_the_time_to_wait(browser: Browser, tmp_path: Path) -> None:
+    with FreshClone(tmp_path).node() as node:
+        async with javascript_client(browser) as anna:
+            with pytest.raises(Error, match=r"need the native media engine, .* ready in about 4 minutes"):
+                await anna.join(node.livekit_url, node.demo_token("anna"))
