@@ -47,7 +47,7 @@ class ProtocolAdapters:
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
-        engine_refusal: EngineRefusal,
+        engine_refusal: EngineRefusal = lambda clients, works_with_aiortc: None,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
