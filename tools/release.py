@@ -1,9 +1,9 @@
 """Version of the source tree: prints the version, or starts the next release.
 
 python tools/release.py           # prints the version, or fails if two files disagree
-python tools/release.py 0.3.0     # after 0.2.0 is out: sets the version, and adds a heading to the changelog
+python tools/release.py 0.4.0     # after 0.3.0 is out: sets the version, and adds a heading to the changelog
 
-Before setting the version, the program stores the public interface and the state files of 0.2.0 in tests/compat. The tests check
+Before setting the version, the program stores the public interface and the state files of 0.3.0 in tests/compat. The tests check
 all later releases for compatibility with these files. This step needs the Python of `make tools`, and half a minute.
 """
 
@@ -30,6 +30,7 @@ PLACES: Final = {
     "rust/lab/fuzz/Cargo.toml": TOML,
     "package.json": JSON,
     "clients/js/package.json": JSON,
+    "clients/js/package-lock.json": r'"name": "palaver-rtc",\n +"version": "(.*)"',
     "deploy/helm/palaver/Chart.yaml": r"^(?:appV|v)ersion: (.*)",
 }
 """Files that contain the version, with a regular expression that matches all its occurrences."""
