@@ -233,11 +233,13 @@ async def test_calls_stay_on_aiortc_if_the_built_engine_cannot_start(clone: Fres
                 await running.is_seen_and_heard()
 
 
-async def test_a_node_that_is_set_to_aiortc_builds_nothing_and_names_the_setting(clone: FreshClone) -> None:
+async def test_a_node_that_is_set_to_aiortc_builds_nothing_and_serves_audio_to_livekit(clone: FreshClone) -> None:
     with clone.node("--set", "media.engine=aiortc") as node:
-        async with python_client() as anna:
-            with pytest.raises(AssertionError, match=r'switched off by media\.engine = "aiortc"'):
-                await anna.join(node.livekit_url, node.demo_token("anna"))
+        async with python_client() as anna, python_client() as ben:
+            await anna.join(node.livekit_url, node.demo_token("anna"))
+            await ben.join(node.livekit_url, node.demo_token("ben"))
+            await anna.run("speak")
+            await ben.hears("anna")
         assert not media_issues(node)
         assert not (clone.root / ".venv/engine.lock").exists()
 

@@ -20,17 +20,17 @@ from palaver.settings.groups import DoorSettings
 from palaver.signaling.plane import SignalingPlane
 
 NEED_NATIVE_ENGINE: Final = {
-    ("GET", "rtc"): ("LiveKit clients", False),
-    ("POST", "whip"): ("WHIP encoders", True),
-    ("POST", "whep"): ("WHEP players", True),
+    ("GET", "rtc"): "LiveKit clients",
+    ("POST", "whip"): "WHIP encoders",
+    ("POST", "whep"): "WHEP players",
 }
-"""Name of the clients and whether they work with aiortc, by the method and the first path segment of their joins.
+"""Names of the clients that must wait for a pending switch of engines, by the method and the first path segment of their joins.
 
 LiveKit's SDKs need data channels. WHIP and WHEP sessions cannot be renegotiated, so a switch of the engine would end them, and
 FFmpeg would not notice. Agent workers and LiveKit's server API have no media.
 """
 
-EngineRefusal = Callable[[str, bool], ProtocolError | None]
+EngineRefusal = Callable[[str], ProtocolError | None]
 """Function that takes a value of NEED_NATIVE_ENGINE, and returns the error for those clients, or None if they may join."""
 
 
@@ -47,7 +47,7 @@ class ProtocolAdapters:
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
-        engine_refusal: EngineRefusal = lambda clients, works_with_aiortc: None,
+        engine_refusal: EngineRefusal = lambda clients: None,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
@@ -93,12 +93,12 @@ class ProtocolAdapters:
 
 
 def _require_native_engine(engine_refusal: EngineRefusal) -> Middleware:
-    """Return a middleware that refuses joins while the node lacks the media engine that they need."""
+    """Return a middleware that refuses joins while the node waits for its native media engine."""
 
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
         clients = NEED_NATIVE_ENGINE.get((request.method, request.path.split("/")[1]))
-        error = None if clients is None else engine_refusal(*clients)
+        error = None if clients is None else engine_refusal(clients)
         if error is None:
             return await handler(request)
         headers = {"Access-Control-Allow-Origin": "*", "Access-Control-Expose-Headers": "retry-after"}

@@ -48,7 +48,6 @@ class EmbeddedMediaNode(ABC):
 
     kinds: frozenset[Kind] = frozenset({"audio", "video"})
     data_channels = False
-    is_native = False
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
 

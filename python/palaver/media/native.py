@@ -55,7 +55,6 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     codecs = CODECS
     data_channels = True
-    is_native = True
 
     def __init__(
         self,

@@ -83,17 +83,13 @@ class EngineSwitch:
         await previous.close()
 
     def explain(self) -> tuple[str, int | None]:
-        """Return why this node does not use the native engine, and the estimated wait in seconds, or None if waiting is useless.
+        """Return why the switch is still pending, and the estimated wait in seconds, or None if waiting is useless.
 
         The text continues a sentence whose subject is the engine.
         """
         if self._start_error:
             return f"is built but cannot start ({self._start_error}); correct that and restart the node", None
-        if self._build is None:
-            if self._node.live.media.engine == "aiortc":
-                return 'is switched off by media.engine = "aiortc"; remove that setting and restart the node', None
-            cure = "`palaver doctor` shows why; correct that and restart the node"
-            return f"is missing or could not start, and no build is running: {cure}", None
+        assert self._build is not None, "only a pending switch has an explanation"
         status = self._build.status() or BuildStatus(percent_done=100)
         if status.failure:
             cure = "correct that and run `make engine`, after which the node switches by itself"
@@ -101,13 +97,9 @@ class EngineSwitch:
         seconds, duration = round_wait(status.seconds_left)
         return f"is still being built ({status.percent_done}% done) and will be ready in about {duration}", seconds
 
-    def refusal(self, clients: str, works_with_aiortc: bool) -> ProtocolError | None:
-        """Return the error for clients that need the native engine, or None if this node can serve them.
-
-        `clients` names them in the plural. Those that work with aiortc are only refused while a switch is pending.
-        """
-        media = self._node.media
-        if media is None or media.is_native or (works_with_aiortc and not self.is_pending):
+    def refusal(self, clients: str) -> ProtocolError | None:
+        """Return the error for clients that must wait for the switch, or None if none is pending. `clients` is a plural."""
+        if not self.is_pending:
             return None
         explanation, seconds = self.explain()
         message = f"{clients} need the native media engine, which {explanation}"
