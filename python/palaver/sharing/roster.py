@@ -118,6 +118,14 @@ class NodeRoster:
         return frozenset(self._statuses)
 
     @property
+    def failover_urls(self) -> tuple[str, ...]:
+        """WebSocket URLs at which clients can resume if their node fails. Empty if this node has no links.
+
+        A single URL counts, because a client may be connected to a node that is not listed, such as a starting or draining one.
+        """
+        return self.client_urls if self._statuses else ()
+
+    @property
     def legacy_members(self) -> frozenset[NodeIncarnation]:
         """Members of an older release, which accept the deduplication records of `sendMessage` only in a participant's record."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)

@@ -1,0 +1,82 @@
+"""The URLs that clients get for failover (`nodes`), and calls in a cluster of two nodes of which one is killed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from harness import nodes
+from harness.nodes import Cluster, MediaCluster, WaitingClient
+from harness.simulated_calls import SimulatedMeeting
+from palaver.sharing.router import RoomRouter
+
+
+def url(node: str) -> str:
+    return f"ws://{node}.example/v1"
+
+
+@pytest.fixture(autouse=True)
+def nodes_have_urls(monkeypatch: pytest.MonkeyPatch) -> None:
+    def router(*, name: str, **arguments: Any) -> RoomRouter:
+        return RoomRouter(name=name, client_url=url(name), **arguments)
+
+    monkeypatch.setattr(nodes, "RoomRouter", router)
+
+
+class WaitingCluster(Cluster):
+    client = WaitingClient
+
+
+def failover_urls(cluster: Cluster, home: str) -> list[str]:
+    """Join a client at a node, and return the URLs in the reply."""
+    return sorted(cluster.connect_at(home).join(token=cluster.token("alice")).get("nodes", ()))
+
+
+def test_a_single_node_lists_no_urls() -> None:
+    assert failover_urls(WaitingCluster("a"), "a") == []
+
+
+@pytest.mark.parametrize("home", ["a", "b"])
+def test_a_client_of_either_node_gets_both_urls(home: str) -> None:
+    assert failover_urls(WaitingCluster("a", "b"), home) == [url("a"), url("b")]
+
+
+def test_a_client_of_a_starting_node_gets_the_url_of_the_only_other_node() -> None:
+    cluster = WaitingCluster("a")
+    roster = cluster.start("b").router.roster
+    roster.expect({cluster.nodes["a"].member.node, "a node that has not answered yet"})
+    cluster.advance(0.1)
+    assert failover_urls(cluster, "b") == [url("a")]
+    assert not roster.is_settled
+
+
+@pytest.mark.parametrize(("home", "other"), [("a", "b"), ("b", "a")])
+def test_a_client_of_a_draining_node_keeps_the_url_of_the_only_other_node(home: str, other: str) -> None:
+    cluster = WaitingCluster("a", "b")
+    alice = cluster.enter_at(home, "alice")
+    cluster.nodes[home].router.set_capacity(0, 0)
+    cluster.advance(0.1)
+    assert alice.call("heartbeat", t=0)["nodes"] == [url(other)]
+
+
+@pytest.mark.parametrize("loses_owner", [False, True], ids=["successor", "owner"])
+@pytest.mark.parametrize("loses_media", [False, True], ids=["without media", "with media"])
+def test_a_call_recovers_within_a_second_when_one_of_two_nodes_is_killed(loses_owner: bool, loses_media: bool) -> None:
+    cluster = MediaCluster("a", "b")
+    cluster.enter_at("a", "visitor")
+    owner = cluster.owner()
+    (victim,) = [owner] if loses_owner else cluster.others(owner)
+    (survivor,) = cluster.others(victim)
+    homes = (victim, survivor) if loses_media else (survivor, victim)  # the first publisher's node carries the media
+    meeting = SimulatedMeeting(cluster)
+    people = [meeting.join(name, home) for name, home in zip(("alice", "bob"), homes, strict=True)]
+    meeting.run(0.5)
+    assert meeting.media_nodes == {homes[0]}
+    seats = [person.peer for person in people]
+
+    cluster.kill(victim)
+    meeting.run(1.0)
+    assert meeting.video_pairs == meeting.all_pairs
+    assert meeting.media_nodes == {survivor}
+    assert [person.peer for person in people] == seats
