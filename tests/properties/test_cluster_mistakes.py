@@ -70,6 +70,7 @@ def histories() -> None:
 
 
 def the_owner_is_killed_as_soon_as_it_has_another_successor() -> None:
+    """Lose the owner while its replica is on the way to the new successor, so that only the former successor has one."""
     for name in ("d", "e", "f", "g", "h"):
         stage = Moving(node_settings())
         alice = stage.connect()
@@ -77,14 +78,15 @@ def the_owner_is_killed_as_soon_as_it_has_another_successor() -> None:
         owner = stage.owner()
         copying = stage.nodes[owner].router.replica_sender
         before = copying.successor("room")
-        stage.start(name)
+        newcomer = stage.start(name)
         for _ in range(2000):
             if copying.successor("room") != before:
                 break
             stage.advance(0.0001)
+        stage.network.cut(stage.nodes[owner].member, newcomer.member)  # a kill alone lets the sent replica arrive
         stage.advance(0.002)
         stage.kill(owner)
-        stage.advance(0.5)
+        stage.advance(2.0)
         stage.next_at = next(each for each, node in stage.nodes.items() if node.runs)
         assert stage.connect(bearer=stage.token("alice")).resume(alice)["resumed"]
 
