@@ -1,4 +1,4 @@
-"""Settings and fixtures of all tests: hypothesis without time limits, Ctrl-C, logging, and a disk that can fail."""
+"""Settings and fixtures of all tests: Hypothesis with a seed and no time limits, Ctrl-C, logging, and a disk that can fail."""
 
 from __future__ import annotations
 
@@ -17,8 +17,11 @@ from hypothesis import HealthCheck, settings
 from harness.failing_disk import FailingDisk, build_failing_disk
 from palaver.observe.logs import _VERBOSE_LIBRARIES, LogHandler
 
-settings.register_profile("palaver", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("palaver")
+settings.register_profile(
+    "random", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow], derandomize=False
+)
+settings.register_profile("seeded", settings.get_profile("random"), derandomize=True, database=None)
+settings.load_profile("seeded")
 
 # A shell without job control starts background processes with SIGINT ignored, and their children inherit this setting. Then
 # Ctrl-C would not end the commands that tests start.
@@ -41,6 +44,21 @@ def parse_without_collection(*arguments: Any, parse: Any = ast.parse, **options:
 
 
 ast.parse = parse_without_collection
+
+
+gc.set_threshold(
+    20_000
+)  # simulations allocate millions of objects, and the default of 700 makes them up to twice as slow
+
+
+@pytest.fixture(scope="module", autouse=True)
+def frozen_heap() -> None:
+    """Hide the modules, the collected tests and the remains of earlier tests from the garbage collector.
+
+    Otherwise each full collection traverses millions of objects, which takes seconds.
+    """
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)

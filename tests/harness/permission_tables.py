@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -46,6 +47,7 @@ class Rule(NamedTuple):
         return any(all(has_grant(name, role, grants) for name in names(each)) for each in self.needs)
 
 
+@cache
 def rules() -> dict[str, Rule]:
     """Return the rule for each request, such as "createProducer of data"."""
     return {

@@ -57,9 +57,14 @@ def test_every_list_in_pages_is_tried() -> None:
     assert {each.id for each in Operator(1).operations if is_paged(each)} == PAGES.keys()
 
 
+@pytest.fixture(scope="module")
+def few_and_many() -> tuple[Operator, Operator]:
+    return Operator(12), Operator(240)
+
+
 @pytest.mark.parametrize(("id", "query"), [(id, query) for id, queries in PAGES.items() for query in queries])
-def test_a_page_costs_what_is_on_it(id: str, query: dict[str, Any]) -> None:
-    few, many = (Operator(size) for size in (12, 240))
+def test_a_page_costs_what_is_on_it(id: str, query: dict[str, Any], few_and_many: tuple[Operator, Operator]) -> None:
+    few, many = few_and_many
     assert count_instructions(lambda: many.page(id, limit=5, **query)) < 1.2 * count_instructions(
         lambda: few.page(id, limit=5, **query)
     )

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from harness.crowd import EventIgnoringClient
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.settings import LimitSettings
@@ -138,6 +139,7 @@ def test_what_many_are_told_counts_as_one_more_for_every_four_hundred_of_them(me
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     client = stage.enter("alice")
     client.call("createProducer", id="cam", transport="t", kind="video", source="camera")
+    stage.client = EventIgnoringClient
     for number in range(900):
         stage.enter(f"guest{number}")
         stage.advance(1)
