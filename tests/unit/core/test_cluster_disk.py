@@ -30,7 +30,10 @@ def node(seed=None, keys=None, state=None):
     return driver
 
 def known_after_a_kill(keys, number):
-    copy = shutil.copytree(here / "b", disk / f"copy-{number}")
+    try:
+        copy = shutil.copytree(here / "b", disk / f"copy-{number}")
+    except shutil.Error:  # the node has renamed a file during the copy
+        return None
     alone = node(None, keys, copy)
     known = {member.node_id for member in alone.members()}
     alone.close()
