@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,23 +14,19 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from playwright.async_api import Page, expect
+from playwright.async_api import expect
 
 from harness.browser import DEADLINE
 from harness.coturn import free_port
 from harness.manual import GATEWAY, ROOT, code_blocks
-from harness.meeting_page import Meeting
+from harness.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
 from harness.npm import needs_npm, repository, run
 from palaver.server import read_token
 
 pytestmark = needs_npm
 
 SIDE_PORT, PORT = "http://127.0.0.1:7881", "8000"
-BOTH_PLAY = """() => {
-    const videos = (root) => [...root.querySelectorAll("*")].flatMap((one) =>
-        one.shadowRoot ? videos(one.shadowRoot) : one.localName === "video" ? [one] : []);
-    return videos(document).filter((one) => one.videoWidth && one.currentTime).length === 2;
-}"""
+VITE = ROOT / "tests/harness/vite"
 ANY_PORTS = "--port 0 --http-port 0 --gossip-port 0 --state-dir state --json"
 
 
@@ -86,32 +83,30 @@ def calls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Calls]:
             yield calls._replace(url=app.stdout.readline().strip())
 
 
+def with_locked_versions(commands: str) -> str:
+    """Return the guide's commands for npm, changed to install the locked release of each major version that they name."""
+    packages = json.loads((VITE / "package-lock.json").read_text())["packages"]
+    for name, major in packages[""]["dependencies"].items():
+        assert f" {name}@{major} " in commands
+        commands = commands.replace(f" {name}@{major} ", f" {name}@{packages[f'node_modules/{name}']['version']} ")
+    return commands.replace("npm install", f"cp {shlex.quote(str(VITE))}/package*.json . && npm install")
+
+
 def build(calls: Calls, code: str) -> None:
     """Build a component of the guide for `/react/`."""
     install, vite = shown("In React", "sh")
     if not (calls.folder / "app").exists():
-        run("bash", "-ec", install, cwd=calls.folder)
+        run("bash", "-ec", with_locked_versions(install), cwd=calls.folder)
     calls.write("app/index.html", *shown("In React", "html"))
     calls.write("app/call.jsx", code)
     run("bash", "-ec", vite, cwd=calls.folder / "app")
-
-
-async def two(meeting: Meeting, url: str, *names: str) -> list[Page]:
-    """Return the pages of two people, by default Anna and Ben, who see each other."""
-    pages = [(await meeting.open(url)).page for _ in range(2)]
-    for page, name in zip(pages, names or ("anna", "ben"), strict=True):
-        await page.get_by_label("Your name").fill(name)
-        await page.get_by_role("button", name="Join").click()
-    for page in pages:
-        await page.wait_for_function(BOTH_PLAY, timeout=DEADLINE * 1000)
-    return pages
 
 
 async def test_two_people_see_and_write_to_each_other_without_a_framework(meeting: Meeting, calls: Calls) -> None:
     run("bash", "-ec", *shown("Without a framework", "sh"), cwd=calls.folder)
     calls.write("page/index.html", *shown("Without a framework", "html"))
     calls.write("page/app.js", *shown("Without a framework", "js"))
-    anna, ben = await two(meeting, calls.url)
+    anna, ben = await join_as_two_people(meeting, calls.url)
     await anna.get_by_label("Message").fill("Hello, Ben")
     await anna.get_by_role("button", name="Send").click()
     await expect(ben.locator("#talk")).to_contain_text("anna: Hello, Ben")
@@ -120,7 +115,7 @@ async def test_two_people_see_and_write_to_each_other_without_a_framework(meetin
 async def test_two_people_with_the_same_name_stay_in_the_call(meeting: Meeting, calls: Calls) -> None:
     calls.write("page/call.html", *shown("An embedded call", "html"))
     keys = {"app": (calls.folder / "secret").read_text()}
-    for page in await two(meeting, f"{calls.url}/call.html", "anna", "anna"):
+    for page in await join_as_two_people(meeting, f"{calls.url}/call.html", "anna", "anna"):
         call = page.locator("palaver-call")
         own = await call.evaluate("call => call.client.you.identity")
         url = await call.get_attribute("token-url")
@@ -130,7 +125,7 @@ async def test_two_people_with_the_same_name_stay_in_the_call(meeting: Meeting, 
 
 async def test_the_component_of_react_is_a_whole_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("In React", "jsx"))
-    anna, ben = await two(meeting, f"{calls.url}/react/")
+    anna, ben = await join_as_two_people(meeting, f"{calls.url}/react/")
     await anna.get_by_role("button", name="Leave").click()
     await expect(ben.locator("palaver-tile", has_text="anna")).to_have_count(0)
 
@@ -161,7 +156,7 @@ async def test_a_look_of_your_own_has_names_and_shows_who_is_muted(
     (code,) = shown("A look of your own", "jsx")
     assert len(code.splitlines()) <= 20
     build(calls, code)
-    anna, ben = await two(meeting, f"{calls.url}/react/")
+    anna, ben = await join_as_two_people(meeting, f"{calls.url}/react/")
     theirs = ben.locator("palaver-tile", has_text="anna")
     await expect(theirs.get_by_text("muted")).to_be_hidden()
     await anna.get_by_role("button", name="Mute").click()
@@ -210,7 +205,7 @@ async def test_a_newer_token_for_the_same_person_leaves_the_call_in_react_as_it_
 
 async def test_one_element_is_a_call_with_names_and_buttons(meeting: Meeting, calls: Calls) -> None:
     calls.write("page/call.html", *shown("An embedded call", "html"))
-    anna, ben = await two(meeting, f"{calls.url}/call.html")
+    anna, ben = await join_as_two_people(meeting, f"{calls.url}/call.html")
     theirs = ben.locator("palaver-tile", has_text="anna")
     microphone = anna.get_by_role("button", name="Microphone")
     await expect(microphone).to_have_attribute("aria-pressed", "true")

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import pytest
 from playwright.async_api import Browser, Page
 
-from harness.browser import SMALL_CAMERA, BrowserClient, Participant, WebSocketProxy, join_link, participant
+from harness.browser import DEADLINE, SMALL_CAMERA, BrowserClient, Participant, WebSocketProxy, join_link, participant
 from harness.media import LOOPBACK
 from harness.node import RunningNode, running_node
 from palaver.client import Client as PythonClient
@@ -25,6 +25,11 @@ PUT_ELEMENT = """async (attributes) => {
     const call = document.createElement("palaver-call");
     for (const [name, value] of Object.entries(attributes)) call.setAttribute(name, value);
     document.body.replaceChildren(call);
+}"""
+BOTH_PLAY = """() => {
+    const videos = (root) => [...root.querySelectorAll("*")].flatMap((one) =>
+        one.shadowRoot ? videos(one.shadowRoot) : one.localName === "video" ? [one] : []);
+    return videos(document).filter((one) => one.videoWidth && one.currentTime).length === 2;
 }"""
 T = TypeVar("T")
 
@@ -111,3 +116,14 @@ class Meeting:
         page = await self.page(scripts=scripts)
         await page.evaluate(PUT_ELEMENT, {"url": (await self.node()).url, **attributes})
         return page
+
+
+async def join_as_two_people(meeting: Meeting, url: str, *names: str) -> list[Page]:
+    """Return the pages of two people, by default Anna and Ben, who see each other."""
+    pages = [(await meeting.open(url)).page for _ in range(2)]
+    for page, name in zip(pages, names or ("anna", "ben"), strict=True):
+        await page.get_by_label("Your name").fill(name)
+        await page.get_by_role("button", name="Join").click()
+    for page in pages:
+        await page.wait_for_function(BOTH_PLAY, timeout=DEADLINE * 1000)
+    return pages

@@ -22,9 +22,9 @@ def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, Callable[[], a
     return {"loop": uvloop.new_event_loop if is_marked else asyncio.new_event_loop}
 
 
-@pytest.fixture(scope="module", params=["installed", "newest"])
+@pytest.fixture(scope="module", params=["installed", pytest.param("newest", marks=pytest.mark.newest)])
 def programs(request: pytest.FixtureRequest) -> Iterator[str]:
-    """Runs tests with the programs of others that this machine has, and again with the newest ones of `make newest`."""
+    """Run a test with the installed servers and proxies, and in `make test-newest` with their newest releases."""
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "newest":
             if not NEWEST.exists():

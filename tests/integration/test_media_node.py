@@ -192,7 +192,7 @@ async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | N
 
 async def test_a_client_connects_before_the_node_has_media_to_offer() -> None:
     if media.ENGINE == "aiortc":
-        pytest.skip("it has no data channels")
+        pytest.skip("the media node on aiortc has no data channels")
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await answer_offer(node, bob)
         await wait_until_connected(bob.receiving)
@@ -289,7 +289,7 @@ async def test_a_client_that_hangs_up_closes_its_transport() -> None:
 
 async def test_the_node_hears_who_speaks() -> None:
     if media.ENGINE == "aiortc":
-        pytest.skip("its clients say so themselves")
+        pytest.skip("the media node on aiortc does not detect speakers")
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         await alice.publish(microphone=TestTone())
@@ -301,7 +301,7 @@ async def test_the_node_hears_who_speaks() -> None:
 
 async def test_messages_go_through_data_channels_in_both_directions() -> None:
     if media.ENGINE == "aiortc":
-        pytest.skip("it has none")
+        pytest.skip("the media node on aiortc has no data channels")
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         sent = alice.sending.createDataChannel("notes")
@@ -328,7 +328,7 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
 
 async def test_a_file_reaches_a_slow_reader_completely() -> None:
     if media.ENGINE == "aiortc":
-        pytest.skip("it has no data channels")
+        pytest.skip("the media node on aiortc has no data channels")
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         sent = alice.sending.createDataChannel("file")

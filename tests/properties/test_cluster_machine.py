@@ -15,6 +15,7 @@ import pytest
 
 from harness.nodes import Cluster, ConnectionBroken, WaitingClient
 from harness.plane import Client, Refusal, Stage
+from harness.suites import seeds
 from palaver.rooms.rights import RANK
 from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane
@@ -334,7 +335,7 @@ def history(seed: int, steps: int = STEPS) -> Counter[str]:
     return machine.seen
 
 
-@pytest.mark.parametrize("part", range(5))
+@pytest.mark.parametrize("part", seeds(5, quick=2))
 def test_nobody_notices_more_than_a_lost_socket(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 5):

@@ -12,6 +12,7 @@ import pytest
 
 from harness.nodes import MediaCluster, WaitingClient
 from harness.simulated_calls import SimulatedMeeting
+from harness.suites import seeds
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
 NAMES = ("a", "b", "c", "d")
@@ -90,7 +91,7 @@ class History:
         router.set_capacity(1, 1000)
 
 
-@pytest.mark.parametrize("part", range(4))
+@pytest.mark.parametrize("part", seeds(4, quick=1))
 def test_everybody_sees_everybody_again(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 4):

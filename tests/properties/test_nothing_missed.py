@@ -125,7 +125,12 @@ def test_a_heartbeat_during_a_takeover_acknowledges_no_missed_message(seed: int)
 
 
 @pytest.mark.parametrize(
-    ("fault", "seed"), [(fault, seed) for fault, often in FAULTS.items() for seed in range(3 * often)]
+    ("fault", "seed"),
+    [
+        pytest.param(fault, seed, marks=pytest.mark.slow if seed >= often else ())
+        for fault, often in FAULTS.items()
+        for seed in range(3 * often)
+    ],
 )
 def test_nobody_misses_a_message_or_loses_a_seat(fault: Fault, seed: int) -> None:
     """Each fault, and any other one after it."""

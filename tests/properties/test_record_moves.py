@@ -11,6 +11,7 @@ import pytest
 from harness.nodes import ClusterClient
 from harness.plane import Refusal
 from harness.replayed_room import ReplayedRoom
+from harness.suites import seeds
 from harness.webhook_cluster import WebhookCluster
 from palaver.signaling.administration import OPERATOR
 
@@ -93,7 +94,7 @@ class Moving:
                 self.cluster.send(name)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", seeds(30, quick=8))
 def test_whatever_happens_to_its_nodes_the_events_lead_to_the_room(seed: int) -> None:
     moving = Moving(seed)
     moving.run()

@@ -1,4 +1,4 @@
-"""Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for `make test` (`make test-pipecat`)."""
+"""Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for CI (`make test-pipecat`)."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
     make upgrade-test                       # from release 0.1
     make upgrade-test FROM=HEAD~50
 
-The test is not part of `make test`, because building the earlier release takes minutes.
+The test is not part of `make test-all`, because building the earlier release takes minutes.
 """
 
 from __future__ import annotations

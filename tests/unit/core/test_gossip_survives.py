@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness.suites import seeds
 from palaver.core import simulate
 
 
@@ -19,7 +20,7 @@ def survived(title: str, nodes: int, seconds: float, faults: str, quality: str =
 
 
 @pytest.mark.parametrize("seconds", [10, 300, 3_600])
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
 def test_a_partition_heals_without_an_operator(seconds: int, seed: int) -> None:
     faults = f"[[faults]]\nkind = 'partition'\nat = 5\nnodes = '50%'\nuntil = {5 + seconds}\n"
     found = survived("partition", 20, 5 + seconds + 120, faults, seed=seed)
@@ -36,7 +37,7 @@ def test_a_wall_clock_that_jumps_by_an_hour_is_no_fault(hours: int) -> None:
 
 
 @pytest.mark.parametrize(("inbound", "outbound"), [(1.0, 0.0), (0.0, 1.0)])
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
 def test_a_link_that_works_one_way_costs_nobody_else_their_membership(
     inbound: float, outbound: float, seed: int
 ) -> None:
@@ -50,7 +51,7 @@ def test_a_link_that_works_one_way_costs_nobody_else_their_membership(
     assert found["one_view"] < 90
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
 def test_a_third_of_all_datagrams_lost_the_rest_out_of_order_and_doubled_kills_nobody(seed: int) -> None:
     quality = "quality = { delay = 0.001, jitter = 0.05, loss = 0.02, duplicate = 0.1 }"
     faults = "[[faults]]\nkind = 'weather'\nat = 5\nloss = 0.3\nduplicate = 0.3\nuntil = 125\n"

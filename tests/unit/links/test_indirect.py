@@ -9,6 +9,7 @@ import pytest
 
 from harness.links import LinkContractTests, RecordingListener, numbered_messages
 from harness.memory_links import MemoryNetwork
+from harness.suites import seeds
 from harness.virtual_time import VirtualTime
 from palaver.links.indirect import SEARCH_SECONDS, IndirectLinks
 from palaver.links.port import SILENCE_SECONDS, Links, NodeIncarnation
@@ -123,7 +124,7 @@ class Strict(RecordingListener):
             self.next[member][1] += 1
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", seeds(10, quick=3))
 def test_whatever_breaks_no_link_has_a_gap_and_all_are_back_afterwards(seed: int) -> None:
     time, chance = VirtualTime(), random.Random(seed)
     network = MemoryNetwork(time.later, chance)

@@ -114,10 +114,7 @@ def test_whoever_was_refused_one_room_does_not_depend_on_its_node_in_another() -
     assert client.call("roomInfo")["room"]["id"] == room
 
 
-@pytest.mark.xfail(
-    strict=True,
-    reason="EventLogTail does not know whom the events were for that it has dropped, so that who missed none has to resume",
-)
+@pytest.mark.xfail(strict=True, reason="EventLogTail does not know the receivers of dropped events")
 def test_who_speaks_more_than_they_hear_keeps_the_socket() -> None:
     takeover = Takeover("killed")
     one, guest = takeover.away[0], takeover.at_owner
