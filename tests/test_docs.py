@@ -20,7 +20,10 @@ from palaver.settings import read
 from palaver.settings.describe import all_settings
 
 ROOT = Path(__file__).parent.parent
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [
+    *(ROOT / f"{name}.md" for name in ("README", "CONTRIBUTING", "SECURITY")),
+    *sorted((ROOT / "docs").rglob("*.md")),
+]
 GROUPS = {each.group for each in all_settings()}
 SETTINGS = {each.path for each in all_settings()}
 OTHERS = {

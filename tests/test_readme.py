@@ -1,6 +1,6 @@
-"""What README shows of the native core works as printed, and every link of the docs leads somewhere.
+"""The README's program for the native core, its figures, and the links of all pages.
 
-The client that README shows: tests/integration/test_client_readme.py.
+integration/test_readme_commands.py runs the README's commands, and browser/test_readme_page.py its web page.
 """
 
 from __future__ import annotations
@@ -17,19 +17,47 @@ from harness.manual import code_blocks
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()
-PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 
 
 def test_the_two_commands_stand_first() -> None:
-    head = README.split("\n\n")[1]
+    head = README.split("\n## ")[0]
     assert "make run" in head
     assert "make test" in head
 
 
 def test_two_tables_converge_as_shown() -> None:
-    (block,) = code_blocks("README.md", "python", "The native core alone")
+    (block,) = code_blocks("README.md", "python", "Import the native core")
     run = subprocess.run([sys.executable, "-c", block], capture_output=True, text=True, check=True)
     assert "3 members" in run.stdout
+
+
+def test_each_code_block_has_a_test() -> None:
+    """A new block needs a test in one of the three files, and then a row here."""
+    blocks = [
+        (section.partition("\n")[0], language)
+        for section in README.split("\n## ")
+        for language in re.findall(r"^```(\w+)$", section, re.MULTILINE)
+    ]
+    assert blocks == [
+        ("# Palaver", "sh"),
+        ("Kill a node during a call", "sh"),
+        ("Deploy a node", "sh"),
+        ("Put a call into a web page", "html"),
+        ("Import the native core", "python"),
+        ("Run the benchmarks", "sh"),
+    ]
+    assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
+
+
+def test_the_headline_figures_are_those_of_the_page_of_benchmarks() -> None:
+    measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
+    rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
+    sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
+    assert len(rows) == 5
+    for anchor, figures in rows:
+        for number in re.findall(r"\d[\d.,]*\d|\d", figures):
+            assert re.search(rf"(?<![\d.]){re.escape(number)}(?![\d.])", sections[anchor]), (anchor, number)
 
 
 def prose(page: Path) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from matplotlib.image import imread
+
+from harness.readme import WITHOUT_BUILDS, commands, terminal
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "benches" / "program.py"
@@ -18,17 +19,12 @@ FIGURES = ("relay", "relay", "join", "fan-out", "merge", "signature", "media")
 
 
 def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) -> None:
-    program = (sys.executable, ROOT / "benches" / "headline.py", "--quick")
-    options = ("--folder", tmp_path, "--callers", CALLERS)
-    # pytest-benchmark measures nothing in what it takes for a worker of pytest-xdist.
-    environ = {name: value for name, value in os.environ.items() if name != "PYTEST_XDIST_WORKER"}
-    done = subprocess.run(
-        (sys.executable, PROGRAM, "bench", *program, *options), capture_output=True, text=True, env=environ
-    )
-    assert done.returncode == 0, done.stderr
+    (make_bench,) = commands("Run the benchmarks")
+    with terminal(tmp_path / "state") as shell:
+        output = shell.run(f"{make_bench} {WITHOUT_BUILDS} ARGS='--quick --folder {tmp_path} --callers {CALLERS}'")
     text = (tmp_path / "report.md").read_text("utf-8")
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][2:]
-    assert [row[0].split()[0] for row in rows] == list(FIGURES), done.stderr
+    assert [row[0].split()[0] for row in rows] == list(FIGURES), output
     for row in rows:
         ours, baseline, ratio = (float(cell.split()[0]) for cell in row[1:4])
         assert ours > 0

@@ -48,12 +48,13 @@ RUNS: dict[str, tuple[list[type[MediaStreamTrack]], Callable[[RunningNode, Clien
 """Heading → what bob sends, what happens after the program's first line, and what it prints."""
 
 ROBOT, DRIVER = code_blocks(PAGE, "python", "One driver at a time")
+(WHOLE_CALL,) = code_blocks(PAGE, "python", "A whole call")
 PORTER, _ = code_blocks(PAGE, "python", "Bots")
 
 
 def test_every_program_is_run() -> None:
     run = [program(heading) for heading in RUNS]
-    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER])
+    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL])
 
 
 def program(heading: str) -> str:
@@ -126,3 +127,21 @@ async def test_the_recorder_in_python_keeps_what_the_others_send(tmp_path: Path)
             _, wrong = await process.communicate()
     assert (process.returncode, wrong.decode()) == (0, "")
     assert {path.name for path in (tmp_path / "monday").iterdir()} == {"bob.webm", "recording.json"}
+
+
+async def test_the_whole_call_prints_events_publishes_and_receives(tmp_path: Path) -> None:
+    async with (
+        running_node() as node,
+        run_example(WHOLE_CALL, node.token("ada"), folder=tmp_path, places={GATEWAY: node.url}) as process,
+    ):
+        await wait_for_line("here:", process)
+        async with connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob:
+            room = await bob.join("garden")
+            await bob.publish(TestTone())
+            while not room.producers:
+                await anext(bob.events())
+            picture = await bob.subscribe(next(iter(room.producers)))
+            await picture.track.recv()
+            await wait_for_line("first frame", process)
+        process.send_signal(signal.SIGINT)
+        assert await process.wait() == 0

@@ -1,0 +1,42 @@
+"""The README's call in a web page, with the nodes that the README's commands start."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+from harness.browser import join_link
+from harness.manual import GATEWAY, code_blocks
+from harness.meeting_page import Meeting, join_as_two_people, wait_for_mutual_video
+from harness.readme import WITHOUT_BUILDS, commands, terminal
+
+MAKE_RUN = f"{commands()[0]} {WITHOUT_BUILDS}"
+
+
+async def test_two_guests_see_each_other_on_the_page_of_two_lines(meeting: Meeting, tmp_path: Path) -> None:
+    (html,) = code_blocks("README.md", "html")
+    with terminal(tmp_path / "state") as node_terminal, terminal(tmp_path / "state", tmp_path) as server_terminal:
+        node = node_terminal.start_dev_node(MAKE_RUN)
+        for shown, actual in {GATEWAY: "gateway", "http://127.0.0.1:7881": "http", "CODE": "code"}.items():
+            html = html.replace(shown, node[actual])
+        (tmp_path / "index.html").write_text(html)
+        server_terminal.enter(f"{sys.executable} -u -m http.server --bind 127.0.0.1 0")
+        (port,) = re.findall(r"port (\d+)", server_terminal.read_until("Serving"))
+        await join_as_two_people(meeting, f"http://localhost:{port}/")
+
+
+async def test_the_meeting_pages_keep_their_call_when_the_second_node_is_killed(
+    meeting: Meeting, tmp_path: Path
+) -> None:
+    join, _, kill = commands("Kill a node during a call")
+    with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
+        first = first_terminal.start_dev_node(MAKE_RUN)
+        second = second_terminal.start_dev_node(join.replace("127.0.0.1:7882", first["gossip"]))
+        people = [
+            await meeting.open(join_link(node["http"], node[name], "demo", "node", True), name)
+            for name, node in (("alice", second), ("bob", first))
+        ]
+        await wait_for_mutual_video(*people)
+        second_terminal.run(f"{kill}; wait $! || true")
+        await wait_for_mutual_video(*people)

@@ -1,0 +1,58 @@
+"""The commands of the README. test_benchmark_report.py runs `make bench`."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from pathlib import Path
+
+from harness.media import LOOPBACK, eventually
+from harness.readme import WITHOUT_BUILDS, commands, terminal
+from harness.video_measurements import send_video
+from palaver.client import connect
+from palaver.server import make_token
+
+MAKE_RUN, MAKE_TEST = (f"{command} {WITHOUT_BUILDS}" for command in commands())
+
+
+async def test_a_call_with_native_media_continues_when_one_of_two_nodes_is_killed(tmp_path: Path) -> None:
+    join, list_rooms, kill = commands("Kill a node during a call")
+    with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
+        first = first_terminal.start_dev_node(MAKE_RUN)
+        second = second_terminal.start_dev_node(join.replace("127.0.0.1:7882", first["gossip"]))
+        async with (
+            connect(second["gateway"], second["alice"], addresses=LOOPBACK) as alice,
+            connect(first["gateway"], first["bob"], addresses=LOOPBACK) as bob,
+        ):
+            await alice.join("demo")
+            await bob.join("demo")
+            videos = [await send_video(alice, bob), await send_video(bob, alice)]
+            second_terminal.run("grep --quiet media/_engine /proc/$!/maps")  # the node has loaded the native engine
+            assert re.search(r"^demo +\S+ +\S+ +2 ", await asyncio.to_thread(second_terminal.run, list_rooms), re.M)
+            seat = alice.room.you.id
+
+            await asyncio.to_thread(second_terminal.run, kill)
+            await eventually(lambda: alice.state == "joined" and alice.url == first["gateway"], "alice has moved")
+            for video in videos:
+                await video.wait_for_frames(30)
+            assert alice.room.you.id == seat
+            assert seat in bob.room.peers
+
+
+async def test_the_deployed_node_admits_a_token_of_the_exported_key(tmp_path: Path) -> None:
+    *preparations, serve = commands("Deploy a node")
+    with terminal(tmp_path / "state", tmp_path) as shell:
+        for command in preparations:
+            shell.run(command)
+        secret = shell.run("printenv PALAVER_AUTH__KEYS__prod").split()[0]
+        shell.enter(serve)
+        (url,) = re.findall(r"ws://[\w.:]+/v1", shell.read_until("ws://"))
+        async with connect(url, make_token("prod", secret, "ada", room="garden")) as ada:
+            assert (await ada.join("garden")).you.identity == "ada"
+
+
+def test_make_test_runs_only_the_tests_that_args_names(tmp_path: Path) -> None:
+    with terminal(tmp_path) as shell:
+        output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_the_two_commands_stand_first")
+    assert re.findall(r"\d+ passed", output) == ["1 passed"]
+    assert "cargo" not in output
