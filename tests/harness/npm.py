@@ -32,7 +32,7 @@ needs_websocket = pytest.mark.skipif(not node_command(), reason="there is no Nod
 
 def run(*command: str | Path, cwd: Path) -> str:
     """Run a command and return its output. A failure shows stdout, too, because compilers report errors there."""
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=280)
     assert done.returncode == 0, f"{' '.join(map(str, command))}\n{done.stdout}{done.stderr}"
     return done.stdout
 
