@@ -27,6 +27,12 @@ COUNTED = """{
     };
 }"""
 """Keeps what the page asked the browser for."""
+SLOW_DEVICES = """{
+    const ask = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
+    const opened = new Promise((done) => globalThis.finishOpening = done);
+    navigator.mediaDevices.getUserMedia = (what) => opened.then(() => ask(what));
+}"""
+"""Script that keeps requests for devices pending until the test calls `finishOpening`."""
 # Chromium's microphone beeps for a moment twice a second.
 MEASURES = """async () => {
     const { shadowRoot } = document.querySelector("palaver-call");
@@ -81,6 +87,18 @@ async def test_the_call_begins_with_what_the_preview_has_open(meeting: Meeting) 
     await page.get_by_role("button", name="Leave").click()
     await expect(page.get_by_role("button", name="Camera off")).to_be_visible()
     await expect(page.get_by_role("button", name="Microphone")).to_have_attribute("aria-pressed", "true")
+
+
+async def test_a_microphone_that_is_chosen_while_the_preview_opens_is_used(meeting: Meeting) -> None:
+    node = await meeting.node()
+    page = await meeting.page_with_element([SLOW_DEVICES], token=node.token("anna", room=ROOM), preview="")
+    microphones = page.get_by_role("combobox", name="Microphone")
+    other = str(await microphones.locator("option").last.get_attribute("value"))
+    await microphones.select_option(other)
+    await page.evaluate("finishOpening()")
+    await page.evaluate(MEASURES)
+    microphone = 'document.querySelector("palaver-call").devices.tracks.microphone'
+    assert await page.evaluate(f"{microphone}.getSettings().deviceId") == other
 
 
 async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(meeting: Meeting) -> None:

@@ -1,24 +1,25 @@
 import{Emitter as p}from"./palaver-emitter.js";import{PalaverError as d}from"./palaver-errors.js";import{canChooseSpeaker as l,
-chooseSpeaker as c}from"./palaver-playback.js";import{allowUpgrade as u,CAMERA_CONSTRAINTS as f}from"./palaver-simulcast.js";
+chooseSpeaker as c}from"./palaver-playback.js";import{allowUpgrade as f,CAMERA_CONSTRAINTS as u}from"./palaver-simulcast.js";
 import{store as v,load as g}from"./palaver-storage.js";export const DEVICES=["microphone","camera"],DEVICE_KINDS=[...DEVICES,
 "speaker"];const k={microphone:"audioinput",camera:"videoinput",speaker:"audiooutput"},h="palaver.devices";export class Devices extends p{tracks={};chosen=w();options={
-microphone:[],camera:[],speaker:[]};wanted=new Set(DEVICES);nameOf=(t,e)=>`${t} ${e}`;#t=Promise.resolve();#e=()=>{this.
+microphone:[],camera:[],speaker:[]};wanted=new Set(DEVICES);nameOf=(e,s)=>`${e} ${s}`;#t=Promise.resolve();#e=()=>{this.
 list()};watch(){this.chosen.speaker&&c(this.chosen.speaker),globalThis.navigator?.mediaDevices?.addEventListener?.("devi\
-cechange",this.#e);const t=this.on("change",this.#e);return this.#e(),()=>{navigator.mediaDevices?.removeEventListener?.(
-"devicechange",this.#e),t()}}async list(){const t=await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(()=>[])??
-[],e=s=>{const i=s!=="speaker"&&this.tracks[s]?.getSettings().deviceId||this.chosen[s];return t.filter(r=>r.kind===k[s]&&
-r.deviceId).map(({deviceId:r,label:m},n)=>({id:r,label:m||this.nameOf(s,n+1),isChosen:i?r===i:n===0}))},o=l()?e("speaker"):
-[];return this.options={microphone:e("microphone"),camera:e("camera"),speaker:o},this.emit("options",this.options),this.
-options}choose(t,e){this.chosen[t]=e,v(h,JSON.stringify(this.chosen)),t==="speaker"?c(e):this.emit("chosen",{source:t}),
-this.#e()}open(t){for(const e of t)this.wanted.add(e);return this.#t=this.#t.then(()=>this.#s(t.filter(e=>!this.tracks[e])))}close(t=DEVICES){
-for(const e of t)this.wanted.delete(e),this.tracks[e]?.stop(),delete this.tracks[e];this.emit("change",{})}async#s(t){if(t.
-length===0)return;const e=i=>this.#i(i).then(()=>[],a=>i.map(r=>({source:r,error:a})));let o=await e(t);o.length>1&&(o=[
-...await e(["microphone"]),...await e(["camera"])]);const s=o.map(({source:i})=>i);for(const i of s)this.wanted.delete(i);
-this.emit("change",{}),o[0]&&this.emit("problem",{error:o[0].error,missing:s})}async#i(t){const e=s=>{const i=a=>s[a]&&{
-deviceId:{exact:s[a]}};return mediaDevices().getUserMedia({audio:t.includes("microphone")&&{...i("microphone")},video:t.
-includes("camera")&&{...i("camera"),...f}})},o=await e(this.chosen).catch(s=>s.name==="OverconstrainedError"?e({}):Promise.
-reject(s));o.getVideoTracks().forEach(u);for(const s of o.getTracks()){const i=s.kind==="audio"?"microphone":"camera";this.
-wanted.has(i)?this.tracks[i]=s:s.stop(),s.onended=()=>this.#o(i,s)}}#o(t,e){this.tracks[t]===e&&(delete this.tracks[t],this.
-emit("change",{}),this.emit("lost",{source:t}))}}function w(){try{return{...JSON.parse(g(h))}}catch{return{}}}export function mediaDevices(){
-if(navigator.mediaDevices)return navigator.mediaDevices;throw new d("browsers give a camera only to pages from https:// \
-or localhost","unsupported")}
+cechange",this.#e);const e=this.on("change",this.#e);return this.#e(),()=>{navigator.mediaDevices?.removeEventListener?.(
+"devicechange",this.#e),e()}}async list(){const e=await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(()=>[])??
+[],s=o=>{const t=o!=="speaker"&&this.tracks[o]?.getSettings().deviceId||this.chosen[o];return e.filter(r=>r.kind===k[o]&&
+r.deviceId).map(({deviceId:r,label:m},n)=>({id:r,label:m||this.nameOf(o,n+1),isChosen:t?r===t:n===0}))},i=l()?s("speaker"):
+[];return this.options={microphone:s("microphone"),camera:s("camera"),speaker:i},this.emit("options",this.options),this.
+options}choose(e,s){this.chosen[e]=s,v(h,JSON.stringify(this.chosen)),e==="speaker"?c(s):this.emit("chosen",{source:e}),
+this.#e()}open(e){for(const s of e)this.wanted.add(s);return this.#t=this.#t.then(()=>this.#o(e.filter(s=>!this.tracks[s])))}close(e=DEVICES){
+for(const s of e)this.wanted.delete(s),this.tracks[s]?.stop(),delete this.tracks[s];this.emit("change",{})}async#o(e){if(e.
+length===0)return;const s=t=>this.#s(t).then(()=>[],a=>t.map(r=>({source:r,error:a})));let i=await s(e);i.length>1&&(i=[
+...await s(["microphone"]),...await s(["camera"])]);const o=i.map(({source:t})=>t);for(const t of o)this.wanted.delete(t);
+this.emit("change",{}),i[0]&&this.emit("problem",{error:i[0].error,missing:o})}async#s(e){const s=t=>{const a=r=>t[r]&&{
+deviceId:{exact:t[r]}};return mediaDevices().getUserMedia({audio:e.includes("microphone")&&{...a("microphone")},video:e.
+includes("camera")&&{...a("camera"),...u}})},i={...this.chosen},o=await s(i).catch(t=>t.name==="OverconstrainedError"?s(
+{}):Promise.reject(t));if(e.some(t=>i[t]!==this.chosen[t])){for(const t of o.getTracks())t.stop();return this.#s(e)}o.getVideoTracks().
+forEach(f);for(const t of o.getTracks()){const a=t.kind==="audio"?"microphone":"camera";this.wanted.has(a)?this.tracks[a]=
+t:t.stop(),t.onended=()=>this.#i(a,t)}}#i(e,s){this.tracks[e]===s&&(delete this.tracks[e],this.emit("change",{}),this.emit(
+"lost",{source:e}))}}function w(){try{return{...JSON.parse(g(h))}}catch{return{}}}export function mediaDevices(){if(navigator.
+mediaDevices)return navigator.mediaDevices;throw new d("browsers give a camera only to pages from https:// or localhost",
+"unsupported")}

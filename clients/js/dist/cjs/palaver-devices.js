@@ -86,7 +86,13 @@ class Devices extends palaver_emitter_js_1.Emitter {
                 video: sources.includes("camera") && { ...exact("camera"), ...palaver_simulcast_js_1.CAMERA_CONSTRAINTS },
             });
         };
-        const stream = await request(this.chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        const chosen = { ...this.chosen };
+        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        if (sources.some((source) => chosen[source] !== this.chosen[source])) {
+            for (const track of stream.getTracks())
+                track.stop();
+            return this.#getUserMedia(sources);
+        }
         stream.getVideoTracks().forEach(palaver_simulcast_js_1.allowUpgrade);
         for (const track of stream.getTracks()) {
             const source = track.kind === "audio" ? "microphone" : "camera";

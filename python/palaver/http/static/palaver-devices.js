@@ -96,8 +96,14 @@ export class Devices extends Emitter {
                 video: sources.includes("camera") && { ...exact("camera"), ...CAMERA_CONSTRAINTS },
             });
         };
+        const chosen = { ...this.chosen };
         // If a chosen device is not connected, use the default one. (Chromium ignores an `ideal` microphone, so the request is `exact`.)
-        const stream = await request(this.chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        if (sources.some((source) => chosen[source] !== this.chosen[source])) { // the user has chosen another device meanwhile
+            for (const track of stream.getTracks())
+                track.stop();
+            return this.#getUserMedia(sources);
+        }
         stream.getVideoTracks().forEach(allowUpgrade);
         for (const track of stream.getTracks()) {
             const source = track.kind === "audio" ? "microphone" : "camera";
