@@ -7,6 +7,7 @@ the function, so that `palaver --help` stays fast.
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 import traceback
 from collections.abc import Sequence
@@ -117,4 +118,8 @@ def _exit_with_error(error: Exception, message: str, code: int) -> None:
     if Verbosity.tracebacks:
         traceback.print_exception(error)
     print_error(f"palaver: {message}")
+    try:
+        print(end="", flush=True)
+    except OSError:  # Python would try again at its exit, and then print a traceback and exit with 120
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     sys.exit(code)

@@ -62,7 +62,9 @@ def test_without_its_dependencies_the_command_says_so() -> None:
     assert run.stderr.startswith("palaver: typer is not installed. ") and run.stderr.count("\n") == 1
 
 
-def test_what_the_system_refuses_is_a_sentence_too() -> None:
+@pytest.mark.parametrize("unbuffered", ["", "1"], ids=["buffered", "unbuffered"])
+def test_what_the_system_refuses_is_a_sentence_too(unbuffered: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
     with open("/dev/full", "w") as disk:
         command = [sys.executable, "-m", "palaver", "version"]
         run = subprocess.run(command, stdout=disk, stderr=subprocess.PIPE, text=True, check=False)
