@@ -45,10 +45,11 @@ def dev_settings(
     port, because the origins contain it. If default ports are in use, the gossip port changes, and with seeds also the others.
     With `lan`, the page is served with TLS at this machine's network address. Raises SettingsError, StartError.
     """
-    environ = environ or {}
+    environ, overrides = environ or {}, tuple(overrides)
+    has_host = "PALAVER_HTTP__HOST" in environ or any(override.path == "http.host" for override in overrides)
     base = Settings(
         node=NodeSettings(name="dev"),
-        http=HttpSettings(demo=True, host=lan_address() if lan else LOOPBACK),
+        http=HttpSettings(demo=True, host=lan_address() if lan and not has_host else LOOPBACK),
         auth=AuthSettings(weak_secrets=True),
         cluster=ClusterSettings(enabled=True),
         doors=DoorSettings(livekit=True, whip=True),
