@@ -78,8 +78,8 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 .test-python .test-rust)
 
 .PHONY: .test-python .test-rust
-.test-python: # more processes than cores, because many tests wait for other processes
-	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile
+.test-python:
+	@$(PYTEST_SUITE) quick --numprocesses 2 --dist loadfile -p no:benchmark
 .test-rust: # the output goes to a file, so that it does not mix with that of pytest
 	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)

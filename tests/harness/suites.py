@@ -17,12 +17,11 @@ QUICK = (
     "tests/unit",
     "tests/properties",
     "tests/compat",
-    # The suites and locks themselves, and the manual: its names, links and programs.
+    # The manual: its names, links and programs.
     "tests/test_capacity.py",
     "tests/test_docs.py",
     "tests/test_readme.py",
     "tests/test_reliability.py",
-    "tests/test_suites.py",
     "tests/integration/test_admin_docs.py",
     "tests/integration/test_agents.py::test_the_counter_of_the_manual_continues_after_its_worker_has_ended",
     "tests/integration/test_client_guide.py",
@@ -47,9 +46,14 @@ def suite_of(item: pytest.Item) -> str:
     return "quick" if is_quick(item.nodeid) and not item.get_closest_marker("slow") else "slow"
 
 
+def slow(*values: object) -> list[object]:
+    """Return values as parameters that belong to the slow suite."""
+    return [pytest.param(value, marks=pytest.mark.slow) for value in values]
+
+
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
     """Return `count` seeds as parameters of an expensive test. The first `quick` belong to the quick suite."""
-    return [pytest.param(first + index, marks=pytest.mark.slow if index >= quick else ()) for index in range(count)]
+    return [*range(first, first + quick), *slow(*range(first + quick, first + count))]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -118,7 +118,7 @@ def test_after_a_partition_a_job_has_one_agent_again() -> None:
     assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs.keys() == {job}
 
 
-@pytest.mark.parametrize("seed", seeds(40, quick=8))
+@pytest.mark.parametrize("seed", seeds(40, quick=4))
 def test_random_histories_end_with_one_agent_for_each_job(seed: int) -> None:
     office = Office("a", "b", "c", "d", workers=4, seed=seed)
     rng = office.rng

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).resolve().parent.parent
 CALLS = (
     "administration",
@@ -22,6 +24,7 @@ CALLS = (
 )
 
 
+@pytest.mark.slow  # repeats unit tests in a second pytest
 def test_clients_do_not_notice_that_their_room_is_at_another_node() -> None:
     plugin = ["-p", "harness.remote_owner_plugin", "-p", "no:cacheprovider"]
     files = [TESTS / f"unit/signaling/test_{each}.py" for each in CALLS]

@@ -335,7 +335,7 @@ def history(seed: int, steps: int = STEPS) -> Counter[str]:
     return machine.seen
 
 
-@pytest.mark.parametrize("part", seeds(5, quick=2))
+@pytest.mark.parametrize("part", seeds(5, quick=1))
 def test_nobody_notices_more_than_a_lost_socket(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 5):

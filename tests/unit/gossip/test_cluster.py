@@ -7,6 +7,7 @@ import time
 import pytest
 
 import palaver.cluster
+from harness.suites import slow
 from palaver.cluster import Cluster
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
 
@@ -52,7 +53,7 @@ def test_a_cluster_of_one_has_nobody_to_gossip_with() -> None:
     assert cluster_of(1)[0].gossip_round(now=0.0) == 0
 
 
-@pytest.mark.parametrize("step", [0.2, 0.5, 1.0, 3.0])
+@pytest.mark.parametrize("step", [0.2, *slow(0.5, 1.0), 3.0])
 def test_no_healthy_node_is_ever_called_unreachable(step: float) -> None:
     cluster, _ = cluster_of(12)
     for beat in range(60):

@@ -10,6 +10,7 @@ import pytest
 from harness.crowd import EventIgnoringClient
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
+from harness.suites import slow
 from palaver.settings import LimitSettings
 from palaver.signaling.admission import RATE_CLASSES, SHED_AFTER_MS
 from palaver.signaling.message import RateLimitTable
@@ -134,7 +135,7 @@ def test_a_request_that_goes_through_many_things_counts_as_several(large: str) -
     assert beats_until_refused(client)[0] == 46, "three more for sixty and some things"
 
 
-@pytest.mark.parametrize("method", ["sendMessage", "updatePeer", "pauseProducer"])
+@pytest.mark.parametrize("method", ["sendMessage", *slow("updatePeer", "pauseProducer")])
 def test_what_many_are_told_counts_as_one_more_for_every_four_hundred_of_them(method: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     client = stage.enter("alice")

@@ -184,8 +184,15 @@ def is_refused(what: str, refusal: Refusal | None) -> bool:
     )
 
 
-@pytest.mark.parametrize("token", TOKENS)
-@pytest.mark.parametrize("role", ROLES)
+@pytest.mark.parametrize(
+    ("role", "token"),
+    [
+        # The quick suite has every role and every grant, and the slow suite their other combinations.
+        pytest.param(role, token, marks=() if role == "participant" or token == "plain" else pytest.mark.slow)
+        for role in ROLES
+        for token in TOKENS
+    ],
+)
 def test_each_request_is_allowed_to_whom_the_page_says(role: str, token: str) -> None:
     stage, grants = (Stage(node_settings(limits=LIMITS, chaos=True, recording={"folder": "recordings"})), TOKENS[token])
     stage.enter("somebody", "elsewhere")
