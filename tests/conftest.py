@@ -46,9 +46,8 @@ def parse_without_collection(*arguments: Any, parse: Any = ast.parse, **options:
 ast.parse = parse_without_collection
 
 
-gc.set_threshold(
-    20_000
-)  # simulations allocate millions of objects, and the default of 700 makes them up to twice as slow
+# Simulations allocate millions of objects. With the default of 700, they spend much of their time in the garbage collector.
+gc.set_threshold(20_000)
 
 
 @pytest.fixture(scope="module", autouse=True)

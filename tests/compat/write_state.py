@@ -38,7 +38,7 @@ def _left(state: Path, to: Path) -> None:
 
 
 def node(folder: Path) -> dict[str, Any]:
-    """That of one node of a cluster that invites, with bans, a revocation, a prepared room, a guest invitation and events."""
+    """Write the state of a node with an authority, bans, a revocation, a prepared room, a guest invitation and events."""
     with TemporaryDirectory() as place, process_cluster(Path(place)) as cluster:
         state = Path(place) / "a" / "state"
         token = json.loads(palaver("token", "--state-dir", str(state), "--room", "demo", "--identity", "ada", "--json"))
