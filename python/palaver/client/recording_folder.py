@@ -7,6 +7,7 @@ can use a folder at once, during a replacement or a network partition; the index
 from __future__ import annotations
 
 import fcntl
+import heapq
 import os
 import re
 import shutil
@@ -165,8 +166,10 @@ class RecordingFolder:
         except (FileNotFoundError, msgspec.DecodeError):
             return
         own = [entry for entry, _ in self._open_files]
-        files = {entry.file: entry for entry in (*self.index.files, *stored.files, *own)}
-        self.index.files = [*files.values()]
+        own_names = {entry.file for entry in own}
+        others = {entry.file: entry for entry in (*self.index.files, *stored.files) if entry.file not in own_names}
+        # A replaced recorder can store its last file after this recorder has begun its first.
+        self.index.files = [*heapq.merge(others.values(), own, key=lambda entry: entry.start)]
         self.index.missing = [*dict.fromkeys((*stored.missing, *self.index.missing))]
 
     def _unused_path(self, stem: str) -> Path:
