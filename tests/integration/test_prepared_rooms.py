@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, poll_until, process_cluster
+from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
 from harness.command import palaver
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
 from harness.process import serving_process
@@ -31,6 +31,8 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
 
 async def test_a_room_that_was_prepared_outlives_every_node(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
+        # A node only counts the participants at nodes to which it has a link.
+        await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
         admin = Admin(a.http, ADMIN_TOKEN)
         late = time.time() + 3600
