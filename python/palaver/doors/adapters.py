@@ -68,15 +68,16 @@ class ProtocolAdapters:
 
             admin = AdminApiClient(administer)
             livekit = LiveKitAdapter(gateway, plane)
+            rooms = RoomService(admin, plane)
             services = {
-                "RoomService": RoomService(admin).methods,
+                "RoomService": rooms.methods,
                 "AgentDispatchService": AgentDispatchService(admin).methods,
             }
             tokens = AdminTokenVerifier(plane, admin)
             twirp = TwirpServer(tokens.verify, services)
             workers = AgentWorkerAdapter(gateway, plane, admin, create_agent_token)
             routes += [*livekit.routes(), *twirp.routes(), *workers.routes()]
-            self.operations += (*tokens.operations, *workers.operations)
+            self.operations += (*tokens.operations, *rooms.operations, *workers.operations)
         if settings.whip:
             whip = WhipAdapter(gateway, node, ask_node)
             routes += whip.routes()

@@ -222,6 +222,11 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "What happens to a join if the application does not answer: `refuse` rejects new participants, `admit` accepts "
         "them based on the token alone.",
     ] = "refuse"
+    can_update_own_metadata: Annotated[
+        bool,
+        "Value of the grant canUpdateOwnMetadata for tokens without it. Set it to false, as at LiveKit's server, if your "
+        "application trusts the names, metadata or attributes of participants.",
+    ] = True
 
 
 class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
@@ -427,6 +432,11 @@ class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     whip: Annotated[
         bool,
         "Let encoders such as OBS and FFmpeg publish at /whip, and players watch at /whep, on the gateway's port (RFC 9725).",
+    ] = False
+    check_origins: Annotated[
+        bool,
+        "Apply gateway.origins to LiveKit's protocol and server API, WHIP and WHEP, too. Otherwise any page that has a token "
+        "may use them, as at LiveKit's server.",
     ] = False
 
 

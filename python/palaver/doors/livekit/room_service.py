@@ -93,7 +93,10 @@ class AdminTokenVerifier:
 
     async def verify(self, token: str) -> Claims:
         """Return the claims of a token, with the current role of its holder. Raise ProtocolError or TwirpError."""
-        claims = self._verify(token)
+        return await self.with_current_role(self._verify(token))
+
+    async def with_current_role(self, claims: Claims) -> Claims:
+        """Return verified claims with the current role of their holder. Raise TwirpError."""
         room, identity = claims.grants.room, claims.identity
         if not (claims.grants.room_admin and room and identity):
             return claims
@@ -105,8 +108,10 @@ class AdminTokenVerifier:
 
 
 class RoomService:
-    def __init__(self, admin: AdminApiClient) -> None:
+    def __init__(self, admin: AdminApiClient, plane: SignalingPlane) -> None:
         self._call = admin.call
+        self.operations: tuple[Operation, ...] = ()
+        """Internal admin operations that other nodes call at the owner of a room."""
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
             "ListRooms": Method(api.ListRoomsRequest, self.list_rooms),
