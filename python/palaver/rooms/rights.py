@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import MAX_ATTRIBUTES, CallKind, Kind, Role, Source
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
@@ -171,6 +172,13 @@ class Grants(Struct, frozen=True, rename="camel"):
     def admits(self, room: str) -> bool:
         """Return whether the token allows joining this room. A token without a room name is valid for all rooms."""
         return self.room_join and self.room in ("", room)
+
+    def check_room(self, room: str) -> None:
+        """Raise ProtocolError forbidden, with the missing grant as `need`, unless the token allows joining this room."""
+        if not self.room_join:
+            raise ProtocolError("forbidden", "the token lacks the grant roomJoin", need="roomJoin")
+        if not self.admits(room):
+            raise ProtocolError("forbidden", "the token is for another room", need="room")
 
     def may_publish(self, source: Source) -> bool:
         if source == "data":

@@ -323,12 +323,15 @@ class SessionManager:
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
-        self._check_not_draining(request.room)
-        room = self.rooms.get(request.room)
-        claims = request.claims
+        self.check_capacity(request.claims, request.room)
+        if request.on_duplicate == "reject" and self._session_of(request.room, request.claims.identity) is not None:
+            raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
+
+    def check_capacity(self, claims: Claims, id: str) -> None:
+        """Raise ProtocolError node_draining, room_full or limit if the room or the node has no place for a token's holder."""
+        self._check_not_draining(id)
+        room = self.rooms.get(id)
         if room is not None and claims.identity in room.peer_of:
-            if request.on_duplicate == "reject":
-                raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
             return  # replaces a participant, so no limit applies
         if room is None:
             self._check_room_limit()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.types import IceServer, Name, Params, Result, Text, Token
 
@@ -35,7 +35,7 @@ class AuthResult(Result, omit_defaults=False):
 class ValidateToken(Params):
     token: Token | None = None
     room: Name | None = None
-    action: Literal["join", "publish", "subscribe", "publishData", "list", "admin", "diag", "chaos"] = "join"
+    action: Literal["join", "publish", "subscribe", "publishData", "list", "admin", "diag", "chaos", "enter"] = "join"
 
 
 class ValidateTokenResult(Result, omit_defaults=False):
@@ -43,6 +43,10 @@ class ValidateTokenResult(Result, omit_defaults=False):
     claims: dict[str, Any] | None
     would_allow: bool
     why: Annotated[str | None, Meta(description="Reason why the action is not allowed; null if it is.")]
+    reason: Annotated[str, Meta(description="For a refused `enter`: the reason of the join's error.")] | UnsetType = (
+        UNSET
+    )
+    message: Annotated[str, Meta(description="For a refused `enter`: the message of that error.")] | UnsetType = UNSET
 
 
 class RefreshToken(Params):

@@ -74,6 +74,8 @@ class AuthHandler:
     invitations: Invitations
     refetch_keys: RefetchKeys
     refused_joins: RefusedJoins
+    check_entry: Callable[[Claims, str], None] = lambda claims, room: None
+    """Function (claims, room) that raises the ProtocolError with which the state of a room would refuse a join."""
 
     def __post_init__(self) -> None:
         self.tokens = TokenStatistics(self.clock)
@@ -200,26 +202,29 @@ class AuthHandler:
                 claims = self._verify(params.token)
         except ProtocolError as error:
             own_json = _claims_json(own) if params.token is None else None
-            return ValidateTokenResult(False, own_json, False, error.reason)
+            return _refusal(params, error, own_json, is_valid=False)
         if claims.identity != own.identity:
             require_moderator(self._role(message.session, own, message.session.room_id or own.grants.room))
         try:
             self._check_action(message.session, claims, params)
         except ProtocolError as error:
-            need = error.extra.get("need", error.reason)
-            return ValidateTokenResult(True, _claims_json(claims), False, need)
+            return _refusal(params, error, _claims_json(claims), is_valid=True)
         return ValidateTokenResult(True, _claims_json(claims), True, None)
 
     def _check_action(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> None:
-        """Raise the ProtocolError with which the action named in `validateToken` would fail because of grants, role or a ban."""
+        """Raise the ProtocolError with which the action named in `validateToken` would fail."""
         action = params.action
         if action == "list":
             require_grant(claims, "roomList")
             return
         room = params.room or session.room_id or claims.grants.room
-        if not claims.grants.admits(room):
-            raise ProtocolError("forbidden", need="room" if claims.grants.room_join else "roomJoin")
+        claims.grants.check_room(room)
         self.check_bans(claims, room)
+        if action == "enter":
+            if room and not self.is_here(room):
+                raise QueryNeedsOwnerError(room)
+            self.check_entry(claims, room)
+            return
         if session.room_id != room:
             self.invitations.check(claims)
         role = self._role(session, claims, room)
@@ -320,6 +325,16 @@ class AuthHandler:
             "transports": limits.transports_per_peer,
             "mediaTransports": limits.media_transports_per_peer,
         }
+
+
+def _refusal(
+    params: ValidateToken, error: ProtocolError, claims: dict[str, Any] | None, *, is_valid: bool
+) -> ValidateTokenResult:
+    """Return the result of `validateToken` for an action that would fail with `error`."""
+    result = ValidateTokenResult(is_valid, claims, False, error.extra.get("need", error.reason))
+    if params.action == "enter":
+        result.reason, result.message = error.reason, str(error)
+    return result
 
 
 def _claims_json(claims: Claims) -> dict[str, Any]:

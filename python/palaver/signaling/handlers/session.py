@@ -34,7 +34,7 @@ from palaver.protocol.methods.session import (
     RoomInfoResult,
     SessionInfo,
 )
-from palaver.rooms.jobs import find_agent, has_agent, list_missed_messages
+from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
@@ -124,9 +124,7 @@ class SessionHandler:
         """
         session = message.session
         claims = self.auth.claims_of(message, params.token)
-        require_grant(claims, "roomJoin")
-        if not claims.grants.admits(params.room):
-            raise ProtocolError("forbidden", "the token is for another room", need="room")
+        claims.grants.check_room(params.room)
         if session.state != "joined" and not self.is_here(params.room):
             raise RoomOwnedByOtherNode(params.room)
         open_room = self.sessions.rooms.get(params.room)
@@ -150,8 +148,7 @@ class SessionHandler:
             return self._join_result(message)
         if claims.job:
             return self._join_as_agent(message, params, claims)
-        if open_room is not None and claims.identity in open_room.jobs:
-            raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
+        _refuse_agent_identity(open_room, claims)
         may_set_name = may_update_itself(claims.grants, self.sessions.role_at(params.room, claims))
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
@@ -186,18 +183,40 @@ class SessionHandler:
             return self._join_async(message, request, params, join_policy)
         return self._add_participant(message, request, params)
 
+    def check_entry(self, claims: Claims, room: str) -> None:
+        """Raise the ProtocolError with which the state of a room of this node would refuse a join now. Change nothing.
+
+        The caller must check grants and bans. The application's server is not asked.
+        """
+        if claims.job:
+            open_room, job = self._find_job(claims, room)
+            if claims.job != job.number:  # the agent that holds the job may resume
+                _check_job_is_free(open_room, job, claims, self.sessions.now())
+            if find_agent(open_room, job) is not None:
+                return
+        else:
+            _refuse_agent_identity(self.sessions.rooms.get(room), claims)
+            if (lock := self._find_lock(claims, room)) is not None:
+                raise _locked(lock)
+        check_attributes(claims.attributes)
+        self.sessions.check_capacity(claims, room)
+
+    def _find_job(self, claims: Claims, name: str) -> tuple[Room, Job]:
+        """Return the room and the job of an agent's token. Raise ProtocolError not_found if the job has ended."""
+        room = self.sessions.rooms.get(name)
+        job = None if room is None else room.jobs.get(claims.identity)
+        if room is None or job is None:
+            raise ProtocolError("not_found", "the job has ended")
+        return room, job
+
     def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
         """Join the caller as the agent of a job. A replacement agent takes over the session and peer id of the previous agent.
 
         Raise ProtocolError with `not_found` if the job has ended, or `conflict` if another agent has the job.
         """
         _refuse_media(params, "an agent joins without media: send offers and create producers afterwards")
-        room = self.sessions.rooms.get(params.room)
-        job = None if room is None else room.jobs.get(claims.identity)
-        if room is None or job is None:
-            raise ProtocolError("not_found", "the job has ended")
-        if claims.job < job.number or has_agent(room, job, message.now):
-            raise ProtocolError("conflict", "another agent has the job")
+        room, job = self._find_job(claims, params.room)
+        _check_job_is_free(room, job, claims, message.now)
         self.auth.check_bans(claims, room.id)
         previous = find_agent(room, job)
         if previous is None:
@@ -240,23 +259,10 @@ class SessionHandler:
     def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
 
-        Participants in the room pass. A lock admits moderators and the identities on its list; others may have to wait for
-        approval, as some guests do in an open room. The lock of a prepared room applies before the room is open.
+        Moderators are notified of a client that has to wait for approval.
         """
         room, claims = self.sessions.rooms.get(request.room), request.claims
-        if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
-            return
-        plan = self.check_opening_hours(request.room)
-        has_to_knock = self.auth.invitations.check(claims)
-        room_or_plan = plan if room is None else room
-        lock = None if room_or_plan is None else room_or_plan.lock
-        if lock is not None:
-            if claims.identity in lock.admit:
-                return
-            if is_moderator(self.sessions.role_at(request.room, claims)):
-                lock = None
-        if lock is None and has_to_knock:
-            lock = KNOCK_LOCK
+        lock = self._find_lock(claims, request.room)
         if lock is None:
             return
         if lock.mode == "knock":
@@ -264,7 +270,28 @@ class SessionHandler:
             if room is not None and room.knocks.should_announce(claims.identity, message.now):
                 name = claims.name if request.name is None else request.name
                 room.dispatcher.notify_moderators(events.PeerKnocking(claims.identity, name))
-        raise ProtocolError("room_locked", lock.message or None, mode=lock.mode)
+        raise _locked(lock)
+
+    def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
+        """Return the lock that keeps a client out of a room, or None.
+
+        Participants in the room pass. A lock admits moderators and the identities on its list; others may have to wait for
+        approval, as some guests do in an open room. The lock of a prepared room applies before the room is open. Raise
+        ProtocolError room_not_open, room_over or invitation_over.
+        """
+        room = self.sessions.rooms.get(name)
+        if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
+            return None
+        plan = self.check_opening_hours(name)
+        has_to_knock = self.auth.invitations.check(claims)
+        room_or_plan = plan if room is None else room
+        lock = None if room_or_plan is None else room_or_plan.lock
+        if lock is not None:
+            if claims.identity in lock.admit:
+                return None
+            if not is_moderator(self.sessions.role_at(name, claims)):
+                return lock
+        return KNOCK_LOCK if has_to_knock else None
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval, so that its connection stays open."""
@@ -523,6 +550,21 @@ def _refuse_media(params: Join, rule: str) -> None:
     """Raise ProtocolError invalid_params with the message `rule` if a join contains an offer or producers."""
     if params.offer is not None or params.producers:
         raise ProtocolError("invalid_params", rule, path="$.producers" if params.offer is None else "$.offer")
+
+
+def _refuse_agent_identity(room: Room | None, claims: Claims) -> None:
+    """Raise ProtocolError conflict if a token without a job has the identity of one of the room's agents."""
+    if room is not None and claims.identity in room.jobs:
+        raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
+
+
+def _check_job_is_free(room: Room, job: Job, claims: Claims, now: float) -> None:
+    if claims.job < job.number or has_agent(room, job, now):
+        raise ProtocolError("conflict", "another agent has the job")
+
+
+def _locked(lock: RoomLock) -> ProtocolError:
+    return ProtocolError("room_locked", lock.message or None, mode=lock.mode)
 
 
 def _may_list(viewer: Participant | None, producer: Producer) -> bool:
