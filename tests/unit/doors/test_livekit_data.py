@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+import tracemalloc
+import zlib
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import product
+from typing import Any
 
 import pytest
 from livekit.protocol.agent_pb.agent_session import (
@@ -14,10 +20,12 @@ from livekit.protocol.agent_pb.agent_session import (
 )
 from livekit.protocol.models import DataPacket, DataStream, UserPacket
 
-from harness.plane import Client, Stage
+from harness.plane import Client, Refusal, Stage
 from harness.slow_media import QuietMedia
-from palaver.doors.livekit.agent_sessions import MAX_STREAMS, TOPIC
+from palaver.doors.livekit.agent_sessions import MAX_BUFFERED_BYTES, MAX_CHAT, MAX_STREAM_BYTES, MAX_STREAMS, TOPIC
 from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, DataPacketRouter, data_of, payload_of
+from palaver.protocol.joins import JoinGrants
+from palaver.rooms import jobs
 from palaver.rooms.participant import SfuTransportId
 
 
@@ -186,14 +194,191 @@ def test_a_payload_survives_the_way_through_a_message(payload: bytes, data: obje
     assert payload_of(data) == payload
 
 
-def test_streams_of_a_participant_do_not_displace_the_report_of_an_agent(packets: Packets) -> None:
+def enter_agent(packets: Packets) -> tuple[Client, jobs.Job]:
     stage = packets.stage
     job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "helper")
     agent = stage.enter_with(job.id, agent=True, job=1 << 50)
+    packets.open(agent)
+    return agent, job
+
+
+@pytest.mark.parametrize("depth", [30, 31, 980, 8000])
+def test_json_beyond_the_nesting_limit_travels_as_text(packets: Packets, depth: int) -> None:
+    text = "[" * depth + "]" * depth
+    packets.send(packets.alice, DataPacket(user=UserPacket(payload=text.encode())))
+    (message,) = packets.carol.take("message")
+    assert message["data"] == (json.loads(text) if depth <= 30 else text)
+    assert packets.media.sent[0][2].user.payload == text.encode()
+
+
+@pytest.mark.parametrize(
+    "payload",
+    [
+        b"[" + b"9" * 30 + b"]",
+        b"[" + b"9" * 5000 + b"]",
+        b"[1e999]",
+        rb'["\ud800"]',
+        b"[" + b"1e9," * 3000 + b"1]",
+        bytes(3000),
+    ],
+    ids=["large integer", "huge integer", "infinity", "lone surrogate", "longer when encoded again", "zeros"],
+)
+def test_a_payload_that_a_message_cannot_carry_as_json_arrives_in_another_form(
+    packets: Packets, payload: bytes
+) -> None:
+    packets.send(packets.alice, DataPacket(user=UserPacket(payload=payload)))
+    (message,) = packets.carol.take("message")
+    assert payload_of(message["data"]) == payload
+
+
+def test_recipients_can_be_named_by_their_ids(packets: Packets) -> None:
+    user = UserPacket(payload=b"psst", destination_sids=[f"PA_{packets.bob.peer}"])
+    packets.send(packets.alice, DataPacket(user=user))
+    assert packets.carol.take("message") == []
+    packets.send(packets.alice, DataPacket(user=user, destination_identities=["carol"]))
+    assert len(packets.carol.take("message")) == 1
+    packets.send(packets.alice, DataPacket(user=UserPacket(payload=b"psst", destination_sids=["PA_gone"])))
+    assert packets.carol.take("message") == []
+    assert [to for to, *_ in packets.media.sent] == [{packets.bob.peer}] * 2
+
+
+SENDERS: dict[str, tuple[dict[str, Any], str | None, str | None]] = {
+    "user": ({"user": {"payload": b"x"}}, "sender", "sender"),
+    "sip_dtmf": ({"sip_dtmf": {"digit": "1"}}, "sender", "sender"),
+    "rpc_request": ({"rpc_request": {"id": "1"}}, "sender", "sender"),
+    "rpc_ack": ({"rpc_ack": {"request_id": "1"}}, "sender", "sender"),
+    "rpc_response": ({"rpc_response": {"request_id": "1"}}, "sender", "sender"),
+    "encrypted_packet": ({"encrypted_packet": {"iv": b"1"}}, "sender", "sender"),
+    "stream_chunk": ({"stream_chunk": {"stream_id": "1"}}, "sender", "sender"),
+    "stream_trailer": ({"stream_trailer": {"stream_id": "1"}}, "sender", "sender"),
+    "stream_header": ({"stream_header": {"byte_header": {"name": "a"}}}, "sender", "sender"),
+    "text stream": ({"stream_header": {"text_header": {"version": 1}}}, "sender", "carol"),
+    "chat_message": ({"chat_message": {"message": "hi"}}, "sender", "carol"),
+    "transcription": ({"transcription": {"transcribed_participant_identity": "carol"}}, None, "sender"),
+    "speaker": ({"speaker": {"speakers": [{"sid": "PA_x"}]}}, None, None),
+    "metrics": ({"metrics": {"str_data": ["carol"]}}, None, None),
+}
+"""Packets that claim to be Carol's, with the identity that arrives if a person and if an agent sends them. None: dropped."""
+
+
+def test_the_table_of_senders_has_every_kind_of_packet() -> None:
+    assert {field.name for field in DataPacket.DESCRIPTOR.oneofs_by_name["value"].fields} <= SENDERS.keys()
+
+
+@pytest.mark.parametrize("kind", SENDERS)
+def test_only_the_text_of_an_agent_can_name_another_speaker(packets: Packets, kind: str) -> None:
+    fields, of_person, of_agent = SENDERS[kind]
+    agent, job = enter_agent(packets)
+    for client, identity, expected in ((packets.alice, "alice", of_person), (agent, job.id, of_agent)):
+        packets.media.sent.clear()
+        packets.send(client, DataPacket(participant_identity="carol", participant_sid="PA_x", **fields))
+        senders = [(packet.participant_identity, packet.participant_sid) for *_, packet in packets.media.sent]
+        assert senders == ([] if expected is None else [(expected.replace("sender", identity), f"PA_{client.peer}")])
+        for *_, packet in packets.media.sent:
+            assert (packet.chat_message.generated or packet.stream_header.text_header.generated) == (
+                expected == "carol"
+            )
+
+
+def test_the_attribute_of_a_participant_does_not_make_it_an_agent(packets: Packets) -> None:
+    packets.stage.plane.sessions.rooms["room"].participants[packets.alice.peer].attributes = {"lk.kind": "agent"}
+    packets.send(packets.alice, DataPacket(**SENDERS["transcription"][0]))
+    assert packets.media.sent == []
+
+
+def test_a_second_sender_field_with_another_wire_type_is_not_forwarded(packets: Packets) -> None:
+    forged = bytes([DataPacket.PARTICIPANT_IDENTITY_FIELD_NUMBER << 3 | 5]) + b"\x03bob"  # fixed32 in place of a string
+    packets.send(packets.alice, DataPacket(user=UserPacket(payload=b"x")).SerializeToString() + forged)
+    assert b"bob" not in packets.media.sent[0][2].SerializeToString()
+
+
+@pytest.mark.parametrize(
+    "change", ["none", "canPublishData", "observer", "hidden", "demoted", "withdrawn", "muted", "banned"]
+)
+def test_a_packet_is_forwarded_exactly_if_its_sender_may_send_a_message(packets: Packets, change: str) -> None:
+    stage = packets.stage
+    grants = {"canPublishData": change != "canPublishData", "hidden": change == "hidden"}
+    sender = stage.enter_with("sam", "observer" if change == "observer" else "participant", **grants)
+    packets.open(sender)
+    owner, room = stage.enter("olga", role="owner"), stage.plane.sessions.rooms["room"]
+    match change:
+        case "demoted":
+            owner.call("setRole", peer=sender.peer, role="observer")
+        case "withdrawn":
+            stage.plane.administration.set_grants(
+                room, room.participants[sender.peer], JoinGrants(can_publish_data=False)
+            )
+        case "muted":
+            owner.call("mute", target={"peer": sender.peer})
+        case "banned":
+            owner.call("kickUser", peer=sender.peer, ban={"scope": "room"})
+    for label in (RELIABLE, LOSSY):
+        packets.send(sender, DataPacket(user=UserPacket(payload=b"x")), label)
+    forwarded = len(packets.media.sent), len(packets.carol.take("message"))
+    with suppress(Refusal):
+        if sender.is_open:
+            sender.call("sendMessage", topic="chat", data="x")
+    assert forwarded == ((2, 2) if packets.carol.take("message") else (0, 0))
+
+
+@pytest.mark.parametrize(("count", "copies"), [(1000, 1), (1001, 0)])
+def test_a_packet_names_at_most_as_many_recipients_as_a_message(packets: Packets, count: int, copies: int) -> None:
+    packets.send(packets.alice, DataPacket(destination_identities=["bob"] * count, chat_message={"message": "hi"}))
+    assert packets.media.copies == copies
+
+
+def peak_bytes(action: Callable[[], None]) -> int:
+    """Return the maximum of the memory that an action has allocated at any time."""
+    tracemalloc.start()
+    try:
+        action()
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+def test_session_streams_of_a_caller_are_neither_unpacked_nor_stored(packets: Packets) -> None:
+    packed = zlib.compress(bytes(MAX_STREAM_BYTES), wbits=-zlib.MAX_WBITS)
+    headers = [DataStream.Header(topic=TOPIC, inline_content=packed, compression=DataStream.DEFLATE_RAW)]
+    headers += [DataStream.Header(topic=TOPIC, stream_id=f"{number:030000}") for number in range(16)]
+
+    def send() -> None:
+        for header in headers:
+            packets.send(packets.alice, DataPacket(stream_header=header))
+
+    assert peak_bytes(send) < MAX_STREAM_BYTES
+
+
+def test_unfinished_streams_of_agents_share_one_limit(packets: Packets) -> None:
+    agents = [enter_agent(packets)[0] for _ in range(4)]
+
+    def send() -> None:
+        for agent, stream in product(agents, map(str, range(16))):
+            packets.send(agent, DataPacket(stream_header={"topic": TOPIC, "stream_id": stream}))
+            for _ in range(4):
+                packets.send(agent, DataPacket(stream_chunk={"stream_id": stream, "content": bytes(60_000)}))
+
+    assert peak_bytes(send) < MAX_BUFFERED_BYTES * 1.25
+    assert packets.media.sent == []
+
+
+def test_streams_of_many_participants_do_not_displace_the_report_of_an_agent(packets: Packets) -> None:
+    agent, _ = enter_agent(packets)
     header, chunk, _ = session_packets(AgentSessionMessage())
     packets.send(agent, header)
-    for number in range(MAX_STREAMS + 1):
-        other = DataStream.Header(stream_id=str(number), topic=TOPIC)
-        packets.send(packets.alice, DataPacket(stream_header=other))
+    for number in range(MAX_STREAMS // 16 + 1):
+        client = packets.stage.enter(f"caller{number}")
+        for stream in map(str, range(20)):
+            packets.send(client, DataPacket(stream_header={"topic": TOPIC, "stream_id": stream}))
     packets.send(agent, chunk)
     assert packets.media.sent == []
+
+
+def test_a_long_message_of_an_agent_replaces_many_short_ones(packets: Packets) -> None:
+    agent, job = enter_agent(packets)
+    job.chat = [jobs.ChatMessage("user", "a")] * MAX_CHAT
+    message = ChatMessage(role=ASSISTANT, content=[ChatMessage.ChatContent(text="b" * (MAX_CHAT - 1))])
+    added = AgentSessionEvent.ConversationItemAdded(item=ChatContext.ChatItem(message=message))
+    for packet in session_packets(AgentSessionMessage(event=AgentSessionEvent(conversation_item_added=added))):
+        packets.send(agent, packet)
+    assert [len(stored.content) for stored in job.chat] == [1, MAX_CHAT - 1]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections import OrderedDict
+from itertools import accumulate
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -16,58 +16,95 @@ from palaver.rooms.room import Room
 
 TOPIC: Final = "lk.agent.session"
 MAX_STREAMS: Final = 1000
-"""Maximum number of unfinished `lk.agent.session` data streams on this node. The oldest are dropped first."""
+"""Maximum number of unfinished `lk.agent.session` data streams on this node, for agents and again for all other participants.
+The oldest are dropped first."""
 MAX_SENDER_STREAMS: Final = 16
-"""Maximum number of unfinished data streams per participant, so that no participant can evict the streams of agents."""
+"""Maximum number of unfinished data streams per participant, so that no participant can evict the streams of others."""
 MAX_STREAM_BYTES: Final = 256 * 1024
 """Maximum size of the content of one data stream, in bytes. Chunks that exceed the limit are ignored."""
+MAX_BUFFERED_BYTES: Final = 8 << 20
+"""Maximum size of the content of all unfinished data streams on this node, in bytes. The oldest content is dropped first."""
 MAX_CHAT: Final = 16 * 1024
 """Maximum length of a job's conversation, in characters. The oldest messages are dropped first."""
+MAX_PARTS: Final = 1000
+"""Maximum number of parts of one chat message. The first are dropped."""
 ROLES: Final = {USER: "user", ASSISTANT: "assistant"}
+
+StreamKey = tuple[str, int]
+"""Peer id of a data stream's sender, and the hash of the stream's id, which can be as long as a packet."""
+
+
+class _OpenStreams:
+    """Unfinished data streams with their content, within limits on number and size."""
+
+    def __init__(self) -> None:
+        self._streams: dict[StreamKey, bytearray] = {}
+        self._bytes = 0
+
+    def __contains__(self, key: StreamKey) -> bool:
+        return key in self._streams
+
+    def open(self, key: StreamKey) -> None:
+        self.close(key)
+        own = [other for other in self._streams if other[0] == key[0]]
+        if len(own) >= MAX_SENDER_STREAMS:
+            self.close(own[0])
+        elif len(self._streams) >= MAX_STREAMS:
+            self.close(next(iter(self._streams)))
+        self._streams[key] = bytearray()
+
+    def append(self, key: StreamKey, content: bytes) -> None:
+        if len(self._streams[key]) + len(content) > MAX_STREAM_BYTES:
+            return
+        self._streams[key] += content
+        self._bytes += len(content)
+        # The streams stay known, so that their further packets still reach only moderators.
+        for oldest in self._streams.values():
+            if self._bytes <= MAX_BUFFERED_BYTES:
+                break
+            self._bytes -= len(oldest)
+            oldest.clear()
+
+    def close(self, key: StreamKey) -> bytes:
+        """Remove a data stream and return its content, which is empty for an unknown stream."""
+        content = bytes(self._streams.pop(key, b""))
+        self._bytes -= len(content)
+        return content
 
 
 class AgentSessions:
     """Parser of the data streams with the topic `lk.agent.session`, which carry an agent's events and requests to the agent."""
 
     def __init__(self) -> None:
-        self._streams: OrderedDict[tuple[str, str], bytearray] = OrderedDict()
-        """Data of unfinished streams, by the peer id of the sender and the id of the stream."""
+        self._of_agents = _OpenStreams()
+        self._of_others = _OpenStreams()
+        """Data streams of participants without a job, whose content is never read."""
 
     def read(self, room: Room, sender: Participant, packet: DataPacket) -> bool:
         """Return whether a packet belongs to a data stream with the topic `lk.agent.session`.
 
         If the sender is an agent with a job, store the chat messages in the job, for a replacement agent.
         """
+        job = room.jobs.get(sender.identity)
+        streams = self._of_others if job is None else self._of_agents
         match packet.WhichOneof("value"):
             case "stream_header" if packet.stream_header.topic == TOPIC:
                 header = packet.stream_header
-                own = [key for key in self._streams if key[0] == sender.peer]
-                if len(own) >= MAX_SENDER_STREAMS:
-                    del self._streams[own[0]]
-                self._streams[sender.peer, header.stream_id] = bytearray(_inline_content(header))
-                if len(self._streams) > MAX_STREAMS:
-                    self._streams.popitem(last=False)
-                if header.HasField("inline_content"):
-                    self._finish(room, sender, header.stream_id)
+                if not header.HasField("inline_content"):
+                    streams.open((sender.peer, hash(header.stream_id)))
+                elif job is not None:
+                    _store(room, job, _inline_content(header))
                 return True
-            case "stream_chunk":
-                chunk = packet.stream_chunk
-                data = self._streams.get((sender.peer, chunk.stream_id))
-                is_agent = sender.identity in room.jobs
-                if data is not None and is_agent and len(data) + len(chunk.content) <= MAX_STREAM_BYTES:
-                    data += chunk.content
-                return data is not None
-            case "stream_trailer":
-                return self._finish(room, sender, packet.stream_trailer.stream_id)
+            case "stream_chunk" if (key := (sender.peer, hash(packet.stream_chunk.stream_id))) in streams:
+                if job is not None:
+                    streams.append(key, packet.stream_chunk.content)
+                return True
+            case "stream_trailer" if (key := (sender.peer, hash(packet.stream_trailer.stream_id))) in streams:
+                content = streams.close(key)
+                if job is not None:
+                    _store(room, job, content)
+                return True
         return False
-
-    def _finish(self, room: Room, sender: Participant, stream: str) -> bool:
-        """Remove a completed data stream, and store its chat message in the sender's job. Return whether the stream was known."""
-        data = self._streams.pop((sender.peer, stream), None)
-        job = room.jobs.get(sender.identity)
-        if data is not None and job is not None and _store(job, bytes(data)):
-            room.mark_changed("")
-        return data is not None
 
 
 def _inline_content(header: DataStream.Header) -> bytes:
@@ -80,19 +117,16 @@ def _inline_content(header: DataStream.Header) -> bytes:
         return b""
 
 
-def _store(job: Job, report: bytes) -> bool:
-    """Append the chat message in `report`, a serialized AgentSessionMessage, to the history for a job's replacement agent.
-
-    Return whether the report contained a chat message.
-    """
+def _store(room: Room, job: Job, report: bytes) -> None:
+    """Append the chat message in `report`, a serialized AgentSessionMessage, to the history for a job's replacement agent."""
     try:
         message = AgentSessionMessage.FromString(report).event.conversation_item_added.item.message
     except DecodeError:
-        return False
-    text = "".join(part.text for part in message.content)
+        return
+    text = "".join(part.text for part in message.content[-MAX_PARTS:])
     if not text or message.role not in ROLES:
-        return False
+        return
     job.chat.append(ChatMessage(ROLES[message.role], text[-MAX_CHAT:]))
-    while sum(len(stored.content) for stored in job.chat) > MAX_CHAT:
-        del job.chat[0]
-    return True
+    lengths = accumulate(len(stored.content) for stored in reversed(job.chat))
+    del job.chat[: sum(length > MAX_CHAT for length in lengths)]
+    room.mark_changed("")

@@ -6,7 +6,9 @@ packets are converted to and from messages of the signaling protocol, for partic
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -15,14 +17,17 @@ from livekit.protocol.models import DataPacket, UserPacket
 from msgspec import Struct
 
 from palaver.doors.livekit.agent_sessions import AgentSessions
-from palaver.doors.livekit.ids import participant_sid
+from palaver.doors.livekit.ids import participant_sid, peer_of
+from palaver.protocol.codec import MAX_NESTING, json_nests_deeper
 from palaver.protocol.events import LossyMessage, Message
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
+from palaver.protocol.types import LIVEKIT_KIND
 from palaver.rooms.event_dispatcher import Recipients
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
+
+log = logging.getLogger(__name__)
 
 RELIABLE: Final = "_reliable"
 LOSSY: Final = "_lossy"
@@ -31,10 +36,20 @@ DEFAULT_TOPIC: Final = "data"
 ATTEMPT_STEP: Final = 1_000_000
 """Offset added to data packet sequence numbers for each attempt of a job, so that receivers do not drop a replacement
 agent's packets as duplicates."""
+MAX_DESTINATIONS: Final = 1000
+"""Maximum length of a packet's list of recipients, as for `sendMessage`. In a larger room, the limit is the room's size."""
+MAX_DATA_NESTING: Final = MAX_NESTING - 2
+"""Maximum nesting of a message's data, in levels. The JSON-RPC envelope and its params take the other two levels."""
+UNFORWARDED_KINDS: Final = frozenset({None, "speaker", "metrics"})
+"""Kinds of packets that reach nobody: unknown ones, active speakers, which only a server may announce, and metrics, which need
+a permission that no participant has here."""
 
 
 class DataPacketRouter:
-    """Router of LiveKit's data packets between the clients' data channels, in rooms that this node owns (DataChannelHandler)."""
+    """Router of LiveKit's data packets between the clients' data channels, in rooms that this node owns (DataChannelHandler).
+
+    The caller must pass only packets of participants who may publish data.
+    """
 
     LABELS: Final = (RELIABLE, LOSSY)
 
@@ -51,26 +66,22 @@ class DataPacketRouter:
             packet = DataPacket.FromString(data)
         except DecodeError:
             return
-        chosen = packet.destination_identities or packet.user.destination_identities
-        identities = dict.fromkeys(chosen) or room.peer_of  # a repeated identity must not get several copies
-        peers = [
-            room.peer_of[identity]
-            for identity in identities
-            if identity in room.peer_of and identity != participant.identity
-        ]
-        if self._agent_sessions.read(room, participant, packet) and not is_moderator(participant.role):
+        # A known field with another wire type counts as unknown. A client that ignores wire types would read it as the sender.
+        packet.DiscardUnknownFields()
+        kind = packet.WhichOneof("value")
+        if kind in UNFORWARDED_KINDS or (kind == "transcription" and not _is_agent(participant)):
+            return
+        peers = [peer for peer in _recipients(room, packet) if peer != participant.peer]
+        if self._agent_sessions.read(room, participant, packet) and not participant.is_moderator:
             # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
-            peers = [peer for peer in peers if is_moderator(room.participants[peer].role)]
+            peers = [peer for peer in peers if room.participants[peer].is_moderator]
         if packet.sequence and (job := room.jobs.get(participant.identity)) is not None:
             # Receivers would drop packets as duplicates if they repeated the previous agent's sequence numbers.
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
-        packet.participant_identity = participant.identity
-        packet.participant_sid = participant_sid(participant.peer)
-        if packet.HasField("user"):
-            packet.user.participant_identity = packet.participant_identity
-            packet.user.participant_sid = packet.participant_sid
+        packet.kind = _kind_of(label)
+        _name_sender(packet, participant)
         others = room.media.send_data(label, peers, packet.SerializeToString(), sender=participant.peer)
-        if others and packet.HasField("user") and len(packet.user.payload) <= MAX_DATA:
+        if others and kind == "user" and len(packet.user.payload) <= MAX_DATA:
             topic = packet.user.topic or DEFAULT_TOPIC
             message = SendMessage(topic, data_of(packet.user.payload), to=others, lossy=label == LOSSY)
             self._send_message(participant.session, message)
@@ -80,24 +91,65 @@ class DataPacketRouter:
 
         Implements MessageListener.
         """
-        label = LOSSY if isinstance(message, LossyMessage) else RELIABLE
-        channels = room.media.data_channels(label)
+        channels = room.media.data_channels(_label_of(message))
         if not channels:
             return
         recipients = {to} if isinstance(to, str) else to
         peers = [peer for peer in channels if peer != message.from_ and (recipients is None or peer in recipients)]
-        if not peers:
+        if peers:
+            send_user_packet(room, message, UserPacket(payload=payload_of(message.data), topic=message.topic), peers)
+
+
+def send_user_packet(room: Room, message: Message, user: UserPacket, peers: Collection[str]) -> list[str]:
+    """Send a packet with the id, sender and reliability of a message. Return the peers that have no data channel for it."""
+    label, sid = _label_of(message), participant_sid(message.from_) if message.from_ else ""
+    user.id, user.participant_identity, user.participant_sid = message.id, message.identity, sid
+    packet = DataPacket(kind=_kind_of(label), participant_identity=message.identity, participant_sid=sid, user=user)
+    return room.media.send_data(label, peers, packet.SerializeToString())
+
+
+def _label_of(message: Message) -> str:
+    return LOSSY if isinstance(message, LossyMessage) else RELIABLE
+
+
+def _kind_of(label: str) -> DataPacket.Kind:
+    return DataPacket.LOSSY if label == LOSSY else DataPacket.RELIABLE
+
+
+def _recipients(room: Room, packet: DataPacket) -> Collection[str]:
+    """Return the peer ids of the participants that a packet names by identity or by id, or of everybody if it names nobody."""
+    identities, sids = packet.destination_identities or packet.user.destination_identities, packet.user.destination_sids
+    if not identities and not sids:
+        return room.participants
+    if max(len(identities), len(sids)) > max(MAX_DESTINATIONS, len(room.participants)):
+        log.debug("a data packet names too many recipients", extra={"room": room.id})
+        return ()
+    return room.participants.keys() & {*map(room.peer_of.get, identities), *map(peer_of, sids)}
+
+
+def _is_agent(participant: Participant) -> bool:
+    claims = participant.session.claims
+    return participant.grants.agent or (claims is not None and claims.attributes.get(LIVEKIT_KIND) == "agent")
+
+
+def _name_sender(packet: DataPacket, sender: Participant) -> None:
+    """Overwrite the fields that name the sender of a packet, as LiveKit's server does.
+
+    An agent may send chat messages and text streams, such as transcripts, under the identity of the person who spoke. These
+    packets are marked as generated.
+    """
+    packet.participant_sid = participant_sid(sender.peer)
+    if packet.participant_identity not in ("", sender.identity) and _is_agent(sender):
+        if packet.HasField("chat_message"):
+            packet.chat_message.generated = True
             return
-        sid = participant_sid(message.from_) if message.from_ else ""
-        user = UserPacket(
-            payload=payload_of(message.data),
-            topic=message.topic,
-            id=message.id,
-            participant_identity=message.identity,
-            participant_sid=sid,
-        )
-        packet = DataPacket(participant_identity=message.identity, participant_sid=sid, user=user)
-        room.media.send_data(label, peers, packet.SerializeToString())
+        if packet.stream_header.HasField("text_header"):
+            packet.stream_header.text_header.generated = True
+            return
+    packet.participant_identity = sender.identity
+    if packet.HasField("user"):
+        packet.user.participant_identity = sender.identity
+        packet.user.participant_sid = packet.participant_sid
 
 
 class Base64Payload(Struct):
@@ -107,17 +159,24 @@ class Base64Payload(Struct):
 
 
 def data_of(payload: bytes) -> Any:
-    """Convert the payload of a LiveKit packet to message data: a JSON object or list, text, or `{"base64": …}`."""
+    """Convert the payload of a LiveKit packet to message data: a JSON object or list, text, or `{"base64": …}`.
+
+    Take the first of these forms that the signaling protocol can carry. A form counts as too large if its JSON exceeds both
+    MAX_DATA and the size of the last form.
+    """
+    binary = msgspec.to_builtins(Base64Payload(payload))
     try:
         text = payload.decode()
     except UnicodeDecodeError:
-        return msgspec.to_builtins(Base64Payload(payload))
-    if text.startswith(("{", "[")):
-        try:
-            return msgspec.json.decode(text)
-        except (msgspec.DecodeError, RecursionError):
-            pass
-    return text
+        return binary
+    max_bytes = max(MAX_DATA, len(msgspec.json.encode(binary)))
+    if text.startswith(("{", "[")) and not json_nests_deeper(payload, MAX_DATA_NESTING):
+        with suppress(msgspec.DecodeError, OverflowError):
+            value = msgspec.json.decode(payload)
+            msgspec.msgpack.encode(value)  # MessagePack has no integers beyond 64 bits.
+            if len(msgspec.json.encode(value)) <= max_bytes:
+                return value
+    return text if len(msgspec.json.encode(text)) <= max_bytes else binary
 
 
 def payload_of(data: Any) -> bytes:
