@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import Message
 from palaver.protocol.methods.agent import JobOfferStatus
 
@@ -42,6 +43,13 @@ MAX_STATE: Final = 16 * 1024
 """Maximum length of a job's metadata, and of the state that an agent saves for a replacement agent, in characters."""
 MAX_MESSAGE_BYTES: Final = 32 * 1024
 """Maximum size of the chat history that is stored for a replacement agent, in bytes of JSON. Any single message fits."""
+
+
+def check_not_reserved(room: str, **extra: str) -> None:
+    """Raise ProtocolError forbidden, with the fields in `extra`, if a room is a registry of agent workers."""
+    if room.startswith(REGISTRY):
+        rule = f"rooms whose names begin with {REGISTRY} are reserved for agent workers"
+        raise ProtocolError("forbidden", rule, after_ms=None, **extra)
 
 
 class ChatMessage(Struct):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from typing import Annotated, Any, Final, Literal, get_args
 
@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
-from palaver.protocol.types import MAX_ATTRIBUTES, CallKind, Kind, Role, Source
+from palaver.protocol.types import LIVEKIT_KIND, MAX_ATTRIBUTES, CallKind, Kind, Role, Source
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
-from palaver.rooms.jobs import MAX_STATE
+from palaver.rooms.jobs import MAX_STATE, REGISTRY, check_not_reserved
 
 SOURCES: Final[tuple[Source, ...]] = get_args(Source)
 MAX_MUTES: Final = 1000
@@ -170,15 +170,20 @@ class Grants(Struct, frozen=True, rename="camel"):
     agent: bool = False
 
     def admits(self, room: str) -> bool:
-        """Return whether the token allows joining this room. A token without a room name is valid for all rooms."""
-        return self.room_join and self.room in ("", room)
+        """Return whether the token allows joining this room. A token without a room name is valid for all rooms.
+
+        The registries of agent workers also need the grant `agent`.
+        """
+        return self.room_join and self.room in ("", room) and (self.agent or not room.startswith(REGISTRY))
 
     def check_room(self, room: str) -> None:
         """Raise ProtocolError forbidden, with the missing grant as `need`, unless the token allows joining this room."""
         if not self.room_join:
             raise ProtocolError("forbidden", "the token lacks the grant roomJoin", need="roomJoin")
-        if not self.admits(room):
+        if self.room not in ("", room):
             raise ProtocolError("forbidden", "the token is for another room", need="room")
+        if not self.agent:
+            check_not_reserved(room, need="agent")
 
     def may_publish(self, source: Source) -> bool:
         if source == "data":
@@ -261,15 +266,36 @@ def viewer_claims(claims: Claims, viewer_id: str) -> Claims:
         can_update_own_metadata=False,
         hidden=shared.hidden,
     )
-    return replace(
-        claims, identity=f"{claims.identity[:_MAX_SHARED_IDENTITY]}~{suffix}", grants=grants, role="observer"
-    )
+    # A viewer's renewed token can be shared again. Cutting through a suffix would hide the original identity from bans.
+    names = claims.identity, *shared_identities(claims.identity)
+    name = next((name for name in names if len(name) <= _MAX_SHARED_IDENTITY), viewer_prefix(names[-1]))
+    return replace(claims, identity=f"{name}~{suffix}", grants=grants, role="observer")
+
+
+def viewer_prefix(identity: str) -> str:
+    """Return the part of a shared token's identity with which the identities of its viewers begin."""
+    return identity[:_MAX_SHARED_IDENTITY]
+
+
+def shared_identities(identity: str) -> list[str]:
+    """Return the identities of the shared tokens from which a viewer's identity derives, nearest first. Empty for others."""
+    names = []
+    while "~" in identity and (shared := token_identity(identity)) != identity:
+        names.append(identity := shared)
+    return names
 
 
 def token_identity(identity: str) -> str:
     """Return the identity as the token states it, without the suffix that distinguishes viewers who share one token."""
     match = _VIEWER.fullmatch(identity)
     return identity if match is None else match[1]
+
+
+def check_kind_unchanged(attributes: Mapping[str, str], changes: Mapping[str, str | None]) -> None:
+    """Raise ProtocolError forbidden if changes to attributes would set, change or remove the participant's kind."""
+    if LIVEKIT_KIND in changes and changes[LIVEKIT_KIND] != attributes.get(LIVEKIT_KIND):
+        rule = f"the attribute {LIVEKIT_KIND} comes from the token, and participants cannot change it"
+        raise ProtocolError("forbidden", rule, path="$.attributes")
 
 
 RANK: Final[dict[Role, int]] = {role: rank for rank, role in enumerate(reversed(get_args(Role)))}

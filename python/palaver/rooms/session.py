@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, Protocol
 
@@ -18,7 +18,7 @@ from palaver.protocol.events import (
     TransportOffer,
 )
 from palaver.protocol.types import Candidate, Source
-from palaver.rooms.rights import ClaimOverrides, Claims
+from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, viewer_prefix
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
@@ -168,6 +168,37 @@ class MessageSink(Protocol):
     def close(self, code: int, reason: str = "") -> None: ...
 
 
+class IdentityIndex:
+    """Sessions by identity. Viewers who share a token are also found under the identity of that token."""
+
+    def __init__(self) -> None:
+        self._own: dict[str, dict[int, SignalingSession]] = {}
+        self._viewers: dict[str, dict[int, SignalingSession]] = {}
+
+    def add(self, identity: str, session: SignalingSession) -> None:
+        self._own.setdefault(identity, {})[id(session)] = session
+        for shared in shared_identities(identity):
+            self._viewers.setdefault(shared, {})[id(session)] = session
+
+    def remove(self, identity: str, session: SignalingSession) -> None:
+        """Remove a session that was added under this identity."""
+        _remove_from(self._own, identity, session)
+        for shared in shared_identities(identity):
+            _remove_from(self._viewers, shared, session)
+
+    def find(self, identity: str) -> list[SignalingSession]:
+        return [*self._own.get(identity, {}).values()]
+
+    def find_with_viewers(self, identity: str) -> list[SignalingSession]:
+        return [*self.find(identity), *self._viewers.get(viewer_prefix(identity), {}).values()]
+
+
+def _remove_from(groups: dict[str, dict[int, SignalingSession]], name: str, session: SignalingSession) -> None:
+    del groups[name][id(session)]
+    if not groups[name]:
+        del groups[name]
+
+
 class SignalingSession(RoomEventListener):
     """State of one client, with the position of the client in the room's event log.
 
@@ -202,6 +233,7 @@ class SignalingSession(RoomEventListener):
         "ticket",
         "timers",
         "token_timers",
+        "unindex",
     )
 
     def __init__(self, session_id: str, sink: MessageSink | None) -> None:
@@ -249,6 +281,8 @@ class SignalingSession(RoomEventListener):
         self.timers: list[Timer] = []
         """Timers that run while the session is suspended, such as the end of its grace period."""
         self.token_timers: list[Timer] = []
+        self.unindex: Callable[[], None] | None = None
+        """Function that removes the session from the index of authenticated sessions, when it joins a room or ends."""
 
     @property
     def client_id(self) -> str | None:
@@ -285,6 +319,9 @@ class SignalingSession(RoomEventListener):
     def transition(self, event: SessionEvent) -> None:
         """Change the state according to TRANSITIONS. A KeyError indicates a bug in the server, never a mistake of the client."""
         state = self.state = TRANSITIONS[self.state, event]
+        if self.unindex is not None:
+            self.unindex()
+            self.unindex = None
         if state == "gone":
             self.cancel_timers()
             self.set_token_timers([])

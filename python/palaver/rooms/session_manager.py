@@ -17,7 +17,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, has_callers, keep_messages
+from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, check_not_reserved, has_callers, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim
@@ -29,7 +29,7 @@ from palaver.rooms.room import (
     RoomTimer,
     is_unreplicated,
 )
-from palaver.rooms.session import MessageSink, RoomLog, SignalingSession
+from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.timers import ParticipantUpdateThrottle, TimerQueue
 from palaver.settings import LimitSettings, RoomSettings
 
@@ -140,8 +140,9 @@ class RoomIndex:
         """Rooms for which a recording was requested, by name. Includes rooms whose recording has ended."""
         self.staffed: dict[str, Room] = {}
         """Rooms that the agent dispatcher must check for jobs, by name. Includes rooms whose agents have finished."""
-        self._by_identity: dict[str, dict[str, SignalingSession]] = {}
-        """Sessions by identity and session id."""
+        self._joined = IdentityIndex()
+        self._unjoined = IdentityIndex()
+        """Sessions that have authenticated and are in no room."""
 
     # --- rooms ---
 
@@ -184,6 +185,12 @@ class RoomIndex:
 
     # --- sessions ---
 
+    def add_unjoined(self, session: SignalingSession) -> None:
+        """Add a session that has just authenticated. The session removes itself at its next transition."""
+        assert session.claims is not None, "the session has authenticated"
+        self._unjoined.add(session.claims.identity, session)
+        session.unindex = partial(self._unjoined.remove, session.claims.identity, session)
+
     def add_session(self, session: SignalingSession) -> None:
         """Add a session that has joined a room, or replace the session with the same id."""
         room, participant = session.room, session.participant
@@ -191,7 +198,7 @@ class RoomIndex:
         if session.session_id not in self.sessions:
             self.session_ids.add(session.session_id)
         self.sessions[session.session_id] = session
-        self._by_identity.setdefault(participant.identity, {})[session.session_id] = session
+        self._joined.add(participant.identity, session)
         self._resize(room)
 
     def remove_session(self, session: SignalingSession) -> None:
@@ -199,18 +206,19 @@ class RoomIndex:
         id, room, participant = session.session_id, session.room, session.participant
         assert room is not None and participant is not None, "the session had joined a room"
         self._resize(room)
+        self._joined.remove(participant.identity, session)
         if self.sessions.get(id) is not session:  # the client has resumed with a new session object of the same id
             return
         del self.sessions[id]
         self.session_ids.remove(id)
-        sessions = self._by_identity[participant.identity]
-        del sessions[id]
-        if not sessions:
-            del self._by_identity[participant.identity]
 
     def sessions_of(self, identity: str) -> list[SignalingSession]:
         """Return the sessions of an identity in all rooms."""
-        return [*self._by_identity.get(identity, {}).values()]
+        return self._joined.find(identity)
+
+    def sessions_covered_by(self, identity: str) -> list[SignalingSession]:
+        """Return all authenticated sessions of an identity and of the viewers who share its tokens, in a room or not."""
+        return self._joined.find_with_viewers(identity) + self._unjoined.find_with_viewers(identity)
 
 
 class JoinRequest(Struct, frozen=True):
@@ -372,13 +380,14 @@ class SessionManager:
         """
         self.check_join(request)
         session, claims = request.session, request.claims
-        room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(claims.room_config))
+        config = None if request.room.startswith(REGISTRY) else claims.room_config
+        room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
         if (duplicate := room.find_participant(claims.identity)) is not None:
             self.replace_session(duplicate)
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
-        if claims.room_config is not None:
-            self._request_agents(room, claims.room_config.agents)
+        if config is not None:
+            self._request_agents(room, config.agents)
         participant = Participant(
             request.peer,
             session,
@@ -524,7 +533,8 @@ class SessionManager:
             self._discard_room(room)
 
     def request_agent(self, room: Room, agent: str, metadata: str = "", restart: bool = True) -> Job:
-        """Create a job for an agent in a room, which the node then offers to an agent worker. Raise ProtocolError limit."""
+        """Create a job for an agent in a room, which the node then offers to a worker. Raise ProtocolError forbidden or limit."""
+        check_not_reserved(room.id)
         if len(room.jobs) >= MAX_JOBS:
             raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
         job = Job(f"{agent[:100]}-{self._entropy(6).hex()}", agent, metadata, restart)

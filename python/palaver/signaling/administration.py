@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -36,10 +37,12 @@ from palaver.protocol.methods.room_admin import (
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
+from palaver.rooms.jobs import check_not_reserved
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, sources_of
+from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, check_kind_unchanged, sources_of
 from palaver.rooms.room import Room, RoomLock, new_lock
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import changed_attributes, check_data, check_retention, require_moderator
@@ -120,6 +123,7 @@ class ModerationService:
         self, room: Room, lock: RoomLock | None, actor: Principal, if_version: int | None = None
     ) -> RoomVersionResult:
         """Lock a room, or unlock it (None). Participants stay. Raise ProtocolError conflict if `if_version` is outdated."""
+        _check_may_change(room, actor)
         _check_version(room, if_version)
         has_changed = room.set_lock(lock, by=actor.peer)
         return RoomVersionResult(room.version, has_changed)
@@ -140,6 +144,7 @@ class ModerationService:
 
     def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> RoomVersionResult:
         """Change the attributes and maximum size of a room. Participants stay. Raise ProtocolError conflict or too_large."""
+        _check_may_change(room, actor)
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
         max_peers = room.max_peers if params.max_peers is None else params.max_peers or None
@@ -154,6 +159,8 @@ class ModerationService:
             raise ProtocolError(
                 "forbidden", "you cannot rename participants with a higher role than your own", need="role"
             )
+        if actor.rank < OPERATOR_RANK:
+            check_kind_unchanged(target.attributes, params.attributes)
         name = target.name if params.name is None else params.name
         attributes = changed_attributes(target.attributes, params.attributes)
         if (name, attributes) != (target.name, target.attributes):
@@ -221,6 +228,7 @@ class ModerationService:
 
         Raise ProtocolError invalid_params, not_found, forbidden, limit, or unavailable if the ban cannot be stored.
         """
+        _check_may_change(room, actor)
         if (params.peer is None) == (params.identity is None):
             raise ProtocolError("invalid_params", "specify either a peer or an identity", path="$.peer")
         target = room.participants.get(params.peer or room.peer_of.get(params.identity or "", ""))
@@ -246,15 +254,15 @@ class ModerationService:
         if params.revoke_before is not None:
             where = "" if may_ban_everywhere else room.id
             records.append(self._new_revocation(identity, where, params.revoke_before, actor))
-        for other_room, participant in self._participations(identity):
-            if any(
-                _excludes(record, other_room, participant) and participant.rank >= record.rank for record in records
+        for session in self.sessions.index.sessions_covered_by(identity):
+            if session.room is not None and any(
+                _excludes(record, session) and _rank_of(session) >= record.rank for record in records
             ):
                 raise ProtocolError("forbidden", RANK_TOO_LOW, need="role")
         in_force = self._store_records(records, actor, room)
         ban_id = next((record.id for record in in_force if record.kind == "ban"), None)
         if target is not None:
-            self._remove_participant(room, target, actor, params.reason, ban_id)
+            self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
         has_converged = not records or not self.ban_store.has_others()
         return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
@@ -264,7 +272,7 @@ class ModerationService:
     ) -> tuple[BanRecord, int]:
         """Ban an identity from a room, or from all rooms if `room` is empty, and remove it from the rooms in scope.
 
-        Return the ban in force, which may be an older and longer one, and the number of removed participants. Raise ProtocolError
+        Return the ban in force, which may be an older and longer one, and the number of ended sessions. Raise ProtocolError
         limit, or unavailable if the ban cannot be written.
         """
         self.catch_up()
@@ -290,6 +298,13 @@ class ModerationService:
         now = self.wall()
         self._enforce(self.ban_store.apply_replicated([record.shift_clock(now - sent_at) for record in records], now))
 
+    def enforce_in(self, id: str) -> None:
+        """Apply the bans and revocations in force to a room that this node has taken over, in case its owner missed some."""
+        room, now = self.sessions.rooms.get(id), self.wall()
+        identities = () if room is None else room.peer_of
+        records = {record.id: record for identity in identities for record in self.ban_store.covering(identity, now)}
+        self._enforce([*records.values()])
+
     def _enforce(self, records: list[BanRecord]) -> None:
         for record in records:
             if not record.has_expired(self.wall()):
@@ -301,23 +316,17 @@ class ModerationService:
     def _remove_identity(
         self, identity: str, records: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
     ) -> int:
-        """Remove an identity from all rooms that these bans cover, wherever its rank is lower than that of the ban's author.
+        """End the sessions of an identity and its viewers that these bans cover, if their rank is below that of the ban's author.
 
-        Return how many participants were removed.
+        Return how many sessions have ended.
         """
         covered = [
-            (room, participant)
-            for room, participant in self._participations(identity)
-            if any(_excludes(record, room, participant) and participant.rank < record.rank for record in records)
+            session
+            for session in self.sessions.index.sessions_covered_by(identity)
+            if any(_excludes(record, session) and _rank_of(session) < record.rank for record in records)
         ]
-        for room, participant in covered:
-            self._remove_participant(room, participant, actor, reason, ban_id)
+        self._end_sessions(covered, actor, reason, ban_id)
         return len(covered)
-
-    def _participations(self, identity: str) -> list[tuple[Room, Participant]]:
-        """Return each room that an identity is in, paired with the identity's participant in that room."""
-        pairs = ((session.room, session.participant) for session in self.sessions.index.sessions_of(identity))
-        return [(room, participant) for room, participant in pairs if room is not None and participant is not None]
 
     def bans(self) -> list[BanRecord]:
         """Return the bans in force, oldest first."""
@@ -356,6 +365,7 @@ class ModerationService:
 
     def close_room(self, room: Room, actor: Principal, reason: str = "") -> int:
         """Remove all participants and close the room. Return how many there were."""
+        _check_may_change(room, actor)
         cause = RemovalCause(_actor_in(room, actor), reason)
         return self.sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
@@ -403,22 +413,41 @@ class ModerationService:
         id, rank = self.sessions.new_id("b"), actor.rank_in(room)
         return BanRecord(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
 
-    def _remove_participant(
-        self, room: Room, target: Participant, actor: Principal, reason: str, ban_id: str | None
+    def _end_sessions(
+        self, sessions: list[SignalingSession], actor: Principal, reason: str, ban_id: str | None
     ) -> None:
-        sink = target.session.sink
-        webhook_actor = _actor_in(room, actor)
-        by = webhook_actor.sid or EXTERNAL_ACTOR
-        room.notify(events.YouKicked(room.dispatcher.visible_actor(by), reason, ban_id), to=target.peer)
-        self.sessions.end(target.session, "kicked", by=by, cause=RemovalCause(webhook_actor, reason))
-        if sink is not None:
-            sink.close(CloseCode.KICKED if ban_id is None else CloseCode.BANNED, reason or "kicked")
+        """Send `youKicked` to the sessions that are in a room, end all sessions, and close their connections."""
+        sinks = [(session.sink, session.room is not None) for session in sessions]
+        causes = [RemovalCause(_actor_in(session.room, actor), reason) for session in sessions]
+        for session, cause in zip(sessions, causes, strict=True):
+            room, target = session.room, session.participant
+            if room is not None and target is not None:
+                by = room.dispatcher.visible_actor(cause.by.sid or EXTERNAL_ACTOR)
+                room.notify(events.YouKicked(by, reason, ban_id), to=target.peer)
+        counts = Counter(session.room for session in sessions)
+        crowded = {room: None for room, count in counts.items() if room is not None and count > 1}
+        for room in crowded:
+            room.deliver()
+        for session, cause in zip(sessions, causes, strict=True):
+            if session.room in crowded and not session.corked:
+                session.sink = None  # no PeerLeft events, which would be n² for n viewers
+            self.sessions.end(session, "kicked", by=cause.by.sid or EXTERNAL_ACTOR, cause=cause)
+        for sink, was_in_room in sinks:
+            if sink is not None:
+                code = CloseCode.KICKED if was_in_room else CloseCode.BAD_TOKEN
+                sink.close(code if ban_id is None else CloseCode.BANNED, reason or "kicked")
 
 
 def _actor_in(room: Room | None, actor: Principal) -> WebhookActor:
     """Convert a principal to the `by` field of a webhook event. The peer id is omitted for actors outside the room."""
     is_known = actor is OPERATOR or (room is not None and actor.peer in room.participants)
     return WebhookActor(actor.identity, actor.peer if is_known else "")
+
+
+def _check_may_change(room: Room, actor: Principal) -> None:
+    """Raise ProtocolError forbidden if anybody but the operator acts on a registry of agent workers."""
+    if actor is not OPERATOR:
+        check_not_reserved(room.id)
 
 
 def _check_version(room: Room, expected: int | None) -> None:
@@ -445,10 +474,20 @@ def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool
     return rank >= RANK["moderator"] and rank > (target.rank if room else _rank_by_token(target))
 
 
-def _excludes(record: BanRecord, room: Room, participant: Participant) -> bool:
-    """Return whether a ban or revocation of the participant's identity applies to this room and token."""
-    claims = participant.session.claims
-    return record.bans_from(room.id) or (claims is not None and record.revokes(claims, room.id))
+def _rank_of(session: SignalingSession) -> int:
+    """Return the rank of an authenticated session's role in its room, or of the role in its token before a join."""
+    assert session.claims is not None, "the session has authenticated"
+    return RANK[session.claims.role] if session.participant is None else session.participant.rank
+
+
+def _excludes(record: BanRecord, session: SignalingSession) -> bool:
+    """Return whether a ban or revocation of the session's identity applies to its token and room.
+
+    Before a join, the room is the one that the token names. A token for any room is only excluded by a record for all rooms.
+    """
+    assert session.claims is not None, "the session has authenticated"
+    room = session.room_id or session.claims.grants.room
+    return record.bans_from(room) or record.revokes(session.claims, room)
 
 
 @dataclass(eq=False, repr=False)

@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.rights import RANK, Claims, token_identity
+from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import BanStorage
@@ -134,6 +134,7 @@ class BanStore:
         self._active: dict[str, BanRecord] = {}
         self._lifted: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
+        """Records in force by the `viewer_prefix` of their identity, which is all that a viewer's identity contains of it."""
         self._count_by_room: Counter[str] = Counter()
         """Number of bans and revocations by room, for the limit per room."""
         self._ban_ids: SortedKeys[str] = SortedKeys()
@@ -209,7 +210,7 @@ class BanStore:
         ban = self._active.get(id)
         if ban is None:
             return
-        lifted = [replace(record, lifted=True) for record in self._by_identity[ban.identity][ban.subject]]
+        lifted = [replace(record, lifted=True) for record in self._same_target(ban)]
         try:
             self._lift(lifted)
         except OSError as error:
@@ -287,7 +288,7 @@ class BanStore:
 
         The error contains the remaining time unless the ban is permanent.
         """
-        bans = [record for record in self._in_force(identity, now) if record.bans_from(room)]
+        bans = [record for record in self.covering(identity, now) if record.bans_from(room)]
         if bans:
             longest = max(bans, key=lambda ban: math.inf if ban.until is None else ban.until)
             if longest.until is None:
@@ -297,24 +298,28 @@ class BanStore:
 
     def check_token(self, claims: Claims, now: float, room: str = "") -> None:
         """Raise ProtocolError token_revoked if the token is revoked everywhere, in `room`, or in the room that it names."""
-        for record in self._in_force(claims.identity, now):
+        for record in self.covering(claims.identity, now):
             if record.revokes(claims, room):
                 raise ProtocolError("token_revoked", record.reason or None)
 
-    def _in_force(self, identity: str, now: float) -> list[BanRecord]:
+    def covering(self, identity: str, now: float) -> list[BanRecord]:
         """Return the bans and revocations in force for an identity. A shared token's identity covers all of its viewers."""
         if not self._by_identity:
             return []
+        shared = shared_identities(identity)
         return [
             merged
-            for name in {identity, token_identity(identity)}
-            for group in self._by_identity.get(name, {}).values()
-            if (merged := merge_records(group, now))
+            for prefix in dict.fromkeys(map(viewer_prefix, (identity, *shared)))
+            for group in self._by_identity.get(prefix, {}).values()
+            if (prefix in shared or group[0].identity == identity) and (merged := merge_records(group, now))
         ]
 
     def find(self, record: BanRecord, now: float = 0.0) -> BanRecord | None:
         """Return the ban or revocation in force that has the same target as `record`, or None."""
-        return merge_records(self._by_identity.get(record.identity, {}).get(record.subject, ()), now)
+        return merge_records(self._same_target(record), now)
+
+    def _same_target(self, record: BanRecord) -> Sequence[BanRecord]:
+        return self._by_identity.get(viewer_prefix(record.identity), {}).get(record.subject, ())
 
     # --- records ---
 
@@ -331,7 +336,7 @@ class BanStore:
         self._active[record.id] = record
         if record.kind == "ban":
             self._ban_ids.add(record.id)
-        self._by_identity.setdefault(record.identity, {}).setdefault(record.subject, []).append(record)
+        self._by_identity.setdefault(viewer_prefix(record.identity), {}).setdefault(record.subject, []).append(record)
         self._count_by_room[record.room] += 1
 
     def _drop(self, record: BanRecord) -> None:
@@ -344,12 +349,12 @@ class BanStore:
         del self._active[record.id]
         if record.kind == "ban":
             self._ban_ids.remove(record.id)
-        of_identity = self._by_identity[record.identity]
+        of_identity = self._by_identity[viewer_prefix(record.identity)]
         of_identity[record.subject].remove(record)
         if not of_identity[record.subject]:
             del of_identity[record.subject]
         if not of_identity:
-            del self._by_identity[record.identity]
+            del self._by_identity[viewer_prefix(record.identity)]
         self._count_by_room[record.room] -= 1
         if not self._count_by_room[record.room]:
             del self._count_by_room[record.room]

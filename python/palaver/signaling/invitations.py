@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import MAX_USES, CreateInvitation, Invitation
 from palaver.protocol.types import Role
+from palaver.rooms.jobs import check_not_reserved
 from palaver.rooms.rights import RANK, Claims, Grants, is_moderator
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
@@ -386,9 +387,10 @@ class Invitations:
     def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation:
         """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
-        Raise ProtocolError with `forbidden` if the invited role ranks above `rank`, `limit` if the room or the store
-        has too many invitations, or `unavailable` if the invitation cannot be written to disk.
+        Raise ProtocolError with `forbidden` if the invited role ranks above `rank` or the room is reserved, `limit` if the
+        room or the store has too many invitations, or `unavailable` if the invitation cannot be written to disk.
         """
+        check_not_reserved(room)
         if RANK[request.role] > rank:
             raise ProtocolError("forbidden", "you cannot invite guests to a role above your own", need="role")
         id = self._new_id(room) if request.key is None else _idempotent_id(room, by, request.key)

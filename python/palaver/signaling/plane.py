@@ -155,7 +155,6 @@ class SignalingPlane:
             settings=live,
             wall=wall,
             auth=auth,
-            ban_store=self.rulings,
             charge_join=self.admission.charge_join,
             directory=directory,
             is_here=self.room_queries.is_here,
@@ -242,6 +241,8 @@ class SignalingPlane:
         if not self.streams.take_control(room):
             mark_transports_failed(participants)
         self.prepared.apply_to_open_room(room)
+        if len(self.rulings):  # deferred, because the room may close, and the caller still needs the room
+            self.sessions.timers.call_at(self.sessions.now(), partial(self.administration.enforce_in, room.id))
 
     def merge_rooms(self, remote: Snapshot, clock_offset: float) -> None:
         """Merge state from the other side of a network partition into a room of this node."""

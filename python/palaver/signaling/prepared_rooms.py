@@ -21,10 +21,11 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
+from palaver.rooms.jobs import REGISTRY, check_not_reserved
 from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
-from palaver.signaling.administration import OPERATOR, ModerationService
+from palaver.signaling.administration import OPERATOR, ModerationService, Principal
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.media import StreamRouter
@@ -72,7 +73,7 @@ class PreparedRooms:
         return (entry.id for entry in self.store.after(ENTRY_KIND, id))
 
     def prepare(self, request: PrepareRoom) -> PreparedRoom:
-        """Store the settings of a future room. Raise ProtocolError conflict, invalid_params, limit or unavailable."""
+        """Store the settings of a future room. Raise ProtocolError conflict, forbidden, invalid_params, limit or unavailable."""
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
@@ -132,23 +133,26 @@ class PreparedRooms:
             self.store.drop(ENTRY_KIND, id)
         return 0 if room is None else self.administration.close_room(room, OPERATOR, reason)
 
-    def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float) -> Room:
+    def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float, actor: Principal = OPERATOR) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
         If the room is already open or was configured in advance, only the attributes and maximum size of `plan` apply. Raise
-        ProtocolError room_not_open, room_over, node_draining, limit or too_large.
+        ProtocolError forbidden, room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
+        if actor is not OPERATOR or plan.max_peers is not None:
+            check_not_reserved(id)
         is_prepared = self.check_opening_hours(id) is not None
         room = self.sessions.rooms.get(id)
         if room is None:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
             if not is_prepared:
                 return room
-        self.administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), OPERATOR)
+        self.administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), actor)
         return room
 
     def _put(self, id: str, plan: PreparedRoomSettings) -> PreparedRoom:
+        check_not_reserved(id)
         opens, ends = plan.opens_at, plan.ends_at
         if ends is not None and ends <= max(self.wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
@@ -164,7 +168,7 @@ class PreparedRooms:
         """
         self.store.catch_up()
         entry = self.store.get(ENTRY_KIND, id)
-        if entry is None or entry.gone:
+        if entry is None or entry.gone or id.startswith(REGISTRY):
             return None
         now, plan = self.wall(), _decode_plan(entry)
         if not entry.is_active(now):
@@ -178,7 +182,7 @@ class PreparedRooms:
 
     def apply_to_new_room(self, room: Room) -> None:
         """Apply the settings that were prepared for a room, if any, when the room opens."""
-        prepared = self.get(room.id)
+        prepared = self._prepared_for(room)
         if prepared is not None:
             room.plan = plan = prepared.plan
             room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
@@ -189,7 +193,7 @@ class PreparedRooms:
 
     def apply_to_open_room(self, room: Room) -> None:
         """Apply changes of a room's prepared settings while the room is open. Unrelated changes by moderators remain."""
-        prepared = self.get(room.id)
+        prepared = self._prepared_for(room)
         before, plan = room.plan or PreparedRoomSettings(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
             room.plan = plan
@@ -206,6 +210,10 @@ class PreparedRooms:
             if plan.lock != before.lock:
                 self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
+
+    def _prepared_for(self, room: Room) -> PreparedRoom | None:
+        """Return the prepared settings of a room. Those that an earlier release has stored for a registry never apply."""
+        return None if room.id.startswith(REGISTRY) else self.get(room.id)
 
     def _on_entry_changed(self, entry: VersionedEntry) -> None:
         if (room := self.sessions.rooms.get(entry.id)) is not None:

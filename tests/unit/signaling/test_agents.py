@@ -173,11 +173,10 @@ def test_nobody_else_can_take_the_identity_of_an_agent_or_become_a_worker(office
     job = office.request()
     with pytest.raises(Refusal, match="conflict"):
         office.connect().join(token=office.token(job.id))
-    guest = office.enter("guest", room="agents:helper")
     with pytest.raises(Refusal, match="forbidden"):
-        guest.call("reportAgent", free=5)
-    office.run(1.0)
-    assert guest.take("jobOffered") == []
+        office.enter("guest", room="agents:helper")
+    with pytest.raises(Refusal, match="forbidden"):
+        office.caller.call("reportAgent", free=5)
 
 
 def test_a_job_without_restart_ends_with_the_loss_of_its_agent(office: Office) -> None:

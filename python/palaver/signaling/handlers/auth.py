@@ -148,13 +148,16 @@ class AuthHandler:
         """Assign verified claims to the caller's session. `decision` contains overrides by the application's server."""
         session = caller.session
         caller.is_forwarded = False
-        if session.state == "new":
+        is_new = session.state == "new"
+        if is_new:
             session.transition("auth")
             caller.connection.authenticated = True
         if decision is not None:
             session.decision = decision
         if decision is not None or session.token_claims != claims:
             self.token_expiry.apply_claims(session, claims)
+        if is_new:
+            self.sessions.index.add_unjoined(session)
 
     def check_bans(self, claims: Claims, room: str | None) -> None:
         """Raise ProtocolError token_revoked or banned if the token is not valid for a room (default: the token's room)."""

@@ -36,12 +36,11 @@ from palaver.protocol.methods.session import (
 )
 from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import ClaimOverrides, Claims, is_moderator
+from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
-from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
@@ -91,7 +90,6 @@ class SessionHandler:
     settings: LiveSettings
     wall: Callable[[], float]
     auth: JoinAuthenticator
-    ban_store: BanStore
     charge_join: Callable[[str, int, float], None]
     """Function (identity, bytes, now) that counts what a join broadcasts against the identity's byte rate limit. Raises
     ProtocolError rate_limited."""
@@ -146,6 +144,7 @@ class SessionHandler:
             resume = Resume(earlier_session.ticket, earlier_session.joined_seq)
             self._resume_session(message, claims, params.room, resume)
             return self._join_result(message)
+        check_kind_unchanged(claims.attributes, params.attributes or {})
         if claims.job:
             return self._join_as_agent(message, params, claims)
         _refuse_agent_identity(open_room, claims)
@@ -538,7 +537,7 @@ class SessionHandler:
         claims = message.session.claims
         require_grant(claims, "roomList")
         if claims is not None:
-            self.ban_store.check_token(claims, self.wall())
+            self.auth.check_bans(claims, None)
         if id in self.sessions.rooms:
             return self.sessions.rooms[id]
         if not self.is_here(id):

@@ -1,0 +1,82 @@
+"""Rooms whose names begin with `agents:` are reserved for agent workers."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from harness.plane import Client, Refusal, Stage
+from harness.settings import KEY_ID, SECRET
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.methods.invitation import CreateInvitation
+from palaver.protocol.methods.prepared import PrepareRoom
+from palaver.rooms.room import PreparedRoomSettings, RoomLock
+from palaver.server import make_token
+from palaver.signaling.administration import OPERATOR
+
+REGISTRY = "agents:bot"
+
+
+def register(stage: Stage, identity: str, **grants: object) -> Client:
+    worker = stage.connect()
+    worker.join(REGISTRY, token=stage.token(identity, room=REGISTRY, agent=True, hidden=True, **grants))
+    return worker
+
+
+def test_token_without_the_grant_agent_cannot_join(stage: Stage) -> None:
+    viewer = stage.token("worker", room=REGISTRY, agent=True) + "~abcdefgh"
+    for token in stage.token("bob"), stage.token("olivia", "owner", room=REGISTRY), viewer:
+        client = stage.connect(bearer=token)
+        assert client.call("validateToken", room=REGISTRY, action="enter")["why"] == "agent"
+        with pytest.raises(Refusal, match="reserved"):
+            client.join(REGISTRY)
+    assert stage.plane.sessions.rooms == {}
+
+
+def test_worker_cannot_keep_other_workers_out(stage: Stage) -> None:
+    now, config = int(stage.plane.wall()), {"maxParticipants": 1, "agents": [{"agentName": "bot"}]}
+    times = {"iat": now, "nbf": now, "exp": now + 600}
+    first = stage.connect()
+    first.join(
+        REGISTRY, token=make_token(KEY_ID, SECRET, "first", agent=True, role="owner", roomConfig=config, **times)
+    )
+    second = register(stage, "second")
+    for method, params in {"lockRoom": {}, "updateRoom": {"maxPeers": 1}, "kickUser": {"peer": second.peer}}.items():
+        with pytest.raises(Refusal, match="reserved"):
+            first.call(method, **params)
+    assert stage.plane.sessions.rooms[REGISTRY].jobs == {}
+
+
+def test_registry_gets_no_invitations_settings_or_jobs(stage: Stage) -> None:
+    plane = stage.plane
+    room = plane.prepared.open(REGISTRY, PreparedRoomSettings(), 60)
+    for change in (
+        lambda: plane.administration.invite(REGISTRY, CreateInvitation(), OPERATOR),
+        lambda: plane.prepared.prepare(PrepareRoom(id=REGISTRY)),
+        lambda: plane.prepared.open(REGISTRY, PreparedRoomSettings(max_peers=1), 60),
+        lambda: plane.sessions.request_agent(room, "bot"),
+    ):
+        with pytest.raises(ProtocolError, match="reserved"):
+            change()
+
+
+def test_settings_that_an_earlier_release_has_stored_keep_no_worker_out(stage: Stage) -> None:
+    ends = stage.plane.wall() + 10
+    plan = PreparedRoomSettings(max_peers=1, lock=RoomLock("closed"), ends_at=ends)
+    stage.plane.register.put("room", REGISTRY, msgspec.msgpack.encode(plan), ends)
+    first = register(stage, "first")
+    stage.advance(11)
+    register(stage, "second")
+    assert first.is_open
+
+
+def test_tokens_of_workers_and_jobs_reach_no_other_room(stage: Stage, alice: Client) -> None:
+    job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "bot")
+    for token, rooms in (
+        (stage.token(job.id, room="room", agent=True, job=1), [REGISTRY, "other"]),
+        (stage.token("worker", room=REGISTRY, agent=True), ["agents:other", "room"]),
+    ):
+        for room in rooms:
+            for method in "join", "roomInfo":
+                with pytest.raises(Refusal, match="forbidden"):
+                    stage.connect(bearer=token).call(method, room=room)
