@@ -8,7 +8,7 @@ from aiohttp import web
 
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
 from harness.node import running_node
-from harness.raw_client import CALL_EVENTS, joined_client
+from harness.raw_client import CALL_EVENTS, connected_client, joined_client
 from harness.settings import KEY_ID
 from harness.web_app import serve_application
 
@@ -25,13 +25,16 @@ async def test_webhook_receivers_of_the_sdks_accept_all_events(sdk: str) -> None
         webhooks = {"urls": (f"{application}/hook",), "key": KEY_ID, "format": "livekit"}
         parts = {"doors": {"livekit": True}, "rooms": {"empty_seconds": 0}, "media": {"embedded": False}}
         async with running_node(webhooks=webhooks, **parts) as node, SERVER_SDKS[sdk](node) as call:
+            async with connected_client(node.url) as worker:  # its registry causes no webhooks
+                await worker.call("join", room="agents:bot", token=node.token("worker", agent=True, hidden=True))
+                await worker.call("leave")
             async with joined_client(node, "alice", attributes={"lk.metadata": "{}", "hand": "up"}) as alice:
                 await alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
                 room, participant = ((await call("listRooms"))[0], await call("getParticipant", "room", "alice"))
                 await alice.call("updatePeer", name="Alice")  # LiveKit has no webhook for this
                 await alice.call("leave")
             events = [await call("receive", *await asyncio.wait_for(deliveries.get(), 10)) for _ in CALL_EVENTS]
-    assert [event["event"] for event in events] == CALL_EVENTS
+    assert [(event["event"], event["room"]["name"]) for event in events] == [(name, "room") for name in CALL_EVENTS]
     assert {event["room"]["sid"] for event in events} == {room["sid"]}
     assert {event["room"]["creationTime"] for event in events} == {room["creationTime"]}
     joined, published, left = events[1]["participant"], events[2]["track"], events[4]["participant"]

@@ -57,6 +57,9 @@ class WebhookRoom(Result):
         int | UnsetType | None,
         Meta(description="Maximum number of participants; null: the node's limit. Only in `room_updated`."),
     ] = UNSET
+    metadata: Annotated[
+        str, Meta(description="The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`.")
+    ] = ""
 
 
 class WebhookParticipant(Result):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -57,6 +57,10 @@ EXTERNAL_ACTOR: Final = "hidden"
 OPERATOR: Final = "operator"
 """Value of `by` in events that the admin API has caused. Cannot collide with a peer id, which begins with "p_"."""
 
+API_CALLER: Final = "api:"
+"""Prefix that, followed by an identity, is the `by` of a change that a person makes through a server API. Unlike a peer id, this
+value excludes nobody from the events: the person's own client gets no reply and needs them, too."""
+
 
 class RemovalCause(Struct, frozen=True):
     """Actor and reason for the removal of a participant or the closing of a room."""
@@ -104,6 +108,8 @@ class RoomChangeEvent(Struct, frozen=True):
     """Replicated store of the room that keeps the event until all webhook receivers have acknowledged it."""
     is_independent: bool = False
     """Whether the event, such as a ban, concerns a room that need not be open. An empty room name means all rooms."""
+    attributes: Mapping[str, str] = {}
+    """Attributes of the room at the time of the event."""
 
 
 Observer = Callable[[RoomChangeEvent], None]

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
-from palaver.protocol.types import Kind
+from palaver.protocol.types import LIVEKIT_METADATA, Kind
 from palaver.protocol.webhooks import (
     SOURCES,
     EventName,
@@ -56,13 +56,24 @@ class JournalRecord(Struct, frozen=True):
 class EventEncoder:
     """Encoder that numbers the events of the node from `last + 1`, and those of each room incarnation from 1."""
 
-    def __init__(self, node: str, last: int, wall: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
+    def __init__(
+        self,
+        node: str,
+        last: int,
+        wall: Callable[[], float],
+        entropy: Callable[[int], bytes],
+        with_metadata: bool = False,
+    ) -> None:
+        """Create the encoder. `with_metadata` adds the room's metadata to each event, which LiveKit's format needs."""
         self.last = last
         """Number of this node's newest event in the journal. The next encoded event gets `last + 1`."""
         self._node = node
         self._wall = wall
         self._entropy = entropy
         self._incarnations: dict[str, RoomIncarnation] = {}
+        self._with_metadata = with_metadata
+        self._metadata: dict[str, str] = {}
+        """Metadata of the open rooms at their last event, by room name, which the events at a shutdown repeat."""
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
         """Stand-in room incarnation, which provides the `sid` and sequence numbers of events that belong to no open room."""
 
@@ -76,15 +87,19 @@ class EventEncoder:
             return self.record_end(observed.incarnation, observed.reason)
         incarnation.sid = incarnation.sid or self._new_id("RM")
         ends = observed.event in ("room_finished", "moved_away")
+        metadata = observed.attributes.get(LIVEKIT_METADATA, "") if self._with_metadata else ""
         if ends:
             del self._incarnations[observed.room]
+            self._metadata.pop(observed.room, None)
+        elif self._with_metadata and not observed.is_independent:
+            self._metadata[observed.room] = metadata
         match observed.event:
             case "moved_here":
                 return JournalRecord(self.last, copy(incarnation), self._wall(), b"")
             case "moved_away":
                 return self.record_move(copy(incarnation))
             case event:
-                return self._record(incarnation, observed, event, ends or observed.is_independent)
+                return self._record(incarnation, observed, event, ends or observed.is_independent, metadata)
 
     def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> JournalRecord:
         """Return a journal record for an event taken over from a room's former owner, which may not have delivered the event.
@@ -107,7 +122,7 @@ class EventEncoder:
     def record_end(self, incarnation: RoomIncarnation, reason: str) -> JournalRecord:
         """Return the "room_finished" event of an incarnation that ends without one, after a crash or at shutdown."""
         observed = RoomChangeEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason)
-        return self._record(incarnation, observed, "room_finished", ends=True)
+        return self._record(incarnation, observed, "room_finished", True, self._metadata.get(incarnation.room, ""))
 
     def record_move(self, incarnation: RoomIncarnation) -> JournalRecord:
         """Return the journal record which notes that another node continues a room incarnation."""
@@ -121,9 +136,9 @@ class EventEncoder:
         return moves + [self.record_end(incarnation, reason) for incarnation in ending]
 
     def _record(
-        self, incarnation: RoomIncarnation, observed: RoomChangeEvent, event: EventName, ends: bool
+        self, incarnation: RoomIncarnation, observed: RoomChangeEvent, event: EventName, ends: bool, metadata: str
     ) -> JournalRecord:
-        room = WebhookRoom(incarnation.sid, observed.room, incarnation.epoch)
+        room = WebhookRoom(incarnation.sid, observed.room, incarnation.epoch, metadata=metadata)
         if isinstance(observed.details, RoomProperties):
             room.attributes, room.max_peers = observed.details.attributes, observed.details.max_peers or None
         field = _FIELDS.get(type(observed.details))

@@ -145,7 +145,7 @@ class WebhookService:
         self._journal_writer = JournalWriter(journal, settings.queue_events, self._written)
         self.newest = journal.last()
         """Number of the newest room event in this node's journal. Events are numbered consecutively."""
-        self._encoder = EventEncoder(node, self.newest, time.time, os.urandom)
+        self._encoder = EventEncoder(node, self.newest, time.time, os.urandom, settings.format == "livekit")
         self._events_stored = asyncio.Event()
         self._http_deliveries = [
             HttpEventSender(

@@ -10,6 +10,7 @@ from msgspec import Struct
 from palaver.doors.livekit.ids import participant_sid, room_sid, track_sid
 from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA
 from palaver.protocol.webhooks import EventName, TrackSource, TrackType, WebhookEvent, WebhookParticipant
+from palaver.rooms.jobs import REGISTRY
 
 EVENTS: Final = frozenset[EventName](
     {"room_started", "room_finished", "participant_joined", "participant_left", "track_published", "track_unpublished"}
@@ -35,6 +36,7 @@ class _Room(_Message):
     sid: str
     name: str
     creation_time: str
+    metadata: str = ""
 
 
 class _Participant(_Message):
@@ -66,9 +68,9 @@ class _Event(_Message):
 
 
 def livekit_event(body: bytes) -> bytes | None:
-    """Return an encoded event in LiveKit's format, or None if LiveKit has no such event."""
+    """Return an encoded event in LiveKit's format, or None if LiveKit has no such event or room."""
     event = msgspec.json.decode(body, type=WebhookEvent)
-    if event.event not in EVENTS:
+    if event.event not in EVENTS or event.room.name.startswith(REGISTRY):
         return None
     room, track = event.room, event.track
     return msgspec.json.encode(
@@ -76,7 +78,7 @@ def livekit_event(body: bytes) -> bytes | None:
             event.event,
             event.id,
             str(event.created_at),
-            _Room(room_sid(room.epoch), room.name, str(room.epoch // 1_000_000)),
+            _Room(room_sid(room.epoch), room.name, str(room.epoch // 1_000_000), room.metadata),
             None if event.participant is None else _participant(event.participant, event),
             None if track is None else _Track(track_sid(track.sid), track.type, track.source, track.name, track.muted),
         )
