@@ -4,26 +4,29 @@ from __future__ import annotations
 
 import io
 import json
-import time
 from collections.abc import AsyncIterator
 from typing import Any
 
 import aiohttp
-import jwt
 import pytest
-from livekit.protocol.agent_dispatch import CreateAgentDispatchRequest
+from livekit.protocol.agent_dispatch import JRP_NEVER, CreateAgentDispatchRequest
+from livekit.protocol.models import TrackSource
 from livekit.protocol.room import (
     CreateRoomRequest,
     ListRoomsRequest,
     MuteRoomTrackRequest,
     RoomParticipantIdentity,
     SendDataRequest,
+    UpdateParticipantRequest,
 )
 
+from harness.livekit.server_api import call_api, server_token
 from harness.livekit.server_sdks import http_url
 from harness.node import RunningNode, running_node
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, SECRET
+from harness.raw_client import connected_client, joined_client
+from palaver.admin.requests import AdminRequest
+from palaver.doors.livekit.agent_dispatch import AgentDispatchService
+from palaver.doors.livekit.room_service import AdminApiClient, RoomService
 from palaver.doors.server import MAX_BODY_BYTES
 from palaver.signaling.administration import OPERATOR
 
@@ -34,11 +37,6 @@ PROTOBUF = "application/protobuf"
 async def node() -> AsyncIterator[RunningNode]:
     async with running_node(doors={"livekit": True}, media={"embedded": False}) as running:
         yield running
-
-
-def server_token(secret: str = SECRET, ttl: float = 60, **video: Any) -> str:
-    claims = {"iss": KEY_ID, "sub": "", "exp": int(time.time() + ttl), "video": video}
-    return jwt.encode(claims, secret, algorithm="HS256")
 
 
 async def post(
@@ -106,16 +104,6 @@ async def test_data_for_a_room_that_is_not_open_is_refused(node: RunningNode) ->
     assert await post(node, "livekit.RoomService/SendData", body, token) == (404, "not_found")
 
 
-async def test_a_moderator_cannot_remove_an_owner(node: RunningNode) -> None:
-    async with joined_client(node, "olga", "demo", role="owner"):
-        body = RoomParticipantIdentity(room="demo", identity="olga").SerializeToString()
-        for token, answer in (
-            (node.token("mona", "demo", role="moderator"), (403, "permission_denied")),
-            (server_token(roomAdmin=True, room="demo"), (200, "")),
-        ):
-            assert await post(node, "livekit.RoomService/RemoveParticipant", body, token) == answer
-
-
 async def test_a_data_producer_is_no_track(node: RunningNode) -> None:
     async with joined_client(node, "ada", "demo") as ada:
         await ada.call("createProducer", id="cursor", transport="t", kind="data", source="data")
@@ -148,6 +136,8 @@ async def test_a_banned_moderator_cannot_administer_a_room(node: RunningNode) ->
 async def test_a_token_for_one_room_cannot_register_workers(node: RunningNode) -> None:
     async with aiohttp.ClientSession() as http:
         headers = {"Authorization": f"Bearer {server_token(agent=True, room='demo')}"}
+        upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+        headers |= upgrade | {"Sec-WebSocket-Key": "A" * 22 + "=="}
         async with http.get(f"{http_url(node)}/agent", headers=headers) as response:
             assert (response.status, "without a room" in await response.text()) == (401, True)
 
@@ -157,3 +147,75 @@ async def test_a_token_without_an_identity_cannot_join(node: RunningNode) -> Non
         params = {"room": "demo", "token": server_token(roomJoin=True, roomCreate=True)}
         await socket.send_json({"jsonrpc": "2.0", "id": 1, "method": "join", "params": params})
         assert (await socket.receive_json())["error"]["data"]["reason"] == "token_invalid"
+
+
+@pytest.mark.parametrize(
+    ("permission", "is_hidden", "named"),
+    [
+        ({"hidden": True}, False, b"permission.hidden"),
+        ({}, True, b"permission.hidden"),
+        ({"recorder": True}, False, b"permission.recorder"),
+        ({"can_publish": True, "can_publish_sources": [TrackSource.UNKNOWN]}, False, b"can_publish_sources"),
+        ({"can_publish_sources": [TrackSource.CAMERA, 17]}, False, b"can_publish_sources"),
+        ({"hidden": True}, True, None),
+    ],
+)
+async def test_a_permission_that_cannot_take_effect_is_refused_by_name(
+    node: RunningNode, permission: dict[str, Any], is_hidden: bool, named: bytes | None
+) -> None:
+    async with connected_client(node.url) as ada:
+        await ada.call("join", room="demo", token=node.token("ada", hidden=is_hidden))
+        request = UpdateParticipantRequest(room="demo", identity="ada", permission=permission)
+        code, body = await call_api(node, server_token(roomAdmin=True, room="demo"), "UpdateParticipant", request)
+    assert code == ("ok" if named is None else "invalid_argument")
+    assert named is None or named in body
+
+
+async def test_a_new_room_requests_its_agents_once(node: RunningNode) -> None:
+    agents = [{"agent_name": "tutor", "metadata": "maths", "restart_policy": JRP_NEVER}, {"agent_name": "scribe"}]
+    for _ in range(2):
+        request = CreateRoomRequest(name="demo", agents=agents)
+        assert (await call_api(node, server_token(roomCreate=True), "CreateRoom", request)).code == "ok"
+    jobs = node.node.plane.sessions.rooms["demo"].jobs.values()
+    assert [(job.agent, job.metadata, job.restart) for job in jobs] == [("tutor", "maths", False), ("scribe", "", True)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"egress": {}}, b"egress"),
+        ({"room_preset": "class"}, b"room_preset"),
+        ({"agents": [{"attributes": {"a": "b"}}]}, b"attributes"),
+        ({"agents": [{}] * 33}, b"32 agents"),
+    ],
+)
+async def test_a_room_with_unsupported_features_is_not_created(
+    node: RunningNode, fields: dict[str, Any], named: bytes
+) -> None:
+    code, body = await call_api(
+        node, server_token(roomCreate=True), "CreateRoom", CreateRoomRequest(name="demo", **fields)
+    )
+    assert (code, named in body, node.node.plane.sessions.rooms) == ("invalid_argument", True, {})
+
+
+async def test_the_registries_of_workers_are_no_rooms_for_the_server_api(node: RunningNode) -> None:
+    name = "agents:bot"
+    token = server_token(roomList=True, roomCreate=True, roomAdmin=True, room=name)
+    admin = AdminApiClient(node.node._parts.admin.door_api.execute)
+    methods = RoomService(admin, node.node.plane).methods | AgentDispatchService(admin).methods
+    async with connected_client(node.url) as worker:
+        await worker.call("join", room=name, token=node.token("worker", agent=True, hidden=True))
+        assert await call_api(node, token, "ListRooms", methods.pop("ListRooms").request()) == ("ok", b"")
+        for method, (kind, _) in methods.items():
+            request = kind(name=name) if method == "CreateRoom" else kind(room=name)
+            code, body = await call_api(node, token, method, request)
+            assert (code, b"reserved" in body) == ("invalid_argument", True), method
+
+
+async def test_a_message_of_the_operator_has_the_nesting_limit_of_clients(node: RunningNode) -> None:
+    async with joined_client(node, "ada", "demo") as ada:
+        for depth, status in ((30, 200), (31, 400), (900, 400)):
+            body = b'{"topic": "t", "data": %b}' % (b"[" * depth + b"]" * depth)
+            request = AdminRequest("sendMessage", {"room": "demo"}, {}, body)
+            assert (await node.node._parts.admin.door_api.execute(request)).status == status
+        assert "error" in await ada.ask("sendMessage", topic="t", data=json.loads("[" * 31 + "]" * 31))

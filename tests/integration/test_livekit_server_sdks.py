@@ -3,24 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
+from harness.livekit.server_api import two_nodes
 from harness.livekit.server_scenarios import SERVER_FEATURES, Scene
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
-from harness.node import RunningNode, running_node, wait_until
-
-
-@asynccontextmanager
-async def two_nodes() -> AsyncIterator[tuple[RunningNode, RunningNode]]:
-    parts = {"doors": {"livekit": True}, "media": {"embedded": False}, "rooms": {"empty_seconds": 0, "grace_ms": 10}}
-    async with running_node(cluster={"enabled": True, "leave_seconds": 0.1}, **parts) as one:
-        assert one.node.cluster is not None
-        seeds = (one.node.cluster.address,)
-        async with running_node(cluster={"enabled": True, "seeds": seeds, "leave_seconds": 0.1}, **parts) as other:
-            routers = [node.node.rooms.router for node in (one, other) if node.node.rooms]
-            await wait_until(lambda: all(len(router.roster.client_urls) == 2 for router in routers))
-            yield one, other
+from harness.node import wait_until
 
 
 @with_each_sdk

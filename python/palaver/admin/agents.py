@@ -6,12 +6,14 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
+from palaver.admin.callers import is_person, moderator_of
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import JobView
 from palaver.admin.views import job_view
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import Document
 from palaver.protocol.methods.producer import ChangedFlagResult
+from palaver.protocol.methods.room_admin import KickUser
 from palaver.protocol.types import Name, Params, Result
 from palaver.rooms.room import PreparedRoomSettings
 from palaver.rooms.session_manager import SessionManager
@@ -19,6 +21,7 @@ from palaver.signaling.administration import ModerationService
 
 WAIT_SECONDS: Final = 300.0
 """Time for which an empty room that an agent request has opened stays open for its first participant, in seconds."""
+DISMISSED: Final = "the agent was dismissed"
 
 
 class DispatchAgentBody(Params, forbid_unknown_fields=True):
@@ -42,9 +45,10 @@ class AgentsApi:
                       self.list_agents, JobList),
             Operation("POST", "/v1/rooms/{room}/agents", "requestAgent",
                       "Request an agent for a room, which opens if necessary. A worker joins as soon as one is available.",
-                      self.request_agent, JobView, body=DispatchAgentBody, body_required=True, status=201, opens_room=True),
+                      self.request_agent, JobView, body=DispatchAgentBody, body_required=True, status=201, opens_room=True,
+                      accepts_caller=True),
             Operation("DELETE", "/v1/rooms/{room}/agents/{job}", "dismissAgent", "Disconnect an agent, and end its job.",
-                      self.dismiss_agent, ChangedFlagResult),
+                      self.dismiss_agent, ChangedFlagResult, accepts_caller=True),
         )  # fmt: skip
 
     def list_agents(self, call: OperationCall) -> JobList:
@@ -53,6 +57,10 @@ class AgentsApi:
 
     def request_agent(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
+        if (
+            call.caller is not None and not call.caller.grants.room_create
+        ):  # whoever creates rooms also names their agents
+            moderator_of(call.caller, self._sessions.rooms.get(id))
         room = self._sessions.rooms.get(id) or self._administration.prepared.open(
             id, PreparedRoomSettings(), WAIT_SECONDS
         )
@@ -60,7 +68,10 @@ class AgentsApi:
 
     def dismiss_agent(self, call: OperationCall) -> ChangedFlagResult:
         room, job = self._administration.find_room(call.path["room"]), call.path["job"]
+        actor = moderator_of(call.caller, room)
         if job not in room.jobs:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
-        self._sessions.end_job(room, job, "the agent was dismissed")
+        if is_person(call.caller) and job in room.peer_of:  # the rules for removing a participant apply
+            self._administration.kick(room, KickUser(identity=job, reason=DISMISSED), actor)
+        self._sessions.end_job(room, job, DISMISSED)
         return ChangedFlagResult(True)

@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-import msgspec
-
 from palaver.admin.audit_log import log_operation
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.openapi import openapi
@@ -82,13 +80,11 @@ class RequestForwarder:
         if "room" in call.path:
             if getattr(call.query, "life", ""):  # a past incarnation may be stored at any node
                 return None
-            return await self._nodes.ask_owner(
-                call.path["room"], msgspec.msgpack.encode(request), is_wanted=operation.opens_room
-            )
+            return await self._nodes.ask_owner(call.path["room"], request.encode(), is_wanted=operation.opens_room)
         if not (isinstance(call.query, ListQuery) and call.query.cluster):
             return None
         pages, unresponsive = [(self._nodes.this_node(), await operation.execute(call))], []
-        for node, response in await self._nodes.ask_others(msgspec.msgpack.encode(request)):
+        for node, response in await self._nodes.ask_others(request.encode()):
             page = decode_response(response, operation.result, operation.status)
             if page is None:
                 unresponsive.append(node)

@@ -19,6 +19,8 @@ def log_operation(operation: Operation, call: OperationCall, client: str) -> Non
     room = path.pop("room", None) or getattr(body, "room", None) or getattr(body, "id", None)
     target = next(iter(path.values()), None) or _target_in(body) or _target_in(getattr(body, "target", None))
     fields: dict[str, Any] = {"operation": operation.id, "room": room, "target": target, "client": client}
+    if call.caller is not None:
+        fields["by"] = call.caller.identity
     log.info("administered", extra={name: value for name, value in fields.items() if value})
 
 

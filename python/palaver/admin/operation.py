@@ -13,6 +13,7 @@ from palaver.admin.schemas import QueryParams
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.text import broken_rule
 from palaver.protocol.types import Name, Params
+from palaver.rooms.rights import Claims
 
 
 class OperationCall(Struct, frozen=True):
@@ -21,6 +22,8 @@ class OperationCall(Struct, frozen=True):
     path: Mapping[str, str]
     query: Any
     body: Any
+    caller: Claims | None = None
+    """Claims of the token on whose behalf the operation runs. None: the operator."""
 
     @property
     def new_room(self) -> str:
@@ -51,6 +54,8 @@ class Operation(Struct, frozen=True):
     """Whether the operation opens the room in its path, so that the cluster must assign an owner if the room has none."""
     streams: bool = False
     """Whether the handler returns an endless stream of server-sent events of the type `result`."""
+    accepts_caller: bool = False
+    """Whether the handler applies the rights of `OperationCall.caller`. Other operations are only for the operator."""
 
     async def execute(self, call: OperationCall) -> Any:
         """Call the handler, which may be synchronous or asynchronous, and return its result."""

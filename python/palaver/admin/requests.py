@@ -16,14 +16,18 @@ from msgspec.structs import replace
 from palaver.admin.audit_log import log_operation
 from palaver.admin.openapi import STATUS
 from palaver.admin.operation import Operation, OperationCall
-from palaver.protocol.codec import JSON, normalize_text, split_path
+from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
 from palaver.protocol.errors import ProtocolError
+from palaver.rooms.rights import Claims
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 MAX_RESPONSE_BYTES: Final = 2 << 20
 """Maximum size of a reply to another node, in bytes. Half of the maximum message size of a link."""
+CALLER_PREFIX: Final = "caller:"
+"""Prefix of the operation in a forwarded request that has a caller. A node of an earlier release ignores the field `caller`, and
+would act as the operator. With the prefix, that node finds no such operation and refuses the request."""
 
 
 class AdminRequest(Struct, frozen=True):
@@ -36,6 +40,13 @@ class AdminRequest(Struct, frozen=True):
     """Request body as JSON; empty if the request has none."""
     client: str = ""
     """IP address of the operator."""
+    caller: Claims | None = None
+    """Verified claims of the token on whose behalf a server API makes the request. None: the operator."""
+
+    def encode(self) -> bytes:
+        """Encode the request for another node."""
+        prefix = "" if self.caller is None else CALLER_PREFIX
+        return msgspec.msgpack.encode(replace(self, operation=prefix + self.operation))
 
 
 class AdminResponse(NamedTuple):
@@ -46,14 +57,22 @@ class AdminResponse(NamedTuple):
 
 
 def decode_request(operation: Operation, request: AdminRequest) -> OperationCall:
-    """Decode the query and the body of a request to the types that `operation` declares. Raises ProtocolError invalid_params."""
+    """Decode the query and the body of a request to the types that `operation` declares.
+
+    Raises ProtocolError invalid_params, or forbidden if the operation or its room is not for the request's caller.
+    """
+    caller = request.caller
+    if caller is not None and not operation.accepts_caller:
+        raise ProtocolError("forbidden", f"only the operator may call {operation.id}")
+    if caller is not None and caller.grants.room not in ("", request.path.get("room")):
+        raise ProtocolError("forbidden", "the token is for another room", need="room")
     try:
         query = msgspec.convert(request.query, operation.query, strict=False)
     except msgspec.ValidationError as error:
         message, path = split_path(str(error))
         raise ProtocolError("invalid_params", message, path=path) from None
     normalize_text(query)
-    return OperationCall(request.path, query, _decode_body(operation, request.body))
+    return OperationCall(request.path, query, _decode_body(operation, request.body), caller)
 
 
 def _decode_body(operation: Operation, data: bytes) -> Any:
@@ -65,7 +84,10 @@ def _decode_body(operation: Operation, data: bytes) -> Any:
         raise ProtocolError("invalid_params", f"{operation.id} requires a body", path="$")
     if data.strip() == b"null":
         raise ProtocolError("invalid_params", "Expected `object`, got `null`", path="$")
-    return JSON.decode_object(data, operation.body)
+    body = JSON.decode_object(data, operation.body)
+    if json_nests_deeper(data, MAX_NESTING - 1):  # the limit for the params of a client's request
+        raise ProtocolError("invalid_params", f"a body nests at most {MAX_NESTING - 1} levels deep", path="$")
+    return body
 
 
 def encode_result(operation: Operation, result: Any) -> AdminResponse:
@@ -124,7 +146,7 @@ class RequestExecutor:
         """Execute a request and send the reply. Never raises. Lists above MAX_RESPONSE_BYTES are shortened and get a cursor."""
         try:
             request = msgspec.msgpack.decode(data, type=AdminRequest)
-            operation = self._operations[request.operation]
+            operation = self._operations[request.operation.removeprefix(CALLER_PREFIX)]
         except (msgspec.DecodeError, KeyError):  # from a newer release
             reply(*error_response(ProtocolError("method_not_found", "this node does not support the operation")))
             return

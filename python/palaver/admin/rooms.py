@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import asdict
 
+from palaver.admin.callers import check_withdrawal, is_person, moderator_of, principal_of
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import (
@@ -39,7 +40,7 @@ from palaver.admin.schemas import (
 from palaver.admin.views import first_page, participant_view, prepared_view, room_view, session_view, unopened_view
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
-from palaver.protocol.methods.conversation import UpdatePeerResult
+from palaver.protocol.methods.conversation import UpdatePeerResult, UpdateRoom
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
@@ -62,7 +63,7 @@ async def search_names(text: str, names: Iterable[str]) -> list[str]:
     return matches
 
 
-def _recipients(room: Room, body: MessageBody) -> frozenset[str]:
+def recipients_of(room: Room, body: MessageBody) -> frozenset[str]:
     """Return the peer ids of the participants who receive a message."""
     if body.to == "moderators":
         return frozenset(peer for peer, participant in room.participants.items() if participant.is_moderator)
@@ -89,10 +90,10 @@ class RoomsApi:
             Operation("GET", "/v1/rooms/{room}", "getRoom", "Get a room.", self.get_room, RoomView),
             Operation("DELETE", "/v1/rooms/{room}", "closeRoom",
                       "Close a room with all its sessions (close code 4506), and delete its prepared settings.",
-                      self.close_room, CloseRoomResult, CloseRoomQuery),
+                      self.close_room, CloseRoomResult, CloseRoomQuery, accepts_caller=True),
             Operation("POST", "/v1/rooms/{room}/open", "openRoom",
                       "Open a room before the first join. It closes if nobody joins in time.",
-                      self.open_room, RoomView, body=OpenRoomBody, opens_room=True),
+                      self.open_room, RoomView, body=OpenRoomBody, opens_room=True, accepts_caller=True),
             Operation("POST", "/v1/rooms/{room}/messages", "sendMessage",
                       "Send a message to all participants or to some of them.",
                       self.send_message, MessageResult, body=MessageBody, body_required=True),
@@ -101,21 +102,21 @@ class RoomsApi:
                       self.list_participants, ParticipantPage, ParticipantQuery),
             Operation("PATCH", "/v1/rooms/{room}", "updateRoom",
                       "Change the attributes, size limit and prepared settings of a room.",
-                      self.update_room, RoomVersionResult, body=RoomBody, body_required=True),
+                      self.update_room, RoomVersionResult, body=RoomBody, body_required=True, accepts_caller=True),
             Operation("PATCH", "/v1/rooms/{room}/participants/{peer}", "updatePeer",
                       "Change the name, attributes and grants of a participant.",
-                      self.update_peer, UpdatePeerResult, body=ParticipantBody, body_required=True),
+                      self.update_peer, UpdatePeerResult, body=ParticipantBody, body_required=True, accepts_caller=True),
             Operation("POST", "/v1/rooms/{room}/lock", "lockRoom", "Lock the room against new participants.",
                       self.lock, RoomVersionResult, body=LockBody),
             Operation("POST", "/v1/rooms/{room}/unlock", "unlockRoom", "Unlock the room.",
                       self.unlock, RoomVersionResult, body=UnlockBody),
             Operation("POST", "/v1/rooms/{room}/kick", "kickUser", "Remove a participant; can ban them and revoke tokens.",
-                      self.kick, KickUserResult, body=KickBody, body_required=True),
+                      self.kick, KickUserResult, body=KickBody, body_required=True, accepts_caller=True),
             Operation("POST", "/v1/rooms/{room}/mute", "mute", "Mute a participant, one source, or everybody.",
-                      self.mute, MuteResult, body=MuteBody, body_required=True),
+                      self.mute, MuteResult, body=MuteBody, body_required=True, accepts_caller=True),
             Operation("POST", "/v1/rooms/{room}/unmute", "unmute",
                       "Lift a mute. Microphones and cameras stay off until their owners turn them on.",
-                      self.unmute, MuteResult, body=UnmuteBody, body_required=True),
+                      self.unmute, MuteResult, body=UnmuteBody, body_required=True, accepts_caller=True),
             Operation("GET", "/v1/sessions", "listSessions", "List the sessions in rooms, including suspended ones.",
                       self.list_sessions, SessionPage, ListQuery),
         )  # fmt: skip
@@ -179,27 +180,35 @@ class RoomsApi:
         return ParticipantPage(views, cursor)
 
     def update_room(self, call: OperationCall) -> RoomVersionResult:
-        return self._administration.prepared.change(call.path["room"], call.body)
+        if not is_person(call.caller):
+            return self._administration.prepared.change(call.path["room"], call.body)
+        # Changes by moderators last until the room closes. The prepared settings are the operator's.
+        room, body = self._find_room(call), call.body
+        update = UpdateRoom(body.attributes, body.max_peers, body.if_version)
+        return self._administration.update_room(room, update, moderator_of(call.caller, room))
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:
         room = self._find_room(call)
-        target = room.participants.get(call.path["peer"])
+        actor, target = moderator_of(call.caller, room), room.participants.get(call.path["peer"])
         if target is None:
             raise ProtocolError("not_found", "there is no such participant")
-        result = self._administration.update_peer(room, target, call.body, OPERATOR)
-        if call.body.grants is not None:
-            self._administration.set_grants(room, target, JoinGrants(**asdict(call.body.grants)))
+        grants = None if call.body.grants is None else JoinGrants(**asdict(call.body.grants))
+        if grants is not None and is_person(call.caller):
+            check_withdrawal(actor, target, grants)
+        result = self._administration.update_peer(room, target, call.body, actor)
+        if grants is not None:
+            self._administration.set_grants(room, target, grants)
         return result
 
     def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenRoomBody()
         plan = PreparedRoomSettings(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
-        self._administration.prepared.open(id, plan, body.wait_s)
+        self._administration.prepared.open(id, plan, body.wait_s, principal_of(call.caller))
         return self._view(id)
 
     def send_message(self, call: OperationCall) -> MessageResult:
         room, body = self._find_room(call), call.body
-        recipients = _recipients(room, body)
+        recipients = recipients_of(room, body)
         is_for_all = body.to is None and body.identities is None
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
         return MessageResult(sent.id, sent.at, len(recipients))
@@ -219,16 +228,24 @@ class RoomsApi:
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
     def kick(self, call: OperationCall) -> KickUserResult:
-        return self._administration.kick(self._find_room(call), call.body, OPERATOR)
+        room = self._find_room(call)
+        return self._administration.kick(room, call.body, moderator_of(call.caller, room))
 
     def mute(self, call: OperationCall) -> MuteResult:
-        return mute_as(self._find_room(call), OPERATOR, call.body.target, call.body.lasting)
+        room = self._find_room(call)
+        return mute_as(room, moderator_of(call.caller, room), call.body.target, call.body.lasting)
 
     def unmute(self, call: OperationCall) -> MuteResult:
-        return unmute_as(self._find_room(call), OPERATOR, call.body.target)
+        room = self._find_room(call)
+        return unmute_as(room, moderator_of(call.caller, room), call.body.target)
 
     def close_room(self, call: OperationCall) -> CloseRoomResult:
-        return CloseRoomResult(self._administration.prepared.close(call.path["room"], call.query.reason))
+        reason = call.query.reason
+        if is_person(call.caller):  # who must not delete the operator's prepared settings
+            return CloseRoomResult(
+                self._administration.close_room(self._find_room(call), principal_of(call.caller), reason)
+            )
+        return CloseRoomResult(self._administration.prepared.close(call.path["room"], reason))
 
     def list_sessions(self, call: OperationCall) -> SessionPage:
         query: ListQuery = call.query

@@ -12,6 +12,7 @@ from palaver.native import broadcast_event
 from palaver.protocol.codec import JSON, Codec
 from palaver.protocol.events import Event, LossyMessage, Message, ProducerClosed
 from palaver.rooms.fault_injection import FaultInjector
+from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
 from palaver.settings import LimitSettings
@@ -242,8 +243,13 @@ class EventDispatcher:
                 self.log.trim(seq)
                 return
 
+    def resolve_actor(self, by: str) -> str:
+        """Return the peer id of a server API's caller, or "hidden" if the caller is absent. Return other actors unchanged."""
+        return self.peer_of.get(by.removeprefix(API_CALLER), EXTERNAL_ACTOR) if by.startswith(API_CALLER) else by
+
     def visible_actor(self, by: str) -> str:
         """Return the peer id to show as `by` in an event, or "hidden" if that peer is a hidden participant."""
+        by = self.resolve_actor(by)
         actor = self.participants.get(by)
         return "hidden" if actor is not None and actor.hidden else by
 

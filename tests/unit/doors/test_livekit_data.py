@@ -19,14 +19,19 @@ from livekit.protocol.agent_pb.agent_session import (
     ChatMessage,
 )
 from livekit.protocol.models import DataPacket, DataStream, UserPacket
+from livekit.protocol.room import SendDataRequest
 
 from harness.plane import Client, Refusal, Stage
 from harness.slow_media import QuietMedia
+from palaver.admin import AdminApi
 from palaver.doors.livekit.agent_sessions import MAX_BUFFERED_BYTES, MAX_CHAT, MAX_STREAM_BYTES, MAX_STREAMS, TOPIC
 from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, DataPacketRouter, data_of, payload_of
+from palaver.doors.livekit.room_service import AdminApiClient, RoomService
+from palaver.doors.livekit.twirp import TwirpError
 from palaver.protocol.joins import JoinGrants
 from palaver.rooms import jobs
 from palaver.rooms.participant import SfuTransportId
+from palaver.rooms.rights import Claims, Grants
 
 
 class PacketMedia(QuietMedia):
@@ -382,3 +387,49 @@ def test_a_long_message_of_an_agent_replaces_many_short_ones(packets: Packets) -
     for packet in session_packets(AgentSessionMessage(event=AgentSessionEvent(conversation_item_added=added))):
         packets.send(agent, packet)
     assert [len(stored.content) for stored in job.chat] == [1, MAX_CHAT - 1]
+
+
+async def send_as_server(packets: Packets, **fields: Any) -> None:
+    plane = packets.stage.plane
+    service = RoomService(AdminApiClient(lambda request: api.execute(request)), plane)
+    api = AdminApi(service.operations, plane.sessions.deliver_all)
+    claims = Claims("", 0, "key", Grants(room="room", room_admin=True), "moderator")
+    await service.send_data(SendDataRequest(room="room", **fields), claims)
+
+
+@pytest.mark.parametrize(
+    ("payload", "data"),
+    [
+        (b'{"price": 1.10}', {"price": 1.1}),
+        (b'{"base64":"aGk="}', {"base64": "aGk="}),
+        (b"[" + b"9" * 30 + b"]", "[" + "9" * 30 + "]"),
+        (b"[" * 1000 + b"]" * 1000, "[" * 1000 + "]" * 1000),
+        (bytes(3000), {"base64": "A" * 4000}),
+        (b"\xff" * 15_000, {"base64": "/" * 20_000}),
+        (b"a" * 16_384, "a" * 16_384),
+        (b"", ""),
+    ],
+    ids=["number", "like base64", "large integer", "deep", "zeros", "binary", "16 KiB", "empty"],
+)
+async def test_data_of_a_server_reaches_livekit_clients_unchanged(
+    packets: Packets, payload: bytes, data: object
+) -> None:
+    await send_as_server(packets, data=payload)
+    ((to, label, packet),) = packets.media.sent
+    assert (to, label, packet.user.payload) == ({packets.alice.peer, packets.bob.peer}, RELIABLE, payload)
+    assert not packet.user.HasField("topic")
+    (message,) = packets.carol.take("message")
+    assert (message["from"], message["topic"], message["data"]) == ("operator", "data", data)
+
+
+async def test_data_of_a_server_reaches_only_its_recipients(packets: Packets) -> None:
+    await send_as_server(
+        packets, data=b"x", topic="t", kind=DataPacket.LOSSY, destination_sids=[f"PA_{packets.bob.peer}"]
+    )
+    await send_as_server(packets, data=b"x", destination_identities=["nobody"])
+    with pytest.raises(TwirpError, match="at most 16384 bytes"):
+        await send_as_server(packets, data=bytes(16_385))
+    assert [(to, label, packet.user.topic) for to, label, packet in packets.media.sent] == [
+        ({packets.bob.peer}, LOSSY, "t")
+    ]
+    assert packets.carol.take("message") == []

@@ -11,9 +11,8 @@ from livekit.protocol.models import Room
 
 from palaver.admin.agents import JobList
 from palaver.admin.schemas import JobView
-from palaver.doors.livekit.room_service import AdminApiClient, require_admin
+from palaver.doors.livekit.room_service import AdminApiClient, job_request, person_of, require_admin
 from palaver.doors.livekit.twirp import Method, TwirpError
-from palaver.rooms.jobs import ROOM_AGENT
 from palaver.rooms.rights import Claims
 
 
@@ -29,9 +28,10 @@ class AgentDispatchService:
     async def create_dispatch(self, request: api.CreateAgentDispatchRequest, claims: Claims) -> api.AgentDispatch:
         """Request an agent for a room. Open the room if necessary."""
         require_admin(claims, request.room)
-        restart = "never" if request.restart_policy == api.JRP_NEVER else "always"
-        body = {"agent": request.agent_name or ROOM_AGENT, "metadata": request.metadata, "restart": restart}
-        return _dispatch(request.room, await self._call("requestAgent", JobView, room=request.room, body=body))
+        body, caller = job_request(request), person_of(claims)
+        return _dispatch(
+            request.room, await self._call("requestAgent", JobView, room=request.room, body=body, caller=caller)
+        )
 
     async def list_dispatch(
         self, request: api.ListAgentDispatchRequest, claims: Claims
@@ -53,7 +53,7 @@ class AgentDispatchService:
         jobs = (await self._call("listAgents", JobList, room=request.room)).agents
         for job in jobs:
             if job.id == request.dispatch_id:
-                await self._call("dismissAgent", room=request.room, job=job.id)
+                await self._call("dismissAgent", room=request.room, job=job.id, caller=person_of(claims))
                 return _dispatch(request.room, job)
         raise TwirpError("not_found", "there is no such dispatch; its job may have ended")
 

@@ -1,29 +1,42 @@
 """LiveKit's RoomService, with which an application's server manages rooms and participants.
 
-Each method calls the admin API, which forwards the request to the node that owns the room.
+Each method calls the admin API, which forwards the request to the node that owns the room. This module checks the grants of a
+token. The owner applies the rules for roles and ranks to the token's holder (admin/callers.py).
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Annotated, Any, Final, TypeVar
 
 import msgspec
+from google.protobuf.message import Message
 from livekit.protocol import room as api
-from livekit.protocol.models import DataPacket, ParticipantInfo, Room, TrackInfo
+from livekit.protocol.agent_dispatch import JRP_NEVER, CreateAgentDispatchRequest, RoomAgentDispatch
+from livekit.protocol.models import DataPacket, ParticipantInfo, ParticipantPermission, Room, TrackInfo, UserPacket
+from msgspec import Meta
 from msgspec.structs import replace
 
 from palaver.admin import AdminResponse
+from palaver.admin.callers import current_claims, demotions_of, is_person, moderator_of
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
-from palaver.admin.schemas import MAX_PAGE, MessageResult, ParticipantPage, ParticipantView, RoomPage, RoomView
-from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
+from palaver.admin.rooms import recipients_of
+from palaver.admin.schemas import MAX_PAGE, MessageBody, ParticipantPage, ParticipantView, RoomPage, RoomView
+from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of, send_user_packet
 from palaver.doors.livekit.ids import participant_sid, peer_of, producer_of, room_sid
 from palaver.doors.livekit.room_view import SOURCES, Track, attribute_changes, permission_of, profile_of
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import error_of
+from palaver.protocol import events
+from palaver.protocol.methods.conversation import MAX_DATA
+from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.types import LIVEKIT_METADATA
-from palaver.rooms.rights import RANK, Claims, RoleDemotions, is_moderator
+from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT
+from palaver.rooms.rights import Claims, RoleDemotions, is_moderator
+from palaver.signaling.administration import OPERATOR
+from palaver.signaling.admission import require_publishing
 from palaver.signaling.plane import SignalingPlane
 
 T = TypeVar("T")
@@ -42,10 +55,17 @@ CODES: Final = {
     "timeout": "deadline_exceeded",
     "unavailable": "unavailable",
     "node_draining": "unavailable",
+    "method_not_found": "unimplemented",
 }
 """Twirp error code for each error code of the admin API. All other errors become `internal`."""
 WAIT_SECONDS: Final = 300
 """Time that a new room waits for its first participant by default, in seconds, as at LiveKit's server."""
+NOT_IN_ROOM: Final = "the participant is not in the room"
+OUTDATED_OWNER: Final = (
+    "the node that owns the room has an earlier release or lacks doors.livekit, and cannot make this call"
+)
+CONSTANT_PERMISSIONS: Final = ("hidden", "recorder", "agent", "can_subscribe_metrics", "can_manage_agent_session")
+"""Permissions that UpdateParticipant cannot grant. The first three come from the token, and nobody has the others."""
 
 
 class AdminApiClient:
@@ -62,22 +82,25 @@ class AdminApiClient:
         *,
         body: Mapping[str, Any] | None = None,
         query: Mapping[str, str] | None = None,
+        caller: Claims | None = None,
         **path: str,
     ) -> T:
-        """Execute an admin operation and decode its response as `result`. Raise TwirpError for an error response."""
+        """Execute an admin operation and decode its response as `result`. Raise TwirpError for an error response.
+
+        The operation has the rights of `caller`, or those of the operator if `caller` is None.
+        """
         data = b"" if body is None else msgspec.json.encode(body)
-        response = await self._administer(AdminRequest(operation, path, dict(query or {}), data))
+        response = await self._administer(AdminRequest(operation, path, dict(query or {}), data, caller=caller))
         if response.status < 400:
             return msgspec.json.decode(response.body, type=result)
         reason, message = error_of(response)
-        raise TwirpError(CODES.get(reason, "internal"), message)
+        raise TwirpError(CODES.get(reason, "internal"), OUTDATED_OWNER if reason == "method_not_found" else message)
 
 
 class AdminTokenVerifier:
-    """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant `roomAdmin`."""
+    """Check of verified tokens against the roles in their room. The token of a demoted moderator loses the grant `roomAdmin`."""
 
     def __init__(self, plane: SignalingPlane, admin: AdminApiClient) -> None:
-        self._verify = plane.auth.verify_server
         self._rooms = plane.sessions.rooms
         self._call = admin.call
         self.operations = (
@@ -87,13 +110,7 @@ class AdminTokenVerifier:
         """Internal admin operation with which other nodes ask a room's owner whether a participant has been demoted."""
 
     def _get_demotion(self, call: OperationCall) -> RoleDemotions:
-        room, identity = self._rooms.get(call.path["room"]), call.path["identity"]
-        demotion = None if room is None else room.role_revocations.roles.get(identity)
-        return RoleDemotions({} if demotion is None else {identity: demotion})
-
-    async def verify(self, token: str) -> Claims:
-        """Return the claims of a token, with the current role of its holder. Raise ProtocolError or TwirpError."""
-        return await self.with_current_role(self._verify(token))
+        return demotions_of(self._rooms.get(call.path["room"]), call.path["identity"])
 
     async def with_current_role(self, claims: Claims) -> Claims:
         """Return verified claims with the current role of their holder. Raise TwirpError."""
@@ -107,10 +124,23 @@ class AdminTokenVerifier:
         return replace(claims, role=role, grants=replace(claims.grants, room_admin=is_moderator(role)))
 
 
+class DataBody(MessageBody, forbid_unknown_fields=True):
+    """Payload and recipients of a SendData request."""
+
+    data: Annotated[bytes, Meta(max_length=MAX_DATA)]
+    has_topic: bool = True
+    """Whether the request has named a topic. If not, `topic` is only for the clients of the signaling protocol."""
+    nonce: Annotated[bytes, Meta(max_length=16)] = b""
+
+
 class RoomService:
     def __init__(self, admin: AdminApiClient, plane: SignalingPlane) -> None:
         self._call = admin.call
-        self.operations: tuple[Operation, ...] = ()
+        self._administration = plane.administration
+        self.operations = (
+            Operation("POST", "/v1/rooms/{room}/data", "sendData", "Send bytes to participants.",
+                      self._send_data, Empty, body=DataBody, body_required=True, accepts_caller=True),
+        )  # fmt: skip
         """Internal admin operations that other nodes call at the owner of a room."""
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
@@ -128,8 +158,12 @@ class RoomService:
     # --- rooms ---
 
     async def create_room(self, request: api.CreateRoomRequest, claims: Claims) -> Room:
-        """Open a room. If the room is open already, update the fields that the request sets."""
-        _require(claims.grants.room_create, "roomCreate")
+        """Open a room. If the room is open already, update the fields that the request sets, and add the missing agents."""
+        _require_creator(claims, request.name)
+        _refuse_fields(request, "egress", "room_preset")
+        if len(request.agents) > MAX_JOBS:
+            raise TwirpError("invalid_argument", f"a room can have at most {MAX_JOBS} agents")
+        jobs, caller = [*map(job_request, request.agents)], person_of(claims)
         body: dict[str, Any] = {"waitS": request.empty_timeout or WAIT_SECONDS}
         if request.metadata:
             body["attributes"] = {LIVEKIT_METADATA: request.metadata}
@@ -137,30 +171,37 @@ class RoomService:
             body["maxPeers"] = request.max_participants
         if request.departure_timeout:
             body["emptyS"] = request.departure_timeout
-        room = _room(await self._call("openRoom", RoomView, room=request.name, body=body))
+        view = await self._call("openRoom", RoomView, room=request.name, body=body, caller=caller)
+        requested = {job.agent for job in view.agents}
+        for job in jobs:
+            if job["agent"] not in requested:
+                await self._call("requestAgent", room=request.name, body=job, caller=caller)
+        room = _room(view)
         room.empty_timeout, room.departure_timeout = request.empty_timeout, request.departure_timeout
         return room
 
     async def list_rooms(self, request: api.ListRoomsRequest, claims: Claims) -> api.ListRoomsResponse:
         _require(claims.grants.room_list, "roomList")
-        names, rooms = set(request.names), list[RoomView]()
+        names, response = set(request.names), api.ListRoomsResponse()
         cursor: str | None = ""
         while cursor is not None:
             query = {"cluster": "true", "limit": str(MAX_PAGE), "cursor": cursor}
             page = await self._call("listRooms", RoomPage, query=query)
-            rooms += [room for room in page.rooms if room.epoch and (not names or room.id in names)]
+            rooms = (room for room in page.rooms if room.epoch and not room.id.startswith(REGISTRY))
+            response.rooms.extend(_room(room) for room in rooms if not names or room.id in names)
             cursor = page.cursor
-        return api.ListRoomsResponse(rooms=map(_room, rooms))
+            await asyncio.sleep(0)  # A single node answers without yielding to the event loop.
+        return response
 
     async def delete_room(self, request: api.DeleteRoomRequest, claims: Claims) -> api.DeleteRoomResponse:
-        _require(claims.grants.room_create, "roomCreate")
-        await self._call("closeRoom", room=request.room)
+        _require_creator(claims, request.room)
+        await self._call("closeRoom", room=request.room, caller=person_of(claims))
         return api.DeleteRoomResponse()
 
     async def update_room_metadata(self, request: api.UpdateRoomMetadataRequest, claims: Claims) -> Room:
         require_admin(claims, request.room)
         body = {"attributes": {LIVEKIT_METADATA: request.metadata or None}}
-        await self._call("updateRoom", room=request.room, body=body)
+        await self._call("updateRoom", room=request.room, body=body, caller=person_of(claims))
         return _room(await self._call("getRoom", RoomView, room=request.room))
 
     # --- participants ---
@@ -176,7 +217,7 @@ class RoomService:
             while cursor is not None:
                 query = {"limit": str(MAX_PAGE), "cursor": cursor}
                 page = await self._call("listParticipants", ParticipantPage, room=request.room, query=query)
-                participants += page.participants
+                participants += [view for view in page.participants if _may_see(claims, view)]
                 cursor = page.cursor
         except TwirpError as error:
             if error.code != "not_found":
@@ -185,39 +226,34 @@ class RoomService:
 
     async def get_participant(self, request: api.RoomParticipantIdentity, claims: Claims) -> ParticipantInfo:
         require_admin(claims, request.room)
-        return _participant(await self._find(request.room, request.identity))
+        participant = await self._find(request.room, request.identity)
+        if not _may_see(claims, participant):
+            raise TwirpError("not_found", NOT_IN_ROOM)
+        return _participant(participant)
 
     async def remove_participant(
         self, request: api.RoomParticipantIdentity, claims: Claims
     ) -> api.RemoveParticipantResponse:
         require_admin(claims, request.room)
-        _require_rank(claims, await self._find(request.room, request.identity))
+        await self._find(request.room, request.identity)
         body: dict[str, Any] = {"identity": request.identity}
+        caller = person_of(claims)
         if request.revoke_token_ts:
             body["revokeBefore"] = request.revoke_token_ts
-        await self._call("kickUser", room=request.room, body=body)
+            caller = claims  # A revocation by the operator would apply to all rooms.
+        await self._call("kickUser", room=request.room, body=body, caller=caller)
         return api.RemoveParticipantResponse()
 
     async def update_participant(self, request: api.UpdateParticipantRequest, claims: Claims) -> ParticipantInfo:
         """Change a participant. An empty name means no change."""
         require_admin(claims, request.room)
         participant = await self._find(request.room, request.identity)
-        _require_rank(claims, participant)
         body: dict[str, Any] = {"attributes": attribute_changes(request.attributes, request.metadata)}
         if request.name:
             body["name"] = request.name
         if request.HasField("permission"):
-            permission = request.permission
-            body["grants"] = {
-                "canPublish": permission.can_publish,
-                "canPublishData": permission.can_publish_data,
-                "canPublishSources": [
-                    SOURCES[source] for source in permission.can_publish_sources if source in SOURCES
-                ],
-                "canSubscribe": permission.can_subscribe,
-                "canUpdateOwnMetadata": permission.can_update_metadata,
-            }
-        await self._call("updatePeer", room=request.room, peer=participant.peer, body=body)
+            body["grants"] = _grants(request.permission, permission_of(participant.grants))
+        await self._call("updatePeer", room=request.room, peer=participant.peer, body=body, caller=person_of(claims))
         return _participant(await self._find(request.room, request.identity))
 
     async def mute_published_track(
@@ -233,27 +269,55 @@ class RoomService:
         body: dict[str, Any] = {"target": {"producer": producer}}
         if request.muted:
             body["lasting"] = False
-        await self._call("mute" if request.muted else "unmute", room=request.room, body=body)
+        await self._call("mute" if request.muted else "unmute", room=request.room, body=body, caller=person_of(claims))
         return api.MuteRoomTrackResponse(track=await self._find_track(request, producer))
 
     async def send_data(self, request: api.SendDataRequest, claims: Claims) -> api.SendDataResponse:
         require_admin(claims, request.room)
-        body: dict[str, Any] = {"topic": request.topic or DEFAULT_TOPIC, "data": data_of(request.data)}
+        if len(request.data) > MAX_DATA:
+            raise TwirpError("invalid_argument", f"data can have at most {MAX_DATA} bytes")
+        body: dict[str, Any] = {"topic": request.topic or DEFAULT_TOPIC, "data": request.data}
         if request.destination_identities:
             body["identities"] = [*request.destination_identities]
         if request.destination_sids:
             body["to"] = [*map(peer_of, request.destination_sids)]
         if request.kind == DataPacket.LOSSY:
             body["lossy"] = True
-        await self._call("sendMessage", MessageResult, room=request.room, body=body)
+        packet_fields = {"hasTopic": bool(request.topic), "nonce": request.nonce}
+        try:
+            await self._call("sendData", room=request.room, body=body | packet_fields, caller=person_of(claims))
+        except TwirpError as error:
+            if error.code != "unimplemented" or claims.identity:
+                raise
+            # The room's owner has an earlier release or no LiveKit clients, and only knows messages.
+            await self._call("sendMessage", room=request.room, body=body | {"data": data_of(request.data)})
         return api.SendDataResponse()
+
+    def _send_data(self, call: OperationCall) -> Empty:
+        """Send the unchanged payload to LiveKit clients, and a message with the converted payload to other recipients.
+
+        The sender is always the operator, because LiveKit's applications recognize data from a server by its unknown sender.
+        """
+        administration, body = self._administration, call.body
+        room = administration.find_room(call.path["room"])
+        moderator_of(call.caller, room)
+        if is_person(call.caller):
+            claims = current_claims(call.caller, room)
+            require_publishing(claims.grants, claims.role, "data")
+        kind = events.LossyMessage if body.lossy else events.Message
+        id, at = administration.sessions.new_id("m"), int(administration.wall() * 1000)
+        message = kind(OPERATOR.peer, OPERATOR.identity, body.topic, data_of(body.data), id, at)
+        user = UserPacket(payload=body.data, topic=body.topic if body.has_topic else None, nonce=body.nonce)
+        if others := send_user_packet(room, message, user, recipients_of(room, body)):
+            room.messages.send(message, frozenset(others))
+        return EMPTY
 
     # --- admin API ---
 
     async def _find(self, room: str, identity: str) -> ParticipantView:
         page = await self._call("listParticipants", ParticipantPage, room=room, query={"identity": identity})
         if not identity or not page.participants:
-            raise TwirpError("not_found", "the participant is not in the room")
+            raise TwirpError("not_found", NOT_IN_ROOM)
         return page.participants[0]
 
     async def _find_track(self, request: api.MuteRoomTrackRequest, id: str) -> TrackInfo:
@@ -271,18 +335,69 @@ def _require(grant: bool, name: str) -> None:
 
 
 def require_admin(claims: Claims, room: str) -> None:
+    """Raise TwirpError unless the token has the grant `roomAdmin` and names this room."""
     _require(claims.grants.room_admin, "roomAdmin")
-    if claims.grants.room != room:
+    _require_room(room, bool(room) and claims.grants.room == room)
+
+
+def _require_creator(claims: Claims, room: str) -> None:
+    """Raise TwirpError unless the token has the grant `roomCreate`, and names this room or none."""
+    _require(claims.grants.room_create, "roomCreate")
+    _require_room(room, claims.grants.room in ("", room))
+
+
+def _require_room(room: str, is_granted: bool) -> None:
+    if not is_granted:
         raise TwirpError("unauthenticated", "the token is for another room")
+    if room.startswith(REGISTRY):
+        raise TwirpError("invalid_argument", f"room names that begin with {REGISTRY!r} are reserved for agent workers")
 
 
-def _require_rank(claims: Claims, participant: ParticipantView) -> None:
-    """Raise TwirpError `permission_denied` if the participant has a higher role than the token's holder.
+def person_of(claims: Claims) -> Claims | None:
+    """Return the `caller` for an admin operation that affects only one room: the claims of a person, or None for a server.
 
-    Tokens of application servers have no identity and are exempt.
+    An application's server has the operator's rights in its room. Without a caller, its requests also work at an owner of an
+    earlier release.
     """
-    if claims.identity and RANK[participant.role] > RANK[claims.role]:
-        raise TwirpError("permission_denied", "the participant has a higher role than the token")
+    return claims if is_person(claims) else None
+
+
+def _may_see(claims: Claims, participant: ParticipantView) -> bool:
+    """Return whether a participant may be listed for a token. Only an application's server sees others who are hidden."""
+    return not participant.hidden or claims.identity in ("", participant.identity)
+
+
+def _refuse_fields(request: Message, *names: str) -> None:
+    """Raise TwirpError `invalid_argument` if a request sets one of these unsupported fields."""
+    for field, _ in request.ListFields():
+        if field.name in names:
+            raise TwirpError("invalid_argument", f"{field.name} of {request.DESCRIPTOR.name} is not supported")
+
+
+def job_request(dispatch: RoomAgentDispatch | CreateAgentDispatchRequest) -> dict[str, str]:
+    """Convert a request for an agent to the body of the admin operation `requestAgent`. Raise TwirpError."""
+    _refuse_fields(dispatch, "deployment", "attributes")
+    restart = "never" if dispatch.restart_policy == JRP_NEVER else "always"
+    return {"agent": dispatch.agent_name or ROOM_AGENT, "metadata": dispatch.metadata, "restart": restart}
+
+
+def _grants(permission: ParticipantPermission, current: ParticipantPermission) -> dict[str, Any]:
+    """Convert new permissions of a participant to grants. Raise TwirpError `invalid_argument` for what cannot take effect."""
+    for name in CONSTANT_PERMISSIONS:
+        if getattr(permission, name) and not getattr(current, name):
+            raise TwirpError("invalid_argument", f"permission.{name} cannot be granted to a participant in a room")
+    if current.hidden and not permission.hidden:
+        raise TwirpError("invalid_argument", "permission.hidden must be true: a hidden participant stays hidden")
+    for source in permission.can_publish_sources:
+        if source not in SOURCES:
+            raise TwirpError("invalid_argument", f"permission.can_publish_sources has the unknown source {source}")
+    return {
+        "canPublish": permission.can_publish,
+        "canPublishData": permission.can_publish_data,
+        "canPublishSources": [SOURCES[source] for source in dict.fromkeys(permission.can_publish_sources)],
+        "canSubscribe": permission.can_subscribe,
+        "canUpdateOwnMetadata": permission.can_update_metadata,
+    }
 
 
 def _room(view: RoomView) -> Room:
