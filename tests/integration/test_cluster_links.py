@@ -18,7 +18,7 @@ from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import Handshaker, configure_socket
 from palaver.links.port import NodeIncarnation
-from palaver.links.tcp import ClusterLinks
+from palaver.links.tcp import MAX_HANDSHAKES, ClusterLinks
 from palaver.settings.groups import ClusterSettings
 
 
@@ -162,3 +162,20 @@ async def test_figures_say_what_a_link_has_carried(world: SocketWorld) -> None:
     assert (there.member, here.member) == (b.links.me, a.links.me)
     assert (there.messages_out, here.messages_in, here.messages_out, there.waiting) == (5, 5, 0, 0)
     assert 5_000 < here.bytes_in <= there.bytes_out < 10_000
+
+
+async def test_burst_of_silent_connections_leaves_only_the_newest_handshakes_open(world: SocketWorld) -> None:
+    await world.start("a")
+    _, links = world.running["a"]
+    pairs = []
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        for _ in range(3 * MAX_HANDSHAKES):
+            dialled = socket.create_connection(server.getsockname())
+            pairs.append((server.accept()[0], dialled))
+    for accepted, _ in pairs:  # as one batch of the driver's events, without a turn of the event loop in between
+        links._accept(accepted)
+    await wait_until(lambda: pairs[0][0].fileno() == -1)
+    assert [accepted.fileno() != -1 for accepted, _ in pairs] == [False] * 2 * MAX_HANDSHAKES + [True] * MAX_HANDSHAKES
+    await world.end("a")
+    for _, dialled in pairs:
+        dialled.close()

@@ -15,6 +15,7 @@ import random
 import secrets
 import socket
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from palaver.core import CoreError, Status, events
@@ -151,10 +152,17 @@ class ClusterLinks(OpenLinks[Link]):
             connection.close()
             return
         if len(self._handshakes) >= MAX_HANDSHAKES:
-            next(iter(self._handshakes)).cancel()
+            oldest = next(iter(self._handshakes))
+            del self._handshakes[oldest]  # at once, so that the next connection of a burst cancels another one
+            oldest.cancel()
         task = asyncio.create_task(self._accept_handshake(connection), name="cluster link greeting")
         self._handshakes[task] = None
-        task.add_done_callback(self._handshakes.pop)
+        task.add_done_callback(partial(self._end_handshake, connection))
+
+    def _end_handshake(self, connection: socket.socket, task: asyncio.Task[None]) -> None:
+        self._handshakes.pop(task, None)
+        if task.cancelled():  # a task that is cancelled before its first step runs no `finally`
+            connection.close()
 
     async def _accept_handshake(self, connection: socket.socket) -> None:
         link_connection = None
