@@ -10,6 +10,7 @@ import typer
 from palaver.cli.local_node import AdminToken, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import pause_output, print_result
+from palaver.printable import printable
 
 
 def monitor(
@@ -48,4 +49,4 @@ def monitor(
 def _format_event(event: dict[str, Any]) -> str:
     clock = time.strftime("%H:%M:%S", time.localtime(event["time"]))
     details = " ".join(f"{name}={value}" for name, value in event["facts"].items() if value is not None)
-    return f"{clock}  {event['kind']:<18} {details}".rstrip()
+    return printable(f"{clock}  {event['kind']:<18} {details}".rstrip())

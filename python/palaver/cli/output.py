@@ -9,7 +9,7 @@ import select
 import sys
 from typing import Any
 
-from palaver.printable import printable
+from palaver.printable import UNPRINTABLE, printable
 
 # Exit codes, in addition to 0 for success.
 EXIT_FAILED = 1
@@ -17,14 +17,18 @@ EXIT_USAGE = 2
 
 
 def print_text(text: str) -> None:
-    """Print a text and flush, so that a program that reads the output gets it immediately."""
+    """Print a text and flush, so that a program that reads the output gets it immediately.
+
+    Control characters other than line breaks and tabs are escaped, because parts of the text can come from a node or a room.
+    """
+    text = printable(text, lines=True)
     sys.stdout.write(text if text.endswith("\n") else text + "\n")
     sys.stdout.flush()
 
 
 def print_json(value: Any) -> None:
-    """Print a value as one line of JSON."""
-    print_text(json.dumps(value, ensure_ascii=False))
+    """Print a value as one line of JSON. Characters that terminals interpret become JSON's escape sequences."""
+    print_text(UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", json.dumps(value, ensure_ascii=False)))
 
 
 def print_result(value: Any, text: str, *, json: bool) -> None:

@@ -14,7 +14,7 @@ import typer
 
 from palaver.cli.local_node import pinned_tls_context
 from palaver.cli.options import Json, StateDir, Verbose, protocol_name, strip_option
-from palaver.cli.output import is_drawable, print_json, print_text
+from palaver.cli.output import is_drawable, print_json
 from palaver.cli.participant import (
     Addresses,
     GatewayUrl,
@@ -123,10 +123,7 @@ class RecordingProgressPrinter:
         text = printable(_describe_event(event, details))
         erase_line = "\r\x1b[K" if self._shows_progress else ""
         self._shows_progress = self._updates_in_place and event == "progress"
-        if self._shows_progress:
-            print(erase_line + text, end="", flush=True)
-        else:
-            print_text(erase_line + text)
+        print(erase_line + text, end="" if self._shows_progress else "\n", flush=True)
 
 
 def _describe_event(event: str, details: Mapping[str, Any]) -> str:

@@ -1,10 +1,22 @@
 from __future__ import annotations
 
+import json
+
 import pytest
 
-from palaver.cli.output import print_error
+from palaver.cli.output import print_error, print_json, print_text
 
 
 def test_a_terminal_obeys_nothing_that_a_room_has_said(capsys: pytest.CaptureFixture[str]) -> None:
     print_error("palaver: join: \u202ehsals ot\x1b[2J\nroom_locked")
     assert capsys.readouterr().err == "palaver: join: \\u202ehsals ot\\x1b[2J\nroom_locked\n"
+
+
+def test_results_on_stdout_are_escaped_and_json_keeps_its_value(capsys: pytest.CaptureFixture[str]) -> None:
+    name = "a\u202eb\u2028c\x1b[2J\x9bü"
+    print_text(f"{name}\nnext")
+    assert capsys.readouterr().out == "a\\u202eb\\u2028c\\x1b[2J\\x9bü\nnext\n"
+    print_json({"name": name})
+    line = capsys.readouterr().out
+    assert line.removesuffix("\n").isprintable()
+    assert json.loads(line) == {"name": name}
