@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 from aiortc.rtcdtlstransport import State
+from msgspec.structs import replace
 
-from harness.media import Sink, eventually
+from harness.media import LOOPBACK, Sink, eventually
 from harness.media_room import (
     break_connection,
     room_with_clients,
@@ -16,7 +17,7 @@ from harness.media_room import (
     subscribe_and_wait,
     wait_for_producer,
 )
-from palaver.client import RequestTimeout
+from palaver.client import RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 
 
@@ -191,3 +192,32 @@ async def test_what_cannot_be_taken_up_again_at_once_is_tried_once_more(
         break_connection(server_connection(node, "recv"))
         await eventually(lambda: not unanswered, "the node seems busy")
         await sink.wait_for_frames(10)
+
+
+async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_a_new_one() -> None:
+    async with room_with_clients("bob", auth={"leeway_seconds": 0.0}) as (node, (bob,)):
+        is_issuing = asyncio.Event()
+        is_issuing.set()
+
+        async def fetch_token() -> str:
+            await is_issuing.wait()
+            return node.token("alice", "r")
+
+        async with connect(node.url, fetch_token, addresses=LOOPBACK) as alice:
+            await alice.join("r")
+            voice, other_voice = await alice.publish(TestTone()), await bob.publish(TestTone())
+            sinks = await subscribe_and_wait(bob, voice), await subscribe_and_wait(alice, other_voice)
+            clock, peer, plane = Sink(TestTone()), alice.room.you.id, node.node.plane
+            is_issuing.clear()
+            (session,) = plane.sessions.index.sessions_of("alice")
+            session.claims, session.renews_at = replace(session.claims, expires_at=plane.wall()), None
+            plane.auth.token_expiry.schedule(session)
+            await eventually(lambda: session.state == "suspended", "the token has expired")
+            for sink in sinks:
+                await sink.assert_no_frames(clock)
+            assert session.state == "suspended"
+            is_issuing.set()
+            for sink in sinks:
+                await sink.wait_for_frames()
+            assert alice.room.you.id == peer
+            clock.track.stop()

@@ -101,6 +101,7 @@ export class Room {
       const producer = this.producers.get(params.id);
       if (producer) producer.paused = result.paused.self || result.paused.moderator;
     } else if (method === "setRole") this.apply("peerRole", { ...params, role: result.role });
+    else if (method === "refreshToken" && this.you) this.you.grants = result.grants ?? this.you.grants;
     else if (method === "claim" && this.you) this.leases.set(params.name, { peer: this.you.peer, number: result.number });
     else if (method === "release" && result.changed) this.leases.delete(params.name);
     else if (method === "lockRoom") this.apply("roomLocked", { mode: params.mode ?? "closed" });

@@ -1107,6 +1107,8 @@ export interface RefreshTokenResult {
   expiresAt: number;
   iceServers: IceServer[];
   token?: string | null | undefined;
+  /** Current permissions in the room, as in `youRole`. */
+  grants?: Record<string, unknown> | null | undefined;
 }
 
 export interface RelayDeliveryResult {
@@ -1464,7 +1466,7 @@ export interface UpdateRoom {
 export interface ValidateToken {
   token?: string | null | undefined;
   room?: string | null | undefined;
-  action?: "admin" | "chaos" | "diag" | "join" | "list" | "publish" | "publishData" | "subscribe" | undefined;
+  action?: "admin" | "chaos" | "diag" | "enter" | "join" | "list" | "publish" | "publishData" | "subscribe" | undefined;
 }
 
 export interface ValidateTokenResult {
@@ -1473,6 +1475,10 @@ export interface ValidateTokenResult {
   wouldAllow: boolean;
   /** Reason why the action is not allowed; null if it is. */
   why: string | null;
+  /** For a refused `enter`: the reason of the join's error. */
+  reason?: string | undefined;
+  /** For a refused `enter`: the message of that error. */
+  message?: string | undefined;
 }
 
 /** @deprecated Use `RoomVersionResult`. */
@@ -1591,6 +1597,8 @@ export interface WebhookRoom {
   attributes?: Record<string, string> | undefined;
   /** Maximum number of participants; null: the node's limit. Only in `room_updated`. */
   maxPeers?: number | null | undefined;
+  /** The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`. */
+  metadata?: string | undefined;
 }
 
 /** @deprecated Use `WebhookBanOrRevocation`. */

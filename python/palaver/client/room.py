@@ -226,7 +226,7 @@ class Room:
         return [id for id, producer in self.producers.items() if producer.peer == peer]
 
     def replied(self, method: str, params: Mapping[str, Any], result: Mapping[str, Any]) -> None:
-        """Apply changes that result from the client's own request and for which it gets no event."""
+        """Apply changes that result from the client's own request and for which it gets no event, or only a later one."""
         match method:
             case "createProducer":
                 self.own.add(result["id"])
@@ -246,6 +246,8 @@ class Room:
                 self._apply_mute(params["target"], is_muted=method == "mute")
             case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
                 self.producers[params["id"]].paused = any(result["paused"].values())
+            case "refreshToken":
+                self.grants = result.get("grants", self.grants)
             case "setRole":
                 self.apply(Event("peerRole", {**params, "role": result["role"]}))
             case "claim":

@@ -120,5 +120,7 @@ def _fields_cell(struct: Any) -> str:
     info = inspect.type_info(struct)
     assert isinstance(info, inspect.StructType), "params, results and events are Structs"
     may_be_left_out = issubclass(struct, msgspec.Struct) and struct.__struct_config__.omit_defaults
-    names = [field.encode_name + ("" if field.required or not may_be_left_out else "?") for field in info.fields]
+    unset = {field.name for field in msgspec.structs.fields(struct) if field.default is msgspec.UNSET}
+    optional = {field.name for field in info.fields if may_be_left_out and not field.required} | unset
+    names = [field.encode_name + ("?" if field.name in optional else "") for field in info.fields]
     return f"`{{{', '.join(names)}}}`"

@@ -235,6 +235,8 @@ class Claims(Struct, frozen=True):
     """Settings that a room gets if this participant creates it."""
     job: int = 0
     """Serial number of the job offer that an agent accepts by joining with this token; 0 for all other participants."""
+    has_default_metadata_grant: bool = False
+    """Whether the token lacks the grant canUpdateOwnMetadata, so that `grants` has the node's default. Renewals omit it, too."""
 
     @property
     def original_expiry(self) -> float:
@@ -269,7 +271,9 @@ def viewer_claims(claims: Claims, viewer_id: str) -> Claims:
     # A viewer's renewed token can be shared again. Cutting through a suffix would hide the original identity from bans.
     names = claims.identity, *shared_identities(claims.identity)
     name = next((name for name in names if len(name) <= _MAX_SHARED_IDENTITY), viewer_prefix(names[-1]))
-    return replace(claims, identity=f"{name}~{suffix}", grants=grants, role="observer")
+    return replace(
+        claims, identity=f"{name}~{suffix}", grants=grants, role="observer", has_default_metadata_grant=False
+    )
 
 
 def viewer_prefix(identity: str) -> str:
@@ -354,12 +358,12 @@ class ClaimOverrides(Struct, frozen=True):
     def claims(self) -> Claims:
         """Claims of the token with the overrides applied."""
         token = self.token
-        overrides = {} if self.grants is None else msgspec.structs.asdict(self.grants)
-        grants = replace(token.grants, **{name: value for name, value in overrides.items() if value is not None})
+        changes = _given(self.grants)
         return replace(
             token,
             role=self.role or token.role,
-            grants=grants,
+            grants=replace(token.grants, **changes),
+            has_default_metadata_grant=token.has_default_metadata_grant and "can_update_own_metadata" not in changes,
             name=token.name if self.name is None else self.name,
             attributes={**token.attributes, **self.attributes},
         )
@@ -370,19 +374,59 @@ class ClaimOverrides(Struct, frozen=True):
         return None if is_newer else replace(self, token=token)
 
 
+def _given(grants: JoinGrants | None) -> dict[str, Any]:
+    """Return the grants that an override changes, by field name."""
+    fields = {} if grants is None else msgspec.structs.asdict(grants)
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def combine_grants(earlier: JoinGrants | None, later: JoinGrants | None) -> JoinGrants:
+    """Return one override with the effect of two. Where both change a grant, the later one applies."""
+    return JoinGrants(**(_given(earlier) | _given(later)))
+
+
+def withdrawals_of(changes: JoinGrants, grants: Grants) -> JoinGrants:
+    """Return the part of an override that takes something away from `grants`."""
+    kept: dict[str, Any] = {
+        name: False for name, value in _given(changes).items() if value is False and name != "hidden"
+    }
+    if changes.can_publish_sources:
+        allowed = grants.can_publish_sources or SOURCES
+        sources = tuple(source for source in changes.can_publish_sources if source in allowed)
+        kept |= {"can_publish_sources": sources} if sources else {"can_publish": False}  # an empty list would allow all
+    return JoinGrants(**kept)
+
+
 MAX_REVOCATIONS: Final = 1000
-"""Maximum number of demoted identities that a room remembers. The oldest are dropped first."""
+"""Maximum number of demoted identities, and of identities with changed grants, that a room remembers. The oldest are dropped
+first."""
 
 
 class RoleDemotions(Struct):
-    """Demotions in one room, remembered so that a participant cannot regain a role by joining again.
+    """Demotions and changes of grants in one room, remembered so that a participant cannot undo them by joining again.
 
-    A token that the application issues after the demotion restores the role. A token that a node has merely renewed
+    A token that the application issues after the change restores role and grants. A token that a node has merely renewed
     (refreshToken) does not.
     """
 
     roles: dict[str, tuple[Role, float]] = {}
     """New role and time of the demotion (seconds since the Unix epoch), by identity."""
+    grants: dict[str, tuple[JoinGrants, float]] = {}
+    """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
+
+    def record_grants(self, token: Claims, changes: JoinGrants, now: float) -> None:
+        """Record changes of a participant's grants, in addition to the earlier ones that apply to its token."""
+        earlier = self.overrides_of(token)
+        self.grants.pop(token.identity, None)
+        self.grants[token.identity] = combine_grants(earlier and earlier.grants, changes), now
+        self._drop_oldest()
+
+    def overrides_of(self, token: Claims) -> ClaimOverrides | None:
+        """Return the changes of grants that apply to a token, or None."""
+        if token.identity not in self.grants:
+            return None
+        changes, when = self.grants[token.identity]
+        return ClaimOverrides(when, token, grants=changes).with_token(token)
 
     def record(self, claims: Claims, role: Role, now: float) -> None:
         """Record a role change as a demotion if the new role is lower than the one in the participant's token."""
@@ -392,7 +436,13 @@ class RoleDemotions(Struct):
         self._drop_oldest()
 
     def merge(self, other: RoleDemotions) -> None:
-        """Add the demotions from the other side of a partition. For an identity in both, the lower role and later time apply."""
+        """Add the demotions from the other side of a partition. For an identity in both, the lower role and later time apply.
+
+        Of two changes to the same grant, the later one applies.
+        """
+        for identity, change in other.grants.items():
+            earlier, later = sorted((self.grants.pop(identity, change), change), key=lambda entry: entry[1])
+            self.grants[identity] = combine_grants(earlier[0], later[0]), later[1]
         for identity, remote in other.roles.items():
             local = self.roles.pop(identity, remote)
             lower = min(local[0], remote[0], key=RANK.__getitem__)
@@ -402,6 +452,8 @@ class RoleDemotions(Struct):
     def _drop_oldest(self) -> None:
         while len(self.roles) > MAX_REVOCATIONS:
             del self.roles[next(iter(self.roles))]
+        while len(self.grants) > MAX_REVOCATIONS:
+            del self.grants[next(iter(self.grants))]
 
     def role_of(self, claims: Claims) -> Role:
         """Return the role that the holder of a token gets when joining."""

@@ -22,7 +22,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, view
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
-    from palaver.rooms.participant import Participant
+    from palaver.rooms.participant import Participant, SfuTransportId
     from palaver.rooms.room import Room
 
 
@@ -210,6 +210,7 @@ class SignalingSession(RoomEventListener):
 
     __slots__ = (
         "awaits_join_reply",
+        "blocked_channels",
         "claims",
         "common_seq",
         "connected_at",
@@ -281,6 +282,8 @@ class SignalingSession(RoomEventListener):
         self.timers: list[Timer] = []
         """Timers that run while the session is suspended, such as the end of its grace period."""
         self.token_timers: list[Timer] = []
+        self.blocked_channels: dict[str, SfuTransportId] | None = None
+        """Transports with an open data channel, by label, while an expired token blocks the session's media; otherwise None."""
         self.unindex: Callable[[], None] | None = None
         """Function that removes the session from the index of authenticated sessions, when it joins a room or ends."""
 

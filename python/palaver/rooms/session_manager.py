@@ -240,6 +240,11 @@ class JoinRequest(Struct, frozen=True):
     """Overrides of role and grants by the application's server, already applied to `claims`."""
 
     @property
+    def token_claims(self) -> Claims:
+        """Claims as the token states them, without the overrides in `decision`."""
+        return self.claims if self.decision is None else self.decision.token
+
+    @property
     def all_attributes(self) -> dict[str, str]:
         """Attributes of the token, overridden by those of the join request."""
         return {**self.claims.attributes, **(self.attributes or {})}
@@ -328,6 +333,11 @@ class SessionManager:
         """Return the role that the holder of a token would get in a room."""
         open_room = self.rooms.get(room)
         return claims.role if open_room is None else open_room.role_revocations.role_of(claims)
+
+    def overrides_at(self, room: str, token: Claims) -> ClaimOverrides | None:
+        """Return the changes of grants that the holder of a token would get in a room, or None."""
+        open_room = self.rooms.get(room)
+        return None if open_room is None else open_room.role_revocations.overrides_of(token)
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""

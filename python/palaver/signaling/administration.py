@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
 from msgspec import Struct
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -40,7 +40,7 @@ from palaver.rooms import observer
 from palaver.rooms.jobs import check_not_reserved
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, check_kind_unchanged, sources_of
+from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, check_kind_unchanged, combine_grants, sources_of
 from palaver.rooms.room import Room, RoomLock, new_lock
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -109,6 +109,8 @@ class ModerationService:
     invitations: Invitations
     prepared: PreparedRooms = field(init=False)
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
+    send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
+    """Function that sends a participant a token with its changed grants, if this node can sign one."""
 
     def find_room(self, id: str) -> Room:
         """Return an open room. Raise ProtocolError not_found."""
@@ -169,16 +171,20 @@ class ModerationService:
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants) -> None:
-        """Change grants of a participant until the application issues a newer token. None keeps a grant unchanged."""
+        """Change grants of a participant until the application issues a newer token. None keeps a grant unchanged.
+
+        The change also applies if the participant joins again: the room remembers it, and the client gets a renewed token.
+        """
         session = target.session
         token = session.token_claims
         assert token is not None, "every participant has a token"
         decision = session.decision or ClaimOverrides(self.wall(), token)
-        changes = {name: value for name, value in asdict(grants).items() if value is not None}
-        decision = replace(decision, made_at=self.wall(), grants=replace(decision.grants or JoinGrants(), **changes))
+        decision = replace(decision, made_at=self.wall(), grants=combine_grants(decision.grants, grants))
+        room.role_revocations.record_grants(token, grants, decision.made_at)
         session.decision, session.claims = decision, decision.claims
         room.set_grants(target, decision.claims.grants)
         room.notify(events.YouRole(target.role, target.effective_grants, OPERATOR.peer), to=target.peer)
+        self.send_token(session)
 
     def send_message(
         self, room: Room, params: SendMessage, to: frozenset[str] | None, actor: Principal

@@ -365,17 +365,23 @@ class Invitations:
     """Rules for creating and revoking invitations to rooms, and for admitting their guests."""
 
     def __init__(
-        self, store: ReplicatedEntryStore, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
+        self,
+        store: ReplicatedEntryStore,
+        node: str,
+        wall: Callable[[], float],
+        entropy: Callable[[int], bytes],
+        settings: LiveSettings | None = None,
     ) -> None:
         """Create the invitation service, which stores its invitations in `store`.
 
         `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and `entropy(n)` returns
-        n random bytes.
+        n random bytes. `settings` has the default grants of guests.
         """
         self._store = store
         self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
         self._entropy = entropy
+        self._settings = settings
 
     # --- interface for moderators ---
 
@@ -475,7 +481,12 @@ class Invitations:
             identity=f"guest-{invitation.id}-{guest}",
             expires_at=record.made_at + CLAIMS_SECONDS,
             key_id="",
-            grants=Grants(room=record.room, room_join=True, room_admin=is_moderator(record.role)),
+            grants=Grants(
+                room=record.room,
+                room_join=True,
+                room_admin=is_moderator(record.role),
+                can_update_own_metadata=self._settings is None or self._settings.auth.can_update_own_metadata,
+            ),
             role=record.role,
             name=record.name,
             issued_at=record.made_at,

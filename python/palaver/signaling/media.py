@@ -423,6 +423,28 @@ class MediaEventHandler:
     data_handlers: dict[str, DataChannelHandler] = field(default_factory=dict)
     """Handlers of data channels with other labels than `lossy`, by label. Data channels without a handler are ignored."""
 
+    def set_blocked(self, session: SignalingSession, is_blocked: bool) -> None:
+        """Stop or continue all media and data from and to a participant at the media node. The transports stay connected."""
+        room, participant, blocked = session.room, session.participant, session.blocked_channels
+        if room is None or participant is None or is_blocked == (blocked is not None):
+            return
+        media, peer = room.media, participant.peer
+        if blocked is None:
+            channels = {label: media.data_channels(label) for label in (LOSSY_CHANNEL, *self.data_handlers)}
+            session.blocked_channels = {label: handles[peer] for label, handles in channels.items() if peer in handles}
+            media.lose_data_channels(peer)
+        else:
+            session.blocked_channels = None
+            for label, handle in blocked.items():
+                transport = participant.transports.get(handle.transport)
+                if transport is not None and transport.state == "connected":
+                    media.set_data_channel(handle, label, True)
+        if media.commands is not None:
+            for producer in participant.producers.values():
+                media.commands.pause_producer(room.id, producer.media_id, is_blocked or producer.paused)
+            for consumer in participant.consumers.values():
+                media.commands.pause_consumer(room.id, consumer.media_id, is_blocked or consumer.paused)
+
     def media_node_lost(self, node: str) -> None:
         """Mark all transports with a lost media node as failed and notify their owners, who then negotiate with another one."""
         for room in [room for room in self.sessions.rooms.values() if room.media.media_at == node]:
@@ -478,8 +500,14 @@ class MediaEventHandler:
         handler = self.data_handlers.get(label)
         if room is None or room.media.media_node != handle.node or (handler is None and label != LOSSY_CHANNEL):
             return
-        room.media.set_data_channel(handle, label, is_open)
         participant = room.participants.get(handle.peer)
+        if participant is not None and (blocked := participant.session.blocked_channels) is not None:
+            if is_open:
+                blocked[label] = handle
+            elif blocked.get(label) == handle:
+                del blocked[label]
+            return
+        room.media.set_data_channel(handle, label, is_open)
         if handler is not None and participant is not None and is_open:
             handler.opened(room, participant, label)
             self.sessions.deliver_all()
@@ -488,7 +516,7 @@ class MediaEventHandler:
         """Pass a data channel message to the handler of its label. A lossy message is handled as if received by WebSocket."""
         room = self.sessions.rooms.get(handle.room)
         participant = room.participants.get(handle.peer) if room is not None else None
-        if room is None or participant is None:
+        if room is None or participant is None or participant.session.blocked_channels is not None:
             return
         if label == LOSSY_CHANNEL:
             if is_text:

@@ -124,7 +124,7 @@ class SignalingPlane:
         self.admission = AdmissionController(live)
         self.rulings = BanStore(ledger, live)
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall)
-        self.invitations = Invitations(self.register, node, wall, entropy)
+        self.invitations = Invitations(self.register, node, wall, entropy, live)
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.administration.prepared = self.prepared
@@ -163,6 +163,7 @@ class SignalingPlane:
             check_opening_hours=self.prepared.check_opening_hours,
         )
         auth.check_entry = joins.check_entry
+        self.administration.send_token = auth.token_expiry.send_changed_token
         handlers = (
             auth,
             joins,
@@ -203,6 +204,7 @@ class SignalingPlane:
             refused_joins=self.refused_joins,
         )
         self.media_reports = MediaEventHandler(self.sessions, self.messages.received_lossy)
+        auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
         """Record a client that the gateway has refused before its first request."""

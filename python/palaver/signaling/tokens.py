@@ -19,6 +19,7 @@ from typing import Annotated, Any, Final, Literal, NamedTuple, TypeVar, get_args
 import jwt
 import msgspec
 from msgspec import Meta, Raw, Struct
+from msgspec.structs import replace
 
 from palaver.native import hs256, replace_lone_surrogates, token_parts
 from palaver.protocol import events
@@ -38,7 +39,8 @@ from palaver.protocol.types import (
     Source,
     Text,
 )
-from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, viewer_claims
+from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, viewer_claims, withdrawals_of
+from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.server import make_token
@@ -279,10 +281,17 @@ def _invalid_claims(rule: str, path: str) -> ProtocolError:
     return ProtocolError("token_invalid", f"the token has invalid claims: {rule} - at `{path}`")
 
 
-def claims_of(payload: BaseJwtPayload, key_id: str, max_lifetime: float) -> Claims:
-    """Convert a decoded payload to Claims. `max_lifetime` is the maximum lifetime of a token, in seconds."""
+def claims_of(
+    payload: BaseJwtPayload, key_id: str, max_lifetime: float, can_update_own_metadata: bool = True
+) -> Claims:
+    """Convert a decoded payload to Claims.
+
+    `max_lifetime` is the maximum lifetime of a token, in seconds. `can_update_own_metadata` is the default of that grant.
+    """
     video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
     can_publish = video.can_publish is not False
+    if video.can_update_own_metadata is not None:
+        can_update_own_metadata = video.can_update_own_metadata
     grants = Grants(
         room=video.room or "",
         room_join=bool(video.room_join),
@@ -296,7 +305,7 @@ def claims_of(payload: BaseJwtPayload, key_id: str, max_lifetime: float) -> Clai
         hidden=bool(video.hidden),
         chaos=payload.chaos == _TRUE,
         diag=payload.diag == _TRUE,
-        can_update_own_metadata=video.can_update_own_metadata is not False,
+        can_update_own_metadata=can_update_own_metadata,
         recorder=bool(video.recorder),
         agent=bool(video.agent),
     )
@@ -318,6 +327,7 @@ def claims_of(payload: BaseJwtPayload, key_id: str, max_lifetime: float) -> Clai
         room_config=_decode_optional(payload.room_config, _room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
+        has_default_metadata_grant=video.can_update_own_metadata is None,
     )
 
 
@@ -491,6 +501,8 @@ class TokenVerifier:
         top_level = {name: video.pop(name) for name in ("chaos", "diag")}
         if not video["room"]:
             del video["room"]
+        if claims.has_default_metadata_grant:
+            del video["canUpdateOwnMetadata"]
         payload = {
             "iss": claims.key_id,
             "sub": claims.identity,
@@ -515,7 +527,7 @@ class TokenVerifier:
         """Verify a token that is not cached. Return its claims and `nbf`. Raise ProtocolError token_invalid."""
         text, key_id = self._verify_signature(token)
         payload = read_payload(text, kind)
-        claims = claims_of(payload, key_id, self._max_lifetime)
+        claims = claims_of(payload, key_id, self._max_lifetime, self._settings.can_update_own_metadata)
         self._check_lifetime_and_audience(claims, payload.audiences)
         return claims, payload.nbf or 0.0
 
@@ -660,7 +672,8 @@ def mint(
 def mint_for_room(auth: AuthSettings, identity: str, room: str, now: float, **grants: object) -> str:
     """Return a token for a recorder or agent that this node starts itself, signed with the first secret in `auth.keys`.
 
-    The token has the maximum lifetime. The node renews the tokens of its clients. Raise LookupError if there is no secret.
+    The token has the maximum lifetime, and lets its holder set its name and attributes. The node renews the tokens of its
+    clients. Raise LookupError if there is no secret.
     """
     secrets = ((key, strip_secret(text)) for key, text in auth.keys.items() if not is_pem(text))
     if (signer := next(secrets, None)) is None:
@@ -671,9 +684,22 @@ def mint_for_room(auth: AuthSettings, identity: str, room: str, now: float, **gr
         room=room,
         now=now,
         ttl_seconds=auth.max_ttl_seconds,
-        grants=grants,
+        grants={"canUpdateOwnMetadata": True, **grants},
         audience=auth.audience or None,
     )
+
+
+def claims_to_renew(token: Claims, room: Room | None) -> Claims:
+    """Return the claims for a participant's renewed token: those of `token`, with the grants that were changed in its room.
+
+    A token for any room only loses grants, because additional ones would apply in other rooms, too.
+    """
+    overrides = None if room is None else room.role_revocations.overrides_of(token)
+    if overrides is None or overrides.grants is None:
+        return token
+    if not token.grants.room:
+        overrides = replace(overrides, grants=withdrawals_of(overrides.grants, token.grants))
+    return overrides.claims
 
 
 RENEWAL_SECONDS: Final = 1.0
@@ -684,7 +710,7 @@ RENEWAL_SECONDS: Final = 1.0
 class TokenExpiryManager:
     """Token expiry for all sessions.
 
-    Renews a token at half of its lifetime if its holder may stay, and closes the connection when it expires.
+    Renews a token at half of its lifetime if its holder may stay, and stops the connection and the media when it expires.
     `check_bans(claims, room)` raises ProtocolError if a participant may not stay.
     """
 
@@ -694,6 +720,7 @@ class TokenExpiryManager:
     clock: Callable[[], float]
     wall: Callable[[], float]
     check_bans: Callable[[Claims, str | None], None]
+    set_media_blocked: Callable[[SignalingSession, bool], None] = lambda session, is_blocked: None
 
     def apply_claims(self, session: SignalingSession, claims: Claims) -> None:
         """Apply the claims of a new token to a session, keep the application's overrides, and schedule the renewal."""
@@ -702,10 +729,26 @@ class TokenExpiryManager:
         if session.decision is not None:
             claims = session.decision.claims
         session.claims = claims
-        if session.room is not None and session.participant is not None:
-            session.room.set_grants(session.participant, claims.grants)
+        room, participant = session.room, session.participant
+        if room is not None and participant is not None:
+            before = participant.effective_grants
+            room.set_grants(participant, claims.grants)
+            if (grants := participant.effective_grants) != before and not session.awaits_join_reply:
+                room.notify(events.YouRole(participant.role, grants, participant.peer), to=participant.peer)
+        self.set_media_blocked(session, False)
         session.renews_at = self.clock() + max(RENEWAL_SECONDS, self._remaining_seconds(claims) / 2)
         self.schedule(session)
+
+    def send_changed_token(self, session: SignalingSession) -> None:
+        """Send `youToken` with a token that has the participant's changed grants and the same expiry.
+
+        Send nothing if this node cannot sign: `youToken` without a token makes clients fetch a newer one, which ends the change.
+        """
+        claims, room, participant = session.token_claims, session.room, session.participant
+        assert claims is not None and room is not None and participant is not None, "the session is in a room"
+        renewed = self.verifier.reissue(claims_to_renew(claims, room), is_in_room=False)
+        if renewed is not None:
+            room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 
     def schedule(self, session: SignalingSession) -> None:
         """Set the timer for renewing the session's token or, if that has happened, for its expiry."""
@@ -740,15 +783,17 @@ class TokenExpiryManager:
             if sink is not None:
                 sink.close(code, str(error))
             return
-        renewed = self.verifier.reissue(claims) if self.verifier.can_renew(claims) else None
+        renewed = self.verifier.reissue(claims_to_renew(claims, room)) if self.verifier.can_renew(claims) else None
         if renewed is not None:
             claims = self.verifier.verify(renewed)
             self.apply_claims(session, claims)
         room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 
     def _expire(self, session: SignalingSession) -> None:
+        """Close a session's connection and block its media. Within the grace period, the client can resume with a new token."""
         if session.sink is not None:
             session.sink.close(CloseCode.TOKEN_EXPIRED, "the token has expired")
+        self.set_media_blocked(session, True)
 
 
 MINUTE: Final = 60.0

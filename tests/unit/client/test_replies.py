@@ -33,6 +33,7 @@ JOINED = {
 BEFORE = {
     "attributes": {"title": "Plenum", "day": "Monday"},
     "locked": False,
+    "grants": {},
     "roles": {"p2": "participant", "p3": "participant"},
     "paused": {"b-mic": False, "b-cam": False, "c-mic": False},
     "leases": {"pen": ["p2", 5]},
@@ -57,6 +58,8 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], dict[str, Any]]] = [
     ),
     ("closeProducer", {"id": "b-cam"}, {"changed": True}, {"paused": {"b-mic": False, "c-mic": False}}),
     ("mute", {"target": "self"}, {}, {}),
+    ("refreshToken", {}, {"grants": {"canPublish": False}}, {"grants": {"canPublish": False}}),
+    ("refreshToken", {}, {}, {}),
     ("claim", {"name": "wheel"}, {"number": 7}, {"leases": {"pen": ["p2", 5], "wheel": ["p1", 7]}}),
     (
         "release",
@@ -92,7 +95,7 @@ const views = cases.map(([method, params, result]) => {
   room.replace(structuredClone(joined), true);
   room.applyReply(method, params, result);
   return {
-    attributes: room.details.attributes, locked: Boolean(room.details.locked),
+    attributes: room.details.attributes, locked: Boolean(room.details.locked), grants: room.you.grants,
     roles: Object.fromEntries([...room.peers].map(([id, { role }]) => [id, role])),
     paused: Object.fromEntries([...room.producers].map(([id, { paused }]) => [id, paused])),
     leases: Object.fromEntries([...room.leases].map(([name, { peer, number }]) => [name, [peer, number]])),
@@ -112,6 +115,7 @@ def test_the_python_client_takes_it(
     view = {
         "attributes": room.attributes,
         "locked": room.locked,
+        "grants": room.grants,
         "roles": {id: peer.role for id, peer in room.peers.items()},
         "paused": {id: producer.paused for id, producer in room.producers.items()},
         "leases": {name: [lease.peer, lease.number] for name, lease in room.leases.items()},

@@ -123,3 +123,25 @@ def test_a_lossy_message_needs_no_handler(stage: Stage, alice: Client) -> None:
     room = stage.plane.sessions.rooms["room"]
     assert set(room.media.data_channels("lossy")) == {alice.peer}
     assert not room.media.data_channels("unknown")
+
+
+def test_expired_token_blocks_data_in_both_directions_until_a_resume(
+    stage: Stage, media: DataMedia, echo: Echo
+) -> None:
+    reports = stage.plane.media_reports
+    alice, bob = stage.enter_with("alice", ttl_seconds=10), stage.enter("bob")
+    stage.plane.verifier.reissue = lambda claims: None  # type: ignore[method-assign]  # as for a public key
+    alice.call("createProducer", transport="t", kind="data", source="data")
+    reports.transport_state(at(alice), "connected")
+    for client in alice, bob:
+        reports.data_channel(at(client), LABEL, True)
+    stage.advance(10 + stage.settings.auth.leeway_seconds)
+    alice.lose()
+    for _ in range(2):
+        for client in alice, bob:
+            reports.data(at(client), LABEL, client.peer.encode(), True)
+        reports.data_channel(at(alice), LABEL, True)  # a new channel does not lift the block
+    assert media.sent == [([bob.peer], LABEL, bob.peer.encode(), True)] * 2
+    stage.connect(bearer=stage.token("alice")).resume(alice)
+    reports.data(at(alice), LABEL, b"back", True)
+    assert media.sent[-1] == ([alice.peer, bob.peer], LABEL, b"back", True)

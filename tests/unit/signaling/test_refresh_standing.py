@@ -29,8 +29,8 @@ def test_who_is_banned_from_the_tokens_room_gets_no_new_one(stage: Stage, owner:
 
 def test_who_is_banned_from_everywhere_gets_no_new_token_before_a_join(stage: Stage) -> None:
     owner = stage.enter("olivia", role="owner")
-    bob = stage.connect(bearer=stage.token("bob"))
     owner.call("kickUser", identity="bob", ban={"scope": "all"})
+    bob = stage.connect(bearer=stage.token("bob"))
     with pytest.raises(Refusal, match="banned"):
         bob.call("refreshToken")
 

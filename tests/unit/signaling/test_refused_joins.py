@@ -10,6 +10,7 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import SlowMedia
+from palaver.signaling.bans import BanRecord
 
 
 def test_a_token_revoked_after_auth_takes_no_seat(stage: Stage) -> None:
@@ -19,9 +20,9 @@ def test_a_token_revoked_after_auth_takes_no_seat(stage: Stage) -> None:
     seated.lose()
     carol = stage.connect(bearer=stage.token("carol"))
     stage.advance(2)
-    owner = stage.enter("olivia", room="office", role="owner")
-    for identity in ("bob", "carol"):
-        owner.call("kickUser", identity=identity, revokeBefore=stage.now + 1_700_000_000)
+    now = stage.plane.wall()
+    # Only stored, as for sessions whose role is too high to be ended.
+    stage.plane.rulings.add([BanRecord(name, "revoke", name, now, "olivia", before=now) for name in ("bob", "carol")])
     with pytest.raises(Refusal, match="token_revoked"):
         bob.call("join", room="room")
     with pytest.raises(Refusal, match="token_revoked"):

@@ -21,6 +21,8 @@ LEFT_BEHIND = {
         "awaits_join_reply": "within a request",
         "failed_auths": "before a seat",
         "is_joining": "before a seat",
+        "unindex": "before a seat",
+        "blocked_channels": "are blocked anew, by the token's timer",
         "timers": "are set anew, by lost_at",
         "token_timers": "are set anew, by renews_at",
     },

@@ -970,6 +970,8 @@ export interface RefreshTokenResult {
     expiresAt: number;
     iceServers: IceServer[];
     token?: string | null | undefined;
+    /** Current permissions in the room, as in `youRole`. */
+    grants?: Record<string, unknown> | null | undefined;
 }
 export interface RelayDeliveryResult {
     delivered: boolean;
@@ -1281,7 +1283,7 @@ export interface UpdateRoom {
 export interface ValidateToken {
     token?: string | null | undefined;
     room?: string | null | undefined;
-    action?: "admin" | "chaos" | "diag" | "join" | "list" | "publish" | "publishData" | "subscribe" | undefined;
+    action?: "admin" | "chaos" | "diag" | "enter" | "join" | "list" | "publish" | "publishData" | "subscribe" | undefined;
 }
 export interface ValidateTokenResult {
     valid: boolean;
@@ -1289,6 +1291,10 @@ export interface ValidateTokenResult {
     wouldAllow: boolean;
     /** Reason why the action is not allowed; null if it is. */
     why: string | null;
+    /** For a refused `enter`: the reason of the join's error. */
+    reason?: string | undefined;
+    /** For a refused `enter`: the message of that error. */
+    message?: string | undefined;
 }
 /** @deprecated Use `RoomVersionResult`. */
 export interface VersionResult {
@@ -1397,6 +1403,8 @@ export interface WebhookRoom {
     attributes?: Record<string, string> | undefined;
     /** Maximum number of participants; null: the node's limit. Only in `room_updated`. */
     maxPeers?: number | null | undefined;
+    /** The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`. */
+    metadata?: string | undefined;
 }
 /** @deprecated Use `WebhookBanOrRevocation`. */
 export interface WebhookRuling {

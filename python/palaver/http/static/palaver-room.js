@@ -82,6 +82,8 @@ export class Room {
         }
         else if (method === "setRole")
             this.apply("peerRole", { ...params, role: result.role });
+        else if (method === "refreshToken" && this.you)
+            this.you.grants = result.grants ?? this.you.grants;
         else if (method === "claim" && this.you)
             this.leases.set(params.name, { peer: this.you.peer, number: result.number });
         else if (method === "release" && result.changed)

@@ -57,3 +57,6 @@ class RefreshTokenResult(Result):
     expires_at: int
     ice_servers: list[IceServer]
     token: str | None = None
+    grants: Annotated[dict[str, Any] | None, Meta(description="Current permissions in the room, as in `youRole`.")] = (
+        None
+    )

@@ -37,6 +37,7 @@ from palaver.signaling.tokens import (
     TokenTimeError,
     TokenVerifier,
     UnknownKey,
+    claims_to_renew,
 )
 
 log = logging.getLogger(__name__)
@@ -154,7 +155,7 @@ class AuthHandler:
             caller.connection.authenticated = True
         if decision is not None:
             session.decision = decision
-        if decision is not None or session.token_claims != claims:
+        if decision is not None or session.token_claims != claims or session.blocked_channels is not None:
             self.token_expiry.apply_claims(session, claims)
         if is_new:
             self.sessions.index.add_unjoined(session)
@@ -231,6 +232,8 @@ class AuthHandler:
         if session.room_id != room:
             self.invitations.check(claims)
         role = self._role(session, claims, room)
+        if (overrides := self.sessions.overrides_at(room, claims)) is not None:
+            claims = overrides.claims
         if action == "publish":
             allowed = [source for source in _MEDIA_SOURCES if claims.grants.may_publish(source)]
             require_publishing(claims.grants, role, allowed[0] if allowed else _MEDIA_SOURCES[0])
@@ -269,14 +272,17 @@ class AuthHandler:
             assert current is not None, "the method requires an authenticated session"
             self.check_bans(current, session.room_id)
             if not current.invitation:  # invitations need no renewal
-                renewed = self.verifier.reissue(current, is_in_room=session.room is not None)
+                renewed = self.verifier.reissue(
+                    claims_to_renew(current, session.room), is_in_room=session.room is not None
+                )
                 if renewed is None:
                     raise ProtocolError("forbidden", "this node cannot sign tokens for your key: send a new token")
                 self.token_expiry.apply_claims(session, self.verifier.verify(renewed))
         claims = session.claims
         assert claims is not None, "the claims were just assigned"
         servers = self.streams.ice_servers(claims.identity)
-        return RefreshTokenResult(int(claims.expires_at), servers, renewed)
+        grants = None if session.participant is None else session.participant.effective_grants
+        return RefreshTokenResult(int(claims.expires_at), servers, renewed, grants)
 
     # --- verification ---
 

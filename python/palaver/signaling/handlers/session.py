@@ -36,7 +36,7 @@ from palaver.protocol.methods.session import (
 )
 from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, is_moderator
+from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
@@ -148,12 +148,14 @@ class SessionHandler:
         if claims.job:
             return self._join_as_agent(message, params, claims)
         _refuse_agent_identity(open_room, claims)
-        may_set_name = may_update_itself(claims.grants, self.sessions.role_at(params.room, claims))
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
+        decision = decision or self.sessions.overrides_at(params.room, claims)
+        effective = claims if decision is None else decision.claims
+        may_set_name = may_update_itself(effective.grants, self.sessions.role_at(params.room, claims))
         request = JoinRequest(
             session,
-            claims if decision is None else decision.claims,
+            effective,
             params.room,
             self.sessions.new_id("p"),
             (params.name or None) if may_set_name else None,
@@ -265,7 +267,7 @@ class SessionHandler:
         if lock is None:
             return
         if lock.mode == "knock":
-            self._authenticate_while_waiting(message, claims)
+            self._authenticate_while_waiting(message, request.token_claims)
             if room is not None and room.knocks.should_announce(claims.identity, message.now):
                 name = claims.name if request.name is None else request.name
                 room.dispatcher.notify_moderators(events.PeerKnocking(claims.identity, name))
@@ -305,9 +307,8 @@ class SessionHandler:
 
         `media` is the media node that answered the join's offer, if any.
         """
-        decision = request.decision
         self.auth.invitations.count_guest(request.claims)
-        self.auth.assign_claims(message.caller, request.claims if decision is None else decision.token, decision)
+        self.auth.assign_claims(message.caller, request.token_claims, request.decision)
         participant = self.sessions.create_or_join(request)
         message.reply_precedes_events = True
         room = participant.session.room
@@ -328,7 +329,7 @@ class SessionHandler:
                 with ProtocolError.prefix_path("offer"):
                     self.negotiation.check(params.offer.sdp, for_peer=False)
             if join_policy is not None:
-                self._authenticate_while_waiting(message, request.claims)
+                self._authenticate_while_waiting(message, request.token_claims)
                 request = await self._authorize(join_policy, request, message.caller.connection.address)
                 self._recheck_join(message, request, params)
             if params.offer is None:
@@ -363,7 +364,8 @@ class SessionHandler:
         if not reply.admit:
             reason = reply.reason or "the application has refused your join"
             raise ProtocolError("forbidden", reason, need="application")
-        decision = ClaimOverrides(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
+        grants = reply.grants if request.decision is None else combine_grants(request.decision.grants, reply.grants)
+        decision = ClaimOverrides(now, request.token_claims, reply.role, grants, reply.name, reply.attributes)
         return replace(
             request,
             claims=decision.claims,
