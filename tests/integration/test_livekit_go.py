@@ -13,7 +13,7 @@ from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.node import RunningNode, running_node, wait_until
 from palaver.doors.client import InProcessClient
-from palaver.doors.livekit import signal_socket
+from palaver.doors import websocket
 from palaver.rtc.patterns import TestPicture, TestTone
 
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
@@ -92,7 +92,7 @@ async def test_an_idle_go_program_keeps_its_connection(
     node: RunningNode, program: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The SDK sends no pings. Its answers to those of the node also confirm the events that it has received."""
-    monkeypatch.setattr(signal_socket, "HEARTBEAT_SECONDS", 2.0)
+    monkeypatch.setattr(websocket, "HEARTBEAT_SECONDS", 2.0)
     async with process_client(program, has_two_connections=True) as gus:
         await join(gus, node, "gus")
         (participant,) = node.node.plane.sessions.rooms[ROOM].participants.values()

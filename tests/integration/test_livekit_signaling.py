@@ -14,7 +14,8 @@ from harness.livekit.raw_client import joined, receive, send
 from harness.node import running_node, wait_until
 from harness.whip import endpoint_url
 from palaver.client import connect
-from palaver.doors.livekit import participant, signal_socket, subscriptions
+from palaver.doors import websocket
+from palaver.doors.livekit import participant, subscriptions
 
 LIVEKIT = {"livekit": True}
 
@@ -123,9 +124,8 @@ async def test_tracks_beyond_the_limit_of_one_request_are_received_too(monkeypat
 
 
 async def test_a_silent_client_loses_its_connection_but_not_its_seat(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(signal_socket, "SILENT_SECONDS", 0.2)
-    async with running_node(doors=LIVEKIT) as node, joined(node, node.token("ann", "r")) as ann:
-        await receive(ann, "join")
+    monkeypatch.setattr(websocket, "HEARTBEAT_SECONDS", 0.2)
+    async with running_node(doors=LIVEKIT) as node, joined(node, node.token("ann", "r"), autoping=False) as ann:
         async with asyncio.timeout(30):
             while (await ann.receive()).type not in (WSMsgType.CLOSE, WSMsgType.CLOSED):
                 pass

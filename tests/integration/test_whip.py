@@ -126,13 +126,7 @@ async def test_refusals_name_their_cause() -> None:
             ("/whep", {"token": token}, 406, "the offer receives no audio or video; encoders use /whip"),
             ("/whip", {"token": token, "body": "hello"}, 400, "an SDP starts with v=0"),
             ("/whip", {"token": token, "body": b"\xff"}, 400, "the body is not text in UTF-8"),
-            (
-                "/whip",
-                {"token": node.token("chatty", "studio"), "body": ENCODER + "a=x\r\n" * 100_000},
-                413,
-                "an SDP can have at most",
-            ),
-            ("/whip", {"token": token, "body": "v=0" * 500_000}, 413, "the body is too large for an SDP"),
+            ("/whip", {"token": token, "body": "v=0" * 500_000}, 413, "the request can have at most 204800 bytes"),
             ("/whip", {"token": token, "content_type": "text/plain"}, 415, "the Content-Type must be application/sdp"),
         ):
             reply = await ask(endpoint_url(node, path), **{"body": ENCODER, **asked})

@@ -12,6 +12,8 @@ from aiohttp.typedefs import Handler, Middleware
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest
+from palaver.doors.entrance import Entrance
+from palaver.doors.guard import EntranceGuard
 from palaver.doors.server import AdapterHttpServer
 from palaver.doors.whip import WhipAdapter
 from palaver.gateway import ClientGateway
@@ -55,7 +57,8 @@ class ProtocolAdapters:
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
         an identity, a room and further grants, or raises LookupError.
         """
-        routes: list[web.RouteDef] = []
+        self.entrances: list[Entrance] = []
+        """All entrances of the enabled doors."""
         self.operations: tuple[Operation, ...] = ()
         """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.livekit:
@@ -67,23 +70,24 @@ class ProtocolAdapters:
             from palaver.doors.livekit.twirp import TwirpServer
 
             admin = AdminApiClient(administer)
-            livekit = LiveKitAdapter(gateway, plane)
+            livekit = LiveKitAdapter(plane)
             rooms = RoomService(admin, plane)
             services = {
                 "RoomService": rooms.methods,
                 "AgentDispatchService": AgentDispatchService(admin).methods,
             }
             tokens = AdminTokenVerifier(plane, admin)
-            twirp = TwirpServer(tokens.verify, services)
-            workers = AgentWorkerAdapter(gateway, plane, admin, create_agent_token)
-            routes += [*livekit.routes(), *twirp.routes(), *workers.routes()]
+            twirp = TwirpServer(tokens.with_current_role, services)
+            workers = AgentWorkerAdapter(plane, admin, create_agent_token)
+            self.entrances += [*livekit.entrances(), twirp.entrance(), workers.entrance()]
             self.operations += (*tokens.operations, *rooms.operations, *workers.operations)
         if settings.whip:
-            whip = WhipAdapter(gateway, node, ask_node)
-            routes += whip.routes()
+            whip = WhipAdapter(lambda: plane.sessions.limits.sdp_bytes, node, ask_node)
+            self.entrances += whip.entrances()
             self.operations += whip.operations
         self._gateway = gateway
-        self._server = AdapterHttpServer(routes, [_require_native_engine(engine_refusal)])
+        guard = EntranceGuard(gateway, plane, checks_origins=settings.check_origins)
+        self._server = AdapterHttpServer(guard, self.entrances, [_require_native_engine(engine_refusal)])
 
     async def start(self) -> None:
         await self._server.start()

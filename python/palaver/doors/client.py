@@ -8,10 +8,8 @@ from collections.abc import Coroutine
 from typing import Any, Final, Self, TypeVar
 
 import msgspec
-from aiohttp import web
 from msgspec import Raw, Struct
 
-from palaver.doors.requests import address_of, host_of
 from palaver.errors import PalaverError
 from palaver.gateway import ClientGateway
 from palaver.native import Outbox
@@ -134,16 +132,16 @@ class InProcessClient(Outbox):
         return super().__new__(cls, gateway.table.outboxes)
 
     def __init__(
-        self, gateway: ClientGateway, listener: ClientEventListener, request: web.Request, *, can_resume: bool = True
+        self, gateway: ClientGateway, listener: ClientEventListener, address: str, host: str, *, can_resume: bool = True
     ) -> None:
-        """Connect to the node with the IP address and the host name of the external client's `request`.
+        """Connect to the node with the external client's IP address, and the host name that the client has used.
 
         `can_resume` is whether the external client's protocol can resume a session on another connection.
         """
         table = gateway.table
         self.id = table.next_id()
-        self.address = address_of(gateway, request)
-        self.host = host_of(request)
+        self.address = address
+        self.host = host
         self.binary = True
         self.bearer: str | None = None
         self.authenticated = False
@@ -238,7 +236,10 @@ class InProcessClient(Outbox):
         """Deliver all queued replies and events. If the connection has closed, then fail pending requests and call `on_close`."""
         while self.waiting_bytes:
             for frame in split_frames(self.take_frames()):
-                self._receive(payload_of(frame))
+                try:
+                    self._receive(payload_of(frame))
+                except Exception:  # the other replies and events must still arrive
+                    self._gateway.table.log_exception("a door could not handle an event for connection %d", self.id)
         if self._closing is not None:
             (code, reason), self._closing = self._closing, None
             for reply in self._pending.values():

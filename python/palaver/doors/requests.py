@@ -1,4 +1,4 @@
-"""Data that the WHIP and LiveKit adapters read in the same way: a request's token, address and host, and admin API errors."""
+"""Data that the WHIP and LiveKit adapters read in the same way: a request's token, its claims, and admin API errors."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from msgspec import Meta, Struct
 
 from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
-from palaver.gateway import ClientGateway
 from palaver.signaling.tokens import parts_of
 
 HTTP_STATUS: Final = STATUS | {
@@ -26,6 +25,8 @@ HTTP_STATUS: Final = STATUS | {
     "timeout": 504,
 }
 """HTTP status for each error code of a ProtocolError."""
+SERVER_TOKEN_STATUS: Final = HTTP_STATUS | {"banned": 401}
+"""HTTP status for each error code at LiveKit's server API and /agent, where every unusable token gets 401."""
 
 Text = Annotated[str, Meta(max_length=128)]
 
@@ -38,7 +39,7 @@ class VideoGrantsClaim(Struct, frozen=True):
 
 
 class TokenClaims(Struct, frozen=True):
-    """Claims that a protocol adapter reads from a still unverified token. The join verifies the token later."""
+    """Claims that only protocol adapters read, from a token that has been verified."""
 
     iss: str = ""
     sub: str = ""
@@ -61,10 +62,10 @@ _read_claims: Final = msgspec.json.Decoder(TokenClaims).decode
 
 
 def claims_of(token: str) -> TokenClaims:
-    """Return the claims of a token without verifying it. Return empty claims for an invalid token, which the join refuses."""
+    """Return the claims of a token without verifying it. Return empty claims for an invitation code or an invalid token."""
     try:
         return _read_claims(parts_of(token.encode()).payload)
-    except (jwt.InvalidTokenError, msgspec.DecodeError, UnicodeError):
+    except (jwt.InvalidTokenError, msgspec.DecodeError, UnicodeError, RecursionError):
         return TokenClaims()
 
 
@@ -72,17 +73,6 @@ def bearer_of(request: web.Request) -> str:
     """Return the token of the Authorization header, with or without the word Bearer, or an empty string."""
     header = request.headers.get("Authorization", "").strip()
     return header[7:].lstrip() if header[:7].lower() == "bearer " else header
-
-
-def address_of(gateway: ClientGateway, request: web.Request) -> str:
-    """Return the client's IP address. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
-    return gateway.client_address(request.remote or "", request.headers.getall("X-Forwarded-For", []))
-
-
-def host_of(request: web.Request) -> str:
-    """Return the host that the client connected to, without the port. IPv6 addresses keep their brackets."""
-    host = request.host
-    return host if host.endswith("]") else host.rpartition(":")[0] or host
 
 
 def error_of(response: AdminResponse) -> tuple[str, str]:

@@ -11,8 +11,9 @@ import re
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from functools import partial
 from http import HTTPStatus
-from typing import Any, Final, Literal, cast
+from typing import Final, Literal, cast
 from urllib.parse import quote
 
 import msgspec
@@ -21,12 +22,12 @@ from aiohttp import web
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, encode_result, error_response
-from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
-from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, error_of
-from palaver.gateway import ClientGateway
+from palaver.doors.client import BackgroundTasks, ClientEventListener, RequestRefused
+from palaver.doors.entrance import Entrance, HttpError
+from palaver.doors.guard import SMALL_BODY_BYTES, AdmittedRequest
+from palaver.doors.requests import HTTP_STATUS, bearer_of, error_of
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.auth import Auth, AuthResult
 from palaver.protocol.methods.consumer import ConsumerIdsParams, CreateConsumer, CreateConsumerResult
 from palaver.protocol.methods.producer import ChangedFlagResult, CreateProducer, ProducerInfo
 from palaver.protocol.methods.session import EMPTY, Empty, Join, JoinOffer, JoinResult
@@ -80,15 +81,16 @@ class IcePatchResult(Result):
 class MediaSession(ClientEventListener):
     """Session of one encoder or player in a room. Ends with a DELETE request, or when the media connection fails."""
 
-    def __init__(self, gateway: ClientGateway, request: web.Request, on_end: Callable[[], object]) -> None:
-        self.client = InProcessClient(gateway, self, request, can_resume=False)
-        self.room = ""
+    def __init__(self, request: AdmittedRequest, room: str, on_end: Callable[[], object]) -> None:
+        self.client = request.connect(self, can_resume=False)
+        self.room = room
         self.generation = 1
         """Counter of ICE sessions, which increases with each ICE restart. Sent to the client as the ETag."""
         self._on_end = on_end
-        self._token = ""
-        self._name: str | None = None
-        """Display name for a guest whose invitation has none."""
+        self._token = request.token
+        self._needs_name = bool(request.claims.invitation) and not request.claims.name
+        """Whether the client is a guest whose invitation has no display name."""
+        self._can_subscribe = True
         self._client_sdp = ""
         """Client's SDP offer, updated with the credentials of the latest ICE restart."""
         self._direction: Literal["send", "recv"] = "send"
@@ -101,11 +103,8 @@ class MediaSession(ClientEventListener):
         """Consumer id by producer id, for the tracks that a WHEP player receives."""
         self._consumers_lock = asyncio.Lock()
 
-    async def publish(self, room: str, token: str, offer: str) -> JoinResult:
+    async def publish(self, offer: str) -> JoinResult:
         """Join the room and publish all tracks of the offer. Raise RequestRefused and SdpError."""
-        if _INVITATION.fullmatch(token):
-            token = f"{token}~{ENCODER_SUFFIX}"
-        await self._authorize(room, token, "Encoder")
         text = ParsedSdp.parse(offer)
         sources = {kind: iter(names) for kind, names in SOURCES.items()}
         producers = [
@@ -123,13 +122,8 @@ class MediaSession(ClientEventListener):
                 raise RequestRefused(f"no codec in common for {offered.kind}", "codec_unsupported")
         return joined
 
-    async def watch(self, room: str, token: str, offer: str) -> JoinResult:
+    async def watch(self, offer: str) -> JoinResult:
         """Join the room and receive as many producers as the offer has sections. Raise RequestRefused and SdpError."""
-        if "~" not in token:  # viewers may share an invitation code, so each gets a random suffix
-            token = f"{token}~{secrets.token_urlsafe(12)}"
-        grants = await self._authorize(room, token, "Player")
-        if not grants["canSubscribe"]:
-            raise RequestRefused("the token does not allow you to watch (canSubscribe)", "forbidden")
         text = ParsedSdp.parse(offer)
         self._sections = Counter(
             section.kind
@@ -171,21 +165,15 @@ class MediaSession(ClientEventListener):
                 self._available.pop(event.id, None)
                 self._consumers.pop(event.id, None)
                 self._tasks.start(self._update_consumers())
+            case events.YouRole() if self._sections:
+                self._can_subscribe = event.grants["canSubscribe"]
+                if not self._can_subscribe:
+                    self._consumers.clear()  # the room has closed them
+                self._tasks.start(self._update_consumers())
 
     def on_close(self, code: int, reason: str) -> None:
         self._tasks.cancel()
         self._on_end()
-
-    async def _authorize(self, room: str, token: str, guest_name: str) -> dict[str, Any]:
-        """Authenticate and return the grants. `guest_name` is used for a guest without a name. Raise RequestRefused."""
-        auth = await self.client.call("auth", Auth(token), AuthResult)
-        self.room = room or auth.grants["room"]
-        if not self.room:
-            message = "neither the URL nor the token names a room: add one to the URL, as in /whip/studio"
-            raise RequestRefused(message, "invalid_params")
-        is_guest = _INVITATION.fullmatch(token.partition("~")[0]) is not None
-        self._token, self._name = token, guest_name if is_guest and not auth.name else None
-        return auth.grants
 
     async def _join(
         self, offer: str, direction: Literal["send", "recv"], producers: list[CreateProducer]
@@ -195,7 +183,7 @@ class MediaSession(ClientEventListener):
             Join(
                 self.room,
                 token=self._token,
-                name=self._name,
+                name=("Encoder" if direction == "send" else "Player") if self._needs_name else None,
                 subscribe="none" if direction == "send" else "auto",
                 producers=producers,
                 offer=JoinOffer(TRANSPORT, offer, self.generation, direction),
@@ -208,6 +196,8 @@ class MediaSession(ClientEventListener):
     async def _update_consumers(self) -> None:
         """Replace the player's consumers to match `select_producers`. Players never renegotiate, so media sections are reused."""
         async with self._consumers_lock:
+            if not self._can_subscribe:
+                return
             chosen = select_producers(self._available.values(), self._sections, self._consumers.keys())
             for producer in self._consumers.keys() - chosen:
                 await self.client.call(
@@ -258,12 +248,12 @@ class WhipAdapter:
 
     def __init__(
         self,
-        gateway: ClientGateway,
+        max_sdp_bytes: Callable[[], int],
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
     ) -> None:
         """Create the adapter. `node` returns this node's id, and `ask_node` sends an admin request to another node."""
-        self._gateway = gateway
+        self._max_sdp_bytes = max_sdp_bytes
         self._node = node
         self._ask_node = ask_node
         self._sessions: dict[str, MediaSession] = {}
@@ -275,45 +265,49 @@ class WhipAdapter:
         self.operations = (self._patch_operation, self._end_operation)
         """Internal admin operations with which other nodes forward PATCH and DELETE requests to this node."""
 
-    def routes(self) -> list[web.RouteDef]:
-        routes = []
-        for path in ("/whip", "/whep"):
-            session = path + "/{room}/{session}"
-            routes += [
-                web.route("OPTIONS", path + "{rest:.*}", self._answer_options),
-                web.post(path + "{end:/?}", self._answer_post),
-                web.post(path + "/{room}{end:/?}", self._answer_post),
-                web.patch(session, self._answer_patch),
-                web.delete(session, self._answer_delete),
+    def entrances(self) -> list[Entrance]:
+        entrance = partial(Entrance, error_response=_refusal, statuses=STATUS)
+        entrances = []
+        for path, token_of in (("/whip", _encoder_token), ("/whep", _player_token)):
+            posts = [("POST", path + "{end:/?}"), ("POST", path + "/{room}{end:/?}")]
+            session = path + "/{room}/{session}"  # the random id in this URL stands in for a token
+            entrances += [
+                entrance(routes=[("OPTIONS", path + "{rest:.*}")], handler=self._answer_options, holder=None),
+                entrance(
+                    routes=posts,
+                    handler=self._answer_post,
+                    holder="participant",
+                    token_of=token_of,
+                    needs_capacity=True,
+                ),
+                entrance(routes=[("PATCH", session)], handler=self._answer_patch, holder=None),
+                entrance(routes=[("DELETE", session)], handler=self._answer_delete, holder=None),
             ]
-        return routes
+        return entrances
 
     # --- HTTP requests ---
 
-    async def _answer_options(self, request: web.Request) -> web.Response:
+    async def _answer_options(self, request: AdmittedRequest) -> web.Response:
         return web.Response(status=204, headers=CORS | {"Accept-Post": SDP, "Accept-Patch": FRAGMENT})
 
-    async def _answer_post(self, request: web.Request) -> web.Response:
-        token, room = bearer_of(request), request.match_info.get("room", "")
-        if not token and _INVITATION.fullmatch(room):  # for clients without a field for a token
-            token, room = room, ""
-        if not token:
-            return _refusal(401, "a token is missing: add the header Authorization: Bearer <token>")
-        offer = await _read_body(request, SDP)
-        if isinstance(offer, web.Response):
-            return offer
-        if (full := self._gateway.capacity_refusal(address_of(self._gateway, request))) is not None:
-            return _refusal(full.status, full.reason)
-        path = request.path.split("/")[1]
+    async def _answer_post(self, request: AdmittedRequest) -> web.Response:
+        path, grants = request.http.path.split("/")[1], request.claims.grants
+        room = _token_and_room(request.http)[1] or grants.room
+        if not room:
+            raise HttpError(400, "neither the URL nor the token names a room: add one to the URL, as in /whip/studio")
+        if path == "whep" and not grants.can_subscribe:
+            raise HttpError(403, "the token does not allow you to watch (canSubscribe)")
+        offer = await _read_text(request, SDP, self._max_sdp_bytes())
         id = f"{self._node()}-{secrets.token_urlsafe(12)}"
-        session = MediaSession(self._gateway, request, lambda: self._sessions.pop(id, None))
+        session = MediaSession(request, room, lambda: self._sessions.pop(id, None))
         self._sessions[id] = session
         try:
-            joined = await (session.publish if path == "whip" else session.watch)(room, token, offer)
-        except (RequestRefused, SdpError) as error:
+            joined = await (session.publish if path == "whip" else session.watch)(offer)
+        except Exception as error:
             await session.client.leave()
-            reason = error.reason if isinstance(error, RequestRefused) else "bad_sdp"
-            return _refusal(STATUS.get(reason, 400), str(error))
+            if isinstance(error, SdpError):
+                raise RequestRefused(str(error), "bad_sdp") from None
+            raise
         headers = CORS | {
             "Location": f"/{path}/{quote(session.room, safe='')}/{id}",
             "ETag": f'"{session.generation}"',
@@ -323,20 +317,18 @@ class WhipAdapter:
             headers["Link"] = ", ".join(links)
         return web.Response(status=201, body=_answer_sdp(joined).encode(), content_type=SDP, headers=headers)
 
-    async def _answer_patch(self, request: web.Request) -> web.Response:
+    async def _answer_patch(self, request: AdmittedRequest) -> web.Response:
         """Restart ICE if the client has new credentials.
 
         Candidates are ignored: the node learns the client's address from ICE checks (RFC 8445 § 2.5). Clients that omit
         If-Match are served, too.
         """
-        fragment = await _read_body(request, FRAGMENT)
-        if isinstance(fragment, web.Response):
-            return fragment
+        fragment = await _read_text(request, FRAGMENT, SMALL_BODY_BYTES)
         credentials = dict(_CREDENTIALS.findall(fragment))
         if len(credentials) != 2:
             return _refusal(400, "the fragment needs a=ice-ufrag and a=ice-pwd")
-        version = request.headers.get("If-Match", "*").removeprefix("W/").strip('"')
-        body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
+        version = request.http.headers.get("If-Match", "*").removeprefix("W/").strip('"')
+        body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version.encode(errors="replace").decode())
         response = await self._execute(self._patch_operation, request, body)
         if response.status != HTTPStatus.OK:
             return _refusal_of(response)
@@ -346,16 +338,18 @@ class WhipAdapter:
         headers = CORS | {"ETag": f'"{result.version}"'}
         return web.Response(body=result.fragment.encode(), content_type=FRAGMENT, headers=headers)
 
-    async def _answer_delete(self, request: web.Request) -> web.Response:
+    async def _answer_delete(self, request: AdmittedRequest) -> web.Response:
         response = await self._execute(self._end_operation, request, None)
         # Some clients close the media connection first, which ends the session, too.
         if response.status not in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):
             return _refusal_of(response)
         return web.Response(headers=CORS)
 
-    async def _execute(self, operation: Operation, request: web.Request, body: IcePatchBody | None) -> AdminResponse:
+    async def _execute(
+        self, operation: Operation, request: AdmittedRequest, body: IcePatchBody | None
+    ) -> AdminResponse:
         """Execute an operation at the node that has the session."""
-        path = dict(request.match_info)
+        path = dict(request.http.match_info)
         node = path["session"].partition("-")[0]
         if node != self._node():
             forwarded = AdminRequest(operation.id, path, {}, b"" if body is None else msgspec.json.encode(body))
@@ -385,16 +379,33 @@ class WhipAdapter:
         return session
 
 
-async def _read_body(request: web.Request, content_type: str) -> str | web.Response:
-    """Return the body of a request as text, or the response that refuses the request."""
-    if request.content_type != content_type:
-        return _refusal(415, f"the Content-Type must be {content_type}")
+def _token_and_room(request: web.Request) -> tuple[str, str]:
+    """Return the token and the room of a POST. Clients without a field for a token have an invitation code in the URL."""
+    token, room = bearer_of(request), request.match_info.get("room", "")
+    return (room, "") if not token and _INVITATION.fullmatch(room) else (token, room)
+
+
+def _encoder_token(request: web.Request) -> str:
+    token, _ = _token_and_room(request)
+    return f"{token}~{ENCODER_SUFFIX}" if _INVITATION.fullmatch(token) else token
+
+
+def _player_token(request: web.Request) -> str:
+    """Return the token of a player. Viewers may share a token or an invitation code, so each gets a random suffix."""
+    token, _ = _token_and_room(request)
+    return f"{token}~{secrets.token_urlsafe(12)}" if token and "~" not in token else token
+
+
+async def _read_text(request: AdmittedRequest, content_type: str, max_bytes: int) -> str:
+    """Return the body of a request as text. Raise HttpError."""
+    if request.http.content_type != content_type:
+        raise HttpError(415, f"the Content-Type must be {content_type}")
+    body = await request.read_body(max_bytes)
+    request.charge_items(body.count(b"\n"))
     try:
-        return (await request.read()).decode()
-    except web.HTTPRequestEntityTooLarge:
-        return _refusal(413, "the body is too large for an SDP")
+        return body.decode()
     except UnicodeDecodeError:
-        return _refusal(400, "the body is not text in UTF-8")
+        raise HttpError(400, "the body is not text in UTF-8") from None
 
 
 def _answer_sdp(joined: JoinResult) -> str:

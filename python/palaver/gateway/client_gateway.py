@@ -177,6 +177,11 @@ class ClientGateway:
         return self.table.counters
 
     @property
+    def policy(self) -> HandshakePolicy:
+        """Current rules for origins and proxies."""
+        return self._policy
+
+    @property
     def paused(self) -> bool:
         """Whether the gateway accepts no clients at the moment because the process has no free file descriptors."""
         return self._acceptor.paused

@@ -203,6 +203,7 @@ class FrameReader(asyncio.BufferedProtocol):
             table.counters.pongs_in += 1
             table.counters.pongs_unsolicited += not self.awaits_pong
             self.awaits_pong = False
+            self._connection.pong_received()
 
 
 class ConnectionState(Enum):
@@ -276,6 +277,7 @@ class WebSocketConnection(Outbox):
         "__weakref__",
         "_auth_deadline",
         "_close_code",
+        "_excess_bytes",
         "_is_end_reported",
         "_is_reading_paused",
         "_is_transport_blocked",
@@ -326,6 +328,8 @@ class WebSocketConnection(Outbox):
         self._is_end_reported = False  # `disconnected` was called
         self._is_transport_blocked = False  # the transport still buffers part of the last write
         self._is_reading_paused = False  # by `pause_reading`; `is_slow` pauses the socket, too
+        self._excess_bytes = 0
+        """Size of a large queued message, such as the snapshot of a full room, that does not count towards outbox_close_bytes."""
         self._silent_checks = 0
         self._auth_deadline = now + table.settings.handshake_seconds
         # Spread the keepalive checks of connections that were opened together, by the golden ratio.
@@ -420,6 +424,7 @@ class WebSocketConnection(Outbox):
             self.flush()  # a large queue alone does not mean that the client is slow
         queued = self.queued_bytes
         if queued <= settings.outbox_shed_bytes:
+            self._excess_bytes = size if size > settings.outbox_shed_bytes else 0
             return True
         if not self.is_slow:
             self.is_slow = True  # until the queue has shrunk to half of outbox_shed_bytes
@@ -428,7 +433,7 @@ class WebSocketConnection(Outbox):
         if droppable:
             table.counters.messages_shed += 1
             return False
-        if queued + size <= settings.outbox_close_bytes:
+        if queued + size <= settings.outbox_close_bytes + self._excess_bytes:
             return True
         self.drop_frames()
         self.close(CloseCode.SLOW_CONSUMER, "the client reads too slowly")
@@ -511,6 +516,7 @@ class WebSocketConnection(Outbox):
             self.flush()
             if self.is_slow and self.queued_bytes <= self._table.settings.outbox_shed_bytes // 2:
                 self.is_slow = False
+                self._excess_bytes = 0
                 if not self._is_reading_paused:
                     self._transport.resume_reading()
 
@@ -531,6 +537,9 @@ class WebSocketConnection(Outbox):
         self._transition(ConnectionEvent.PEER_CLOSE)
         self._send_close(close.code)  # reply with the same code (§ 5.5.1)
         self._report_end()
+
+    def pong_received(self) -> None:
+        """Handle a PONG frame. Does nothing, unless a subclass overrides it."""
 
     def close_acknowledged(self) -> None:
         """Close the socket after the peer has answered our CLOSE frame. The peer sends nothing more (§ 5.5.1)."""

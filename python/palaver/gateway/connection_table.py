@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
 from typing import Protocol
@@ -155,6 +155,8 @@ class ConnectionTable:
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
         self.door: HttpRequestHandler | None = None
+        self.followers: list[ConnectionTable] = []
+        """Other tables that get the same settings at a reload."""
         self.closing = False
         self.draining = False
         self.loop: asyncio.AbstractEventLoop
@@ -186,6 +188,8 @@ class ConnectionTable:
         self.settings = settings
         self.refusal_log.reset()
         self.outboxes.long_bytes = settings.outbox_shed_bytes
+        for table in self.followers:
+            table.reconfigure(settings)
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -225,8 +229,7 @@ class ConnectionTable:
                 else:
                     socket.flush()
             except Exception:  # abort only this connection, so that the others still get their data
-                if self._tracebacks.admit(self.clock()) == 0:
-                    log.exception("writing failed; connection %d is torn down", socket.id)
+                self.log_exception("writing failed; connection %d is torn down", socket.id)
                 socket.abort()
 
     def admit_half_open(self, entry: TimerEntry, address: str, is_proxy: bool) -> bool:
@@ -321,9 +324,13 @@ class ConnectionTable:
     def handler_failed(self, socket: Connection) -> None:
         """Log an exception of the message handler and close the connection with code 1011."""
         self.counters.handler_errors += 1
-        if self._tracebacks.admit(self.clock()) == 0:
-            log.exception("the message handler failed; connection %d is closed with 1011", socket.id)
+        self.log_exception("the message handler failed; connection %d is closed with 1011", socket.id)
         socket.close(CloseCode.INTERNAL_ERROR, "internal error")
+
+    def log_exception(self, message: str, *arguments: object, extra: Mapping[str, object] | None = None) -> None:
+        """Log the exception that is being handled. Rate-limited, so that a client cannot fill the log."""
+        if self._tracebacks.admit(self.clock()) == 0:
+            log.exception(message, *arguments, extra=extra)
 
 
 def _decrement(counts: dict[str, int], key: str) -> None:

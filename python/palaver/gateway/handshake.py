@@ -148,7 +148,7 @@ def parse_request(head: bytes) -> Request | HttpRefusal:
     if request.all("transfer-encoding") or request.all("content-length") not in ([], ["0"]):
         return _bad_request("the request must not have a body")
     match request.all("host"):
-        case [host] if _host_name(host) is not None:
+        case [host] if host_name(host) is not None:
             return request
         case _:
             return _bad_request("the request must have exactly one Host header")
@@ -164,7 +164,7 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
     if parsed is not None:
         target, host, key, origin, protocols, forwarded_for = parsed
         path, _, query = target.partition("?")
-        name = _host_name(host)
+        name = host_name(host)
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
             if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
                 return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
@@ -198,12 +198,28 @@ def answer_request_slow_path(
         advice = f"a client requested the path {quote_untrusted(path)}, but gateway.path is {policy.path}"
         return HttpRefusal(HTTPStatus.NOT_FOUND, "not found", advice=advice)
     origins = request.all("origin") or ([] if keys else parse_qs(query).get("origin", []))
-    if not policy.origin_allowed(origins, [*request.all("host"), *request.tokens("x-forwarded-host")]):
-        advice = (
-            f"a page from {quote_untrusted(', '.join(origins))} may not connect: add its origin to gateway.origins (for this "
-            "node's own page, this is only needed if a proxy does not forward the Host header)"
-        )
-        return HttpRefusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
+    if (refusal := origin_refusal(request, origins, policy) or upgrade_refusal(request, origins)) is not None:
+        return refusal
+    host = host_name(request.all("host")[0])
+    assert host is not None, "parse_request has validated the Host header"
+    offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
+    return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
+
+
+def origin_refusal(request: Request, origins: list[str], policy: HandshakePolicy) -> HttpRefusal | None:
+    """Return the refusal for a request from a page whose origin is not allowed, or None."""
+    if policy.origin_allowed(origins, [*request.all("host"), *request.tokens("x-forwarded-host")]):
+        return None
+    advice = (
+        f"a page from {quote_untrusted(', '.join(origins))} may not connect: add its origin to gateway.origins (for this "
+        "node's own page, this is only needed if a proxy does not forward the Host header)"
+    )
+    return HttpRefusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
+
+
+def upgrade_refusal(request: Request, origins: list[str]) -> HttpRefusal | None:
+    """Return the refusal for a request that is not a valid WebSocket upgrade (RFC 6455 § 4.2.1), or None."""
+    keys = request.all("sec-websocket-key")
     if "websocket" not in map(str.lower, request.tokens("upgrade")):
         if origins and not keys:
             return CONNECTION_ALLOWED
@@ -220,10 +236,7 @@ def answer_request_slow_path(
         )
     if len(keys) != 1 or not _is_valid_key(keys[0]):
         return _bad_request("the request must have one Sec-WebSocket-Key of 16 bytes")
-    host = _host_name(request.all("host")[0])
-    assert host is not None, "parse_request has validated the Host header"
-    offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
-    return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
+    return None
 
 
 def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> AcceptedUpgrade | HttpRefusal:
@@ -254,7 +267,7 @@ def split_list(value: str | None) -> list[str]:
 
 
 @lru_cache(maxsize=256)
-def _host_name(host: str) -> str | None:
+def host_name(host: str) -> str | None:
     """Return the host of a Host header without its port, or None if the header is invalid. Cached, because few values occur."""
     match = _HOST.fullmatch(host)
     return None if match is None else match[1]

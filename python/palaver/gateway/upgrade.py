@@ -113,7 +113,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return self._table.scratch
+        return self._table.read_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
         if self._is_answered:
@@ -149,6 +149,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if door is not None and door.serves(head):
             self._is_answered = True  # the deadline now aborts the connection
             self._table.wheel.set(self, self._table.clock() + DOOR_SECONDS)
+            self._head.clear()
             door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.clean_up)
             return
         answer = answer_request(head, self._peer, self._policy)
@@ -181,11 +182,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     def _refuse(self, refusal: HttpRefusal, address: str = "") -> None:
         """Refuse the request. `address` is the client's address if it differs from the socket's."""
-        self._table.counters.refused[int(refusal.status)] += 1
-        log.debug("handshake from %s refused with %d: %s", self._peer, refusal.status, refusal.reason)
-        self._table.refusal_log.warn(refusal.reason, refusal.advice, self._peer)
-        if refusal.advice:
-            self._table.report_refusal(address or self._peer, f"http_{int(refusal.status)}", refusal.advice)
+        record_refusal(self._table, refusal, self._peer, address)
         self._respond_and_close(refusal.response())
 
     def _respond_and_close(self, response: bytes) -> None:
@@ -218,6 +215,15 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._transport.abort()
         elif self._accept_task is not None:
             self._accept_task.cancel()
+
+
+def record_refusal(table: ConnectionTable, refusal: HttpRefusal, peer: str, address: str = "") -> None:
+    """Count a refused request, and tell the operator. `address` is the client's address if it differs from the socket's."""
+    table.counters.refused[int(refusal.status)] += 1
+    log.debug("handshake from %s refused with %d: %s", peer, refusal.status, refusal.reason)
+    table.refusal_log.warn(refusal.reason, refusal.advice, peer)
+    if refusal.advice:
+        table.report_refusal(address or peer, f"http_{int(refusal.status)}", refusal.advice)
 
 
 def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None:

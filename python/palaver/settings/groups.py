@@ -104,7 +104,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     outbox_close_bytes: Annotated[
         Bytes,
         "Bytes queued for one client above which the client is disconnected with 4002, because it reads too slowly. This "
-        "is the maximum memory that a client which never reads can occupy.",
+        "is the maximum memory that a client which never reads can occupy, besides one message above outbox_shed_bytes.",
     ] = 1024 * 1024
     alternatives: Annotated[
         Texts,

@@ -19,7 +19,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
-from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator
+from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator, token_identity
 from palaver.rooms.session import SignalingSession, State
 from palaver.settings import LimitSettings, LiveSettings
 from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
@@ -53,6 +53,8 @@ assert set(get_args(RequiredGrant)) <= set(_GRANT_FIELDS), "every required grant
 
 
 RATE_CLASSES: Final = ("request", "candidate", "stats", "ping")
+_REQUESTS: Final = RATE_CLASSES.index("request")
+_ACCOUNTS: Final = ("connection", "address", "identity")
 WORK_PER_REQUEST: Final = 20
 """Number of items, such as listed peers or created consumers, that the rate limiter charges as one extra request. Handling one
 item takes a twentieth of the time of a small request."""
@@ -130,6 +132,15 @@ def _rate_limit(limits: LimitSettings, rate: float, burst: float) -> RateLimit:
     return RateLimit(*((rate * factor, burst * factor) for factor in factors))
 
 
+class RequestBudget(Struct, frozen=True):
+    """Rate-limit states that one connection of another protocol (a door) is charged to."""
+
+    states: list[RateLimitState]
+    """States of the connection, its address and its identity. A request without a token has no identity."""
+    holder: RateLimitState | None
+    """State shared by all viewers of one token or guests of one invitation, who can choose new identities at will."""
+
+
 class AdmissionController:
     """Admission of requests by rate, session state and grants.
 
@@ -168,6 +179,43 @@ class AdmissionController:
         own, address = RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address)
         return ClientConnectionState(connection, session, own, address, token=connection.bearer)
 
+    def new_budget(self, address: str, claims: Claims | None) -> RequestBudget:
+        """Return the rate limits for a connection of another protocol. `claims` is None for a request without a token."""
+        states = [RateLimitState(len(RATE_CLASSES)), self._addresses.of(address)]
+        if claims is None:
+            return RequestBudget(states, None)
+        # Identities have no control characters, so these names cannot be the identity of a participant.
+        server = f"\0{claims.key_id}\0{claims.grants.room}"
+        holder = f"\0{claims.invitation}" if claims.invitation else token_identity(claims.identity) or server
+        return RequestBudget([*states, self._identities.of(claims.identity or server)], self._identities.of(holder))
+
+    def charge_request(self, budget: RequestBudget, size: int, now: float) -> None:
+        """Count a request or message of another protocol, of `size` bytes. Raise ProtocolError rate_limited.
+
+        Must be called before parsing, which is the expensive part.
+        """
+        meters = [state.times for state in budget.states]
+        if not self._rate_limits[_REQUESTS].admit(now, 1, _REQUESTS, *meters):
+            self._refuse_request(dict(zip(_ACCOUNTS, budget.states, strict=False)), _REQUESTS, now)
+        if size > LARGE_BYTES:
+            self._charge_received(budget.states[-1], size, now)
+
+    def charge_body(self, budget: RequestBudget, size: int, now: float) -> None:
+        """Count bytes of a large HTTP body against all who share the caller's token. Raise ProtocolError rate_limited."""
+        if budget.holder is not None:
+            self._charge_received(budget.holder, size, now)
+
+    def charge_items(self, budget: RequestBudget, items: int) -> None:
+        """Charge an admitted request with many fields or list elements to the rate limits as several."""
+        if items >= WORK_PER_REQUEST:
+            self._charge_extra(budget.states, _REQUESTS, items)
+
+    def _charge_received(self, identity: RateLimitState, size: int, now: float) -> None:
+        if not self._received.admit(now, size, _RECEIVED_BYTES, identity.times):
+            self.refused["received bytes", "identity"] += 1
+            wait = size / self._settings.limits.received_bytes_per_second
+            raise _rate_limited(wait, "the client sends more bytes than the rate limit allows")
+
     def update_overload(self, seconds: float) -> None:
         """Set the overload level from the average lag of the event loop."""
         limit = self._settings.limits.shed_lag_ms / 1000
@@ -184,7 +232,7 @@ class AdmissionController:
         if state == "new":
             self._limit_unauthenticated(message)
         if not self.admits(caller, rule.rate, message.now):
-            self._refuse_request(caller, rule.rate, message.now)
+            self._refuse_request(caller.meters, rule.rate, message.now)
         if state not in rule.states:
             if state == "new":
                 raise ProtocolError("unauthenticated")
@@ -259,20 +307,22 @@ class AdmissionController:
             return limit.admit(now, 1, rate, own, address)
         return limit.admit(now, 1, rate, own, address, identity.times)
 
-    def _refuse_request(self, caller: ClientConnectionState, rate: int, now: float) -> NoReturn:
+    def _refuse_request(self, meters: Mapping[str, RateLimitState], rate: int, now: float) -> NoReturn:
         """Raise ProtocolError rate_limited for the first exhausted rate limit: of the connection, its address or its identity."""
         tolerances = self._rate_limits[rate].tolerances
         waits = [
             (account, meter.times[rate] - tolerance - now)
-            for (account, meter), tolerance in zip(caller.meters.items(), tolerances, strict=False)
+            for (account, meter), tolerance in zip(meters.items(), tolerances, strict=False)
         ]
         self._refuse(rate, *next((wait for wait in waits if wait[1] > 0), waits[-1]))
 
     def charge_work(self, message: Message) -> None:
         """Charge an expensive request to the rate limits as several, according to the `work` that its handler reported."""
-        rate, extra_requests = _RULES[message.method].rate, message.work // WORK_PER_REQUEST
-        for meter, interval in zip(self.meters_of(message.caller), self._rate_limits[rate].intervals, strict=False):
-            meter.times[rate] += extra_requests * interval
+        self._charge_extra(self.meters_of(message.caller), _RULES[message.method].rate, message.work)
+
+    def _charge_extra(self, meters: list[RateLimitState], rate: int, items: int) -> None:
+        for meter, interval in zip(meters, self._rate_limits[rate].intervals, strict=False):
+            meter.times[rate] += items // WORK_PER_REQUEST * interval
 
     def _identity_meter(self, caller: ClientConnectionState) -> RateLimitState | None:
         identity = caller.session.client_id

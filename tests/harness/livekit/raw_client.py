@@ -17,12 +17,12 @@ from harness.whip import endpoint_url
 
 @asynccontextmanager
 async def joined(
-    node: RunningNode | NodeProcess, token: str, path: str = "/rtc"
+    node: RunningNode | NodeProcess, token: str, path: str = "/rtc", *, autoping: bool = True
 ) -> AsyncIterator[ClientWebSocketResponse]:
     """Keep a WebSocket open during the block. The seat remains afterwards, as after a lost connection."""
     async with (
         ClientSession() as http,
-        http.ws_connect(endpoint_url(node, path), params={"access_token": token}) as socket,
+        http.ws_connect(endpoint_url(node, path), params={"access_token": token}, autoping=autoping) as socket,
     ):
         yield socket
 

@@ -9,7 +9,8 @@ import pytest
 from livekit.protocol.models import ParticipantInfo, TrackSource, VideoQuality
 from livekit.protocol.rtc import JoinRequest, SignalResponse, WrappedJoinRequest
 
-from palaver.doors.livekit.adapter import MAX_JOIN_REQUEST_BYTES, BadJoinRequest, read_join_request
+from palaver.doors.entrance import HttpError
+from palaver.doors.livekit.adapter import MAX_JOIN_REQUEST_BYTES, read_join_request
 from palaver.doors.livekit.ids import producer_of, track_sid
 from palaver.doors.livekit.media_sections import (
     PublishedTrack,
@@ -35,15 +36,15 @@ def wrapped(data: bytes) -> dict[str, str]:
 
 def test_a_join_request_is_read_from_the_url() -> None:
     request = JoinRequest(participant_sid="PA_1", reconnect=True)
-    assert read_join_request(wrapped(request.SerializeToString())) == request
-    older = read_join_request({"auto_subscribe": "0", "reconnect": "1", "sid": "PA_1"})
+    assert read_join_request(wrapped(request.SerializeToString())) == (request, 2)
+    older, _ = read_join_request({"auto_subscribe": "0", "reconnect": "1", "sid": "PA_1"})
     assert older.reconnect and older.participant_sid == "PA_1" and not older.connection_settings.auto_subscribe
 
 
 def test_an_invalid_join_request_is_refused_and_a_large_one_is_not_unpacked() -> None:
     bomb = wrapped(bytes(100 * MAX_JOIN_REQUEST_BYTES))
     for query in (bomb, wrapped(b"\xff\xff"), {"join_request": "%%%"}, {"join_request": "AAAA"}):
-        with pytest.raises(BadJoinRequest):
+        with pytest.raises(HttpError):
             read_join_request(query)
 
 

@@ -27,26 +27,25 @@ import time
 from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
-from aiohttp import WSMsgType, web
-from google.protobuf.message import DecodeError
+from aiohttp import web
 from livekit.protocol import agent
 from livekit.protocol.models import ParticipantInfo, Room
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.entrance import Entrance, HttpError
+from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.room_view import with_metadata
+from palaver.doors.livekit.signal_socket import receive_message
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.doors.requests import address_of, bearer_of, claims_of
-from palaver.doors.server import AdapterHttpConnection
-from palaver.gateway import ClientGateway
+from palaver.doors.requests import SERVER_TOKEN_STATUS, claims_of
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
@@ -65,8 +64,6 @@ from palaver.signaling.ports import GOING_AWAY
 
 log = logging.getLogger(__name__)
 
-SILENT_SECONDS: Final = 15.0
-"""Time after which a silent worker is disconnected, in seconds. Job offers stop earlier, when pings go unanswered."""
 ANSWER_SECONDS: Final = 5.0
 """Time that a worker has to answer a job offer, in seconds. Meanwhile other workers also get an offer, and the first
 worker to accept gets the job."""
@@ -102,11 +99,7 @@ class CurrentJobOfferResult(Result):
 
 
 class AgentWorkerAdapter:
-    def __init__(
-        self, gateway: ClientGateway, plane: SignalingPlane, admin: AdminApiClient, create_token: CreateToken
-    ) -> None:
-        self._gateway = gateway
-        self._verify = plane.auth.verify_server
+    def __init__(self, plane: SignalingPlane, admin: AdminApiClient, create_token: CreateToken) -> None:
         self._rooms = plane.sessions.rooms
         self._admin = admin
         self._create_token = create_token
@@ -118,8 +111,16 @@ class AgentWorkerAdapter:
         )  # fmt: skip
         """Internal admin operations with which other nodes ask a room's owner for a job's conversation and its current agent."""
 
-    def routes(self) -> list[web.RouteDef]:
-        return [web.get("/agent", self._serve)]
+    def entrance(self) -> Entrance:
+        return Entrance(
+            routes=[("GET", "/agent")],
+            handler=self._serve,
+            error_response=lambda status, message: web.Response(status=status, text=message),
+            holder="server",
+            statuses=SERVER_TOKEN_STATUS,
+            needs_capacity=True,
+            is_websocket=True,
+        )
 
     def _get_chat(self, call: OperationCall) -> ChatHistoryResult:
         room = self._rooms.get(call.path["room"])
@@ -132,54 +133,34 @@ class AgentWorkerAdapter:
         claims = None if holder is None else holder.session.claims
         return CurrentJobOfferResult(0 if claims is None else claims.job)
 
-    async def _serve(self, request: web.Request) -> web.StreamResponse:
-        refusal = self._gateway.capacity_refusal(address_of(self._gateway, request))
-        if refusal is not None:
-            return web.Response(status=refusal.status, text=refusal.reason)
-        try:
-            claims = self._verify(bearer_of(request))
-        except ProtocolError as error:
-            return web.Response(status=HTTPStatus.UNAUTHORIZED, text=str(error))
-        if not claims.grants.agent:
-            return web.Response(status=HTTPStatus.UNAUTHORIZED, text="the token lacks the grant agent")
-        if claims.grants.room:  # offers contain tokens for other rooms
-            message = "the token is for one room only: workers need a token without a room"
-            return web.Response(status=HTTPStatus.UNAUTHORIZED, text=message)
-        websocket = web.WebSocketResponse(
-            autoping=False,
-            compress=False,
-            receive_timeout=SILENT_SECONDS,
-            max_msg_size=self._gateway.settings.max_message_bytes,
-        )
-        await websocket.prepare(request)
-        connect = partial(InProcessClient, self._gateway, request=request)
-        worker = AgentWorker(websocket, connect, self._admin, self._create_token)
+    async def _serve(self, request: AdmittedRequest) -> web.Response:
+        grants = request.claims.grants
+        if not grants.agent:
+            raise HttpError(HTTPStatus.UNAUTHORIZED, "the token lacks the grant agent")
+        if grants.room:  # offers contain tokens for other rooms
+            raise HttpError(
+                HTTPStatus.UNAUTHORIZED, "the token is for one room only: workers need a token without a room"
+            )
+        worker = AgentWorker(request, self._admin, self._create_token)
         try:
             if await worker.register():
-                cast(AdapterHttpConnection, request.protocol).release()
+                request.release()
                 await worker.serve()
-        except ConnectionError as error:
-            log.debug("an agent worker has disconnected: %s", error)
         finally:
-            await worker.close()
-        return websocket
+            worker.close()
+        return web.Response()
 
 
 class AgentWorker(ClientEventListener):
-    """WebSocket connection of one LiveKit agent worker. Call `register`, then `serve`, and always await `close`."""
+    """WebSocket connection of one LiveKit agent worker. Call `register`, then `serve`, and always `close`."""
 
-    def __init__(
-        self,
-        websocket: web.WebSocketResponse,
-        connect: Callable[[ClientEventListener], InProcessClient],
-        admin: AdminApiClient,
-        create_token: CreateToken,
-    ) -> None:
+    def __init__(self, request: AdmittedRequest, admin: AdminApiClient, create_token: CreateToken) -> None:
+        """Accept the WebSocket. Raise ConnectionError if the worker has gone."""
         self.id = f"AW_{secrets.token_hex(6)}"
         self.name = ""
         self._type = agent.JT_ROOM
-        self._websocket = websocket
-        self._connect = connect
+        self._request = request
+        self._websocket = request.upgrade()
         self._create_token = create_token
         self._admin = admin
         self._running: dict[str, tuple[str, str, int]] = {}
@@ -188,7 +169,7 @@ class AgentWorker(ClientEventListener):
         Used to terminate a job once another agent has accepted a later offer for the job.
         """
         self._is_checking_replaced = False
-        self._registration = connect(self)
+        self._registration = request.connect(self)
         self._status = agent.UpdateWorkerStatus()
         self._answers: dict[str, asyncio.Future[agent.AvailabilityResponse]] = {}
         """Futures for the worker's pending answers to job offers, by LiveKit's job id."""
@@ -198,14 +179,16 @@ class AgentWorker(ClientEventListener):
         """Job id and attempt of each offer in progress. Repeated offers are dropped, because a slow worker would start
         a process for each one."""
         self._ponged = asyncio.Event()
+        self._websocket.on_pong = self._ponged.set
         self._tasks = BackgroundTasks(f"agent worker {self.id}")
 
     # --- the worker's messages ---
 
     async def register(self) -> bool:
         """Read the worker's `register` message, and join the room in which its jobs are offered. Return True on success."""
-        message = await self._receive()
+        message = await receive_message(self._request, agent.WorkerMessage)
         if message is None or not message.HasField("register"):
+            self._websocket.close(CloseCode.PROTOCOL_ERROR, "the first message must be `register`")
             return False
         self.name = message.register.agent_name
         if not self.name:
@@ -215,27 +198,30 @@ class AgentWorker(ClientEventListener):
             token = self._create_token(self.id, registry, hidden=True)
             await self._registration.join(Join(registry, token=token, subscribe="none"))
         except (LookupError, RequestRefused) as error:
-            log.warning("an agent worker cannot register: %s", error, extra={"agent": self.name})
+            log.warning("an agent worker cannot register: %s", error, extra=self._log_fields)
+            self._websocket.close(CloseCode.BAD_TOKEN, f"the worker cannot register: {error}")
             return False
+        log.info("an agent worker has registered", extra=self._log_fields)
         answer = agent.RegisterWorkerResponse(worker_id=self.id, server_info=SERVER_INFO)
-        await self._send(register=answer)
+        self._send(register=answer)
         self._tasks.start(self._report_load())
         return True
 
     async def serve(self) -> None:
         """Handle messages until the worker disconnects or falls silent."""
-        while (message := await self._receive()) is not None:
+        while (message := await receive_message(self._request, agent.WorkerMessage)) is not None:
             match message.WhichOneof("message"):
                 case "availability":
                     answer = self._answers.pop(message.availability.job_id, None)
                     if answer is not None and not answer.done():
                         answer.set_result(message.availability)
                     elif message.availability.available:
-                        await self._terminate(message.availability.job_id)
+                        self._terminate(message.availability.job_id)
                 case "update_worker":
                     self._status = message.update_worker
                     if self._running and not self._is_checking_replaced:
                         self._is_checking_replaced = True
+                        self._request.charge_items(len(self._running))
                         self._tasks.start(self._terminate_replaced())
                 case "migrate_job":
                     for running in message.migrate_job.jobs:
@@ -248,38 +234,24 @@ class AgentWorker(ClientEventListener):
                 case "ping":
                     now = int(time.time() * 1000)
                     pong = agent.WorkerPong(last_timestamp=message.ping.timestamp, timestamp=now)
-                    await self._send(pong=pong)
+                    self._send(pong=pong)
 
-    async def close(self) -> None:
+    def close(self) -> None:
         """Unregister the worker. Accepted jobs whose agent process has not joined go to other workers."""
         self._registration.disconnect(GOING_AWAY)  # a worker that connects again has another id
         for job in [*self._accepted.values()]:
             job.client.disconnect()
         self._tasks.cancel()
-        await self._websocket.close()
 
-    async def _receive(self) -> agent.WorkerMessage | None:
-        """Return the next message, or None if the worker has disconnected, is silent, or sends invalid messages."""
-        while True:
-            try:
-                message = await self._websocket.receive()
-                match message.type:
-                    case WSMsgType.BINARY:
-                        return agent.WorkerMessage.FromString(message.data)
-                    case WSMsgType.PING:
-                        await self._websocket.pong(message.data)
-                    case WSMsgType.PONG:
-                        self._ponged.set()
-                    case _:
-                        return None
-            except (TimeoutError, DecodeError):
-                return None
+    @property
+    def _log_fields(self) -> dict[str, str]:
+        return {"agent": self.name[:128], "agent_worker": self.id} | self._request.log_fields
 
-    async def _send(self, **message: Any) -> None:
-        await self._websocket.send_bytes(agent.ServerMessage(**message).SerializeToString())
+    def _send(self, **message: Any) -> None:
+        self._websocket.send(agent.ServerMessage(**message).SerializeToString())
 
-    async def _terminate(self, job: str) -> None:
-        await self._send(termination=agent.JobTermination(job_id=job))
+    def _terminate(self, job: str) -> None:
+        self._send(termination=agent.JobTermination(job_id=job))
 
     # --- the registry ---
 
@@ -290,13 +262,13 @@ class AgentWorker(ClientEventListener):
 
     def on_close(self, code: int, reason: str) -> None:
         """Close the worker's WebSocket after its session for job offers has ended, so that the worker registers again."""
-        self._tasks.start(self._websocket.close(code=CloseCode.SHUTDOWN))
+        self._websocket.close(CloseCode.SHUTDOWN)
 
     async def _report_load(self) -> None:
         """Ping the worker in a loop. After each pong, report its load for job scheduling, and keep its accepted jobs alive."""
         while True:
             self._ponged.clear()
-            await self._websocket.ping()
+            self._websocket.ping()
             await self._ponged.wait()
             status = self._status
             is_full = status.status == agent.WS_FULL or status.draining
@@ -329,31 +301,31 @@ class AgentWorker(ClientEventListener):
         )
         answer = self._answers[id] = asyncio.get_running_loop().create_future()
         try:
-            await self._send(availability=agent.AvailabilityRequest(job=job, resuming=offer.attempt > 1))
+            self._send(availability=agent.AvailabilityRequest(job=job, resuming=offer.attempt > 1))
             async with asyncio.timeout(ANSWER_SECONDS):
                 response = await answer
         except TimeoutError:
-            log.info("an agent worker does not answer", extra={"agent": self.name, "job": offer.job})
+            log.info("an agent worker does not answer", extra=self._log_fields | {"job": offer.job})
             return
         finally:
             self._answers.pop(id, None)
         if not response.available:
             return
-        accepted = self._accepted[id] = AcceptedJob(self._connect, partial(self._release, id))
+        accepted = self._accepted[id] = AcceptedJob(self._request.connect, partial(self._release, id))
         try:
             ticket = await accepted.join(offer, response)
         except RequestRefused as error:
             log.info("a job needs no further agent: %s", error, extra={"job": offer.job})
             self._accepted.pop(id, None)
             accepted.client.disconnect()
-            await self._terminate(id)
+            self._terminate(id)
             return
         asyncio.get_running_loop().call_later(JOIN_SECONDS, accepted.client.disconnect)
         # The SDK reads the token, so the ticket has to be a claim.
         number = claims_of(offer.token).job_offer
         token = self._create_token(offer.job, offer.room, job=number, seat=ticket)
         job.state.CopyFrom(agent.JobState(participant_identity=offer.job, worker_id=self.id))
-        await self._send(assignment=agent.JobAssignment(job=job, token=token))
+        self._send(assignment=agent.JobAssignment(job=job, token=token))
         self._track_running(job)
 
     def _track_running(self, job: agent.Job) -> None:
@@ -368,9 +340,10 @@ class AgentWorker(ClientEventListener):
         """
         try:
             for id, (room, job, number) in [*self._running.items()]:
+                await self._request.wait_for_turn()
                 if await self._fetch_current_offer(room, job) > number:
                     self._running.pop(id, None)
-                    await self._terminate(id)
+                    self._terminate(id)
         finally:
             self._is_checking_replaced = False
 
@@ -395,7 +368,7 @@ class AgentWorker(ClientEventListener):
         Unless the agent process has taken over the session, ask the worker to terminate the job.
         """
         if self._accepted.pop(id, None) is not None and not has_joined:
-            self._tasks.start(self._terminate(id))
+            self._terminate(id)
 
 
 class AcceptedJob(ClientEventListener):

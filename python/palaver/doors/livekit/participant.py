@@ -11,13 +11,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
-from aiohttp import web
+import msgspec
 from google.protobuf.message import DecodeError
 from livekit.protocol import rtc
 from livekit.protocol.models import Codec, DisconnectReason, Encryption, ParticipantInfo, ServerInfo, VideoLayer
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
-from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.client import ClientEventListener, RequestRefused
+from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.media_sections import (
     PublishedTrack,
@@ -51,9 +52,9 @@ from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, Si
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
 from palaver.doors.livekit.subscriptions import Subscriptions
 from palaver.doors.requests import HTTP_STATUS, claims_of
-from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.producer import (
@@ -67,6 +68,8 @@ from palaver.protocol.methods.producer import (
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.protocol.types import Encoding, Kind, Resolution, Source, layer_sizes
+from palaver.rooms.rights import Grants
+from palaver.signaling.admission import require_publishing
 
 log = logging.getLogger(__name__)
 
@@ -79,6 +82,8 @@ AGENT_STORE: Final = "palaver.state"
 LEAVE_SECONDS: Final = 0.5
 """Delay between the failure of a client's transport and the request to rejoin, in seconds. A client that is leaving
 sends `leave` within this time."""
+MAX_ANNOUNCEMENT_BYTES: Final = 4096
+"""Maximum size of an `add_track` request, in bytes. The node stores such requests, which usually have about 200 bytes."""
 NO_ENCRYPTION: Final = "end-to-end encryption of tracks is not supported"
 DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
 IGNORED: Final = frozenset({"trickle", "update_layers"})
@@ -120,20 +125,20 @@ class LiveKitParticipant(ClientEventListener):
     the room, from the client's `sync_state`, or from the `ResumeState` in the client's token.
     """
 
-    def __init__(self, gateway: ClientGateway, socket: SignalSocket, request: web.Request) -> None:
-        self.client = InProcessClient(gateway, self, request)
+    def __init__(self, request: AdmittedRequest, socket: SignalSocket) -> None:
+        self.client = request.connect(self)
         self._socket = socket
         self._sections = SubscriberSectionMap()
         self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
         # Clients that send `join_request` use one peer connection. Most send it to /rtc/v1, but the Go SDK to /rtc.
-        if request.path == "/rtc" and "join_request" not in request.query:
+        if request.http.path == "/rtc" and "join_request" not in request.http.query:
             self._subscriber = SubscriberConnection(self.client, self._sections, self._tracks_of, socket.send)
         self._view: RoomView | None = None
         self._early_events: list[events.Event] = []
         """Events that arrived before the result of the join was processed."""
-        self._token = ""
-        self._is_agent = False
+        self._token = request.token
+        self._is_agent = bool(request.claims.job)
         """Whether the client is an agent process that runs a job: its token was issued with a job offer to an agent worker."""
         self._sent_resume_state: ResumeState | None = None
         """Resume state last sent to the client inside a refreshed token, so that a new token is only sent after a change."""
@@ -150,6 +155,8 @@ class LiveKitParticipant(ClientEventListener):
         """Tracks in the client's last SDP offer on this connection, by mid. Used to detect reused sections."""
         self._permission: rtc.SubscriptionPermission | None = None
         """Client's rule for who may subscribe to its tracks. None allows everybody."""
+        self._audience: tuple[str, ...] | None = None
+        """Value of `ResumeState.audience` for `_permission`, cached because every ping needs the resume state."""
         self._subscriptions: Subscriptions | None = None
         self._handlers: dict[str, Callable[[Any], Awaitable[None]]] = {
             "offer": self._accept_offer,
@@ -175,21 +182,18 @@ class LiveKitParticipant(ClientEventListener):
         assert self._subscriptions is not None, "the client has joined"
         return self._subscriptions
 
-    async def enter(self, room: str, token: str, state: ResumeState | None, request: rtc.JoinRequest) -> bool:
+    async def enter(self, room: str, state: ResumeState | None, request: rtc.JoinRequest) -> bool:
         """Join the room or resume a session, and queue the first messages.
 
         Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, or
         if the client should try to resume at another node.
         """
-        self._token = token
-        claims = claims_of(token)
-        self._is_agent = bool(claims.job_offer)
         self._syncs_tracks = request.client_info.browser.lower() != "firefox"
         has_settings = request.HasField("connection_settings")
         self._auto_subscribe = request.connection_settings.auto_subscribe or not has_settings
         try:
             if not request.reconnect:
-                await self._join(room, claims.ticket, request)
+                await self._join(room, claims_of(self._token).ticket, request)
             elif state is None or not await self._resume(room, state, request.participant_sid):
                 self._request_rejoin()
                 return False
@@ -208,7 +212,7 @@ class LiveKitParticipant(ClientEventListener):
         early, self._early_events = self._early_events, []
         for event in early:
             self.on_event(event)
-        self._refresh_token()
+        self.refresh_token()
         return True
 
     async def _join(self, room: str, ticket: str, request: rtc.JoinRequest) -> None:
@@ -272,12 +276,9 @@ class LiveKitParticipant(ClientEventListener):
         if state.audience is not None:
             allow_lists.append(frozenset(state.audience))
         if allow_lists:
-            self._permission = rtc.SubscriptionPermission(
-                track_permissions=[
-                    rtc.TrackPermission(participant_identity=identity, all_tracks=True)
-                    for identity in frozenset.intersection(*allow_lists)
-                ]
-            )
+            identities = frozenset.intersection(*allow_lists)
+            allowed = [rtc.TrackPermission(participant_identity=identity, all_tracks=True) for identity in identities]
+            self._set_permission(rtc.SubscriptionPermission(track_permissions=allowed))
         for id, serialized in state.announced:
             if id not in self.view.tracks:
                 with contextlib.suppress(DecodeError):
@@ -291,12 +292,11 @@ class LiveKitParticipant(ClientEventListener):
         # A client that is just resuming would ignore the message, and its data channels would not work.
         self._socket.finish()
 
-    def _refresh_token(self) -> None:
+    def refresh_token(self) -> None:
         """Send the client a token with its current resume state (`ResumeState`), if that state has changed."""
         point = self.client.resume_point
-        if point is None or point.epoch is None:
+        if self._view is None or point is None or point.epoch is None:
             return
-        audience = self._allowed_for(None)
         announced = [(id, request.SerializeToString()) for id, request in self._announced.values()]
         state = ResumeState(
             point.ticket,
@@ -305,7 +305,7 @@ class LiveKitParticipant(ClientEventListener):
             self.view.last_version,
             self._generation,
             joined_at=self.view.joined_at,
-            audience=None if audience is None else fit_into_token(sorted(audience)),
+            audience=self._audience,
             announced=fit_into_token(announced[::-1])[::-1],
         )
         if state != self._sent_resume_state:
@@ -315,7 +315,6 @@ class LiveKitParticipant(ClientEventListener):
 
     async def serve(self, request: rtc.JoinRequest) -> None:
         """Handle requests until the client leaves, disconnects or is removed."""
-        self._socket.on_pong = self._refresh_token  # for clients that send no pings
         if request.HasField("sync_state"):
             await self._handle("sync_state", request.sync_state)
         for track in request.add_track_requests:
@@ -339,7 +338,7 @@ class LiveKitParticipant(ClientEventListener):
         for message in self._view.apply(event):
             self._socket.send(message, droppable=isinstance(event, DROPPABLE))
         match event:
-            case events.ProducerAdded():
+            case events.ProducerAdded() | events.YouRole():
                 self.subscriptions.update()
             case events.ProducerClosed():
                 self.subscriptions.forget(event.id)
@@ -348,7 +347,7 @@ class LiveKitParticipant(ClientEventListener):
                 self._request_offer()
             case events.YouToken(token=str() as token):
                 self._token, self._sent_resume_state = token, None
-                self._refresh_token()
+                self.refresh_token()
             case events.TransportState(state="connected"):
                 self._socket.send(self._view.own_update())
             case events.TransportState() if _is_failure(event):
@@ -394,7 +393,7 @@ class LiveKitParticipant(ClientEventListener):
     async def _answer_ping(self, ping: rtc.Ping) -> None:
         pong = rtc.Pong(last_ping_timestamp=ping.timestamp, timestamp=int(time.time() * 1000))
         self._socket.send(SignalResponse(pong_resp=pong))
-        self._refresh_token()
+        self.refresh_token()
 
     async def _answer_old_ping(self, timestamp: int) -> None:
         self._socket.send(SignalResponse(pong=int(time.time() * 1000)))
@@ -414,17 +413,32 @@ class LiveKitParticipant(ClientEventListener):
     # --- publishing ---
 
     async def _add_track(self, request: rtc.AddTrackRequest) -> None:
-        """Assign an id to a track that the client is about to offer, or refuse the track if it is encrypted."""
+        """Assign an id to a track that the client is about to offer, or refuse the track if it is encrypted or not allowed."""
         if request.encryption != Encryption.NONE:
             await self._refuse_encryption(request)
             return
+        try:
+            self._check_announcement(request)
+        except ProtocolError as error:
+            refusal = RequestResponse(reason=REFUSALS[error.reason], message=str(error), add_track=request)
+            self._socket.send(SignalResponse(request_response=refusal))
+            return
+        # A part of a message keeps the memory of the whole message alive.
+        request = rtc.AddTrackRequest.FromString(request.SerializeToString())
         if len(self._announced) >= MAX_ANNOUNCED:
             del self._announced[next(iter(self._announced))]
         announced = self._announced[request.cid] = PendingTrack(secrets.token_hex(8), request)
         track = _track_of(announced, self.view.own_peer)
         response = rtc.TrackPublishedResponse(cid=request.cid, track=track.info)
-        self._refresh_token()  # first, so that a client that knows the id can resume with the announcement
+        self.refresh_token()  # first, so that a client that knows the id can resume with the announcement
         self._socket.send(SignalResponse(track_published=response))
+
+    def _check_announcement(self, request: rtc.AddTrackRequest) -> None:
+        """Raise ProtocolError too_large or forbidden if a track could not be published."""
+        if request.ByteSize() > MAX_ANNOUNCEMENT_BYTES:
+            raise ProtocolError("too_large", f"the request can have at most {MAX_ANNOUNCEMENT_BYTES} bytes")
+        # The grants of the view already reflect the role.
+        require_publishing(msgspec.convert(self.view.grants, Grants), "participant", _source_of(request))
 
     async def _refuse_encryption(self, request: rtc.AddTrackRequest) -> None:
         """Refuse an end-to-end encrypted track, and remove the client from the room.
@@ -471,7 +485,7 @@ class LiveKitParticipant(ClientEventListener):
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
         self._socket.send(SignalResponse(answer=description))
         if self._sent_resume_state is not None and self._sent_resume_state.announced:
-            self._refresh_token()
+            self.refresh_token()
         self._request_offer()
 
     async def _publish(self, sent: Mapping[str, PublishedTrack]) -> None:
@@ -516,8 +530,8 @@ class LiveKitParticipant(ClientEventListener):
 
     async def _change_permission(self, permission: rtc.SubscriptionPermission) -> None:
         """Change who may receive the client's tracks. The allow-list of a producer is fixed, so producers are replaced."""
-        self._permission = permission
-        self._refresh_token()
+        self._set_permission(permission)
+        self.refresh_token()
         for track in self.view.tracks_of(self.view.own_peer):
             allow = self._allowed_for(track.id)
             if allow != track.allow:
@@ -529,6 +543,11 @@ class LiveKitParticipant(ClientEventListener):
                     del self.view.tracks[track.id]
                     self._socket.send(_unpublished(track))
                     raise
+
+    def _set_permission(self, permission: rtc.SubscriptionPermission) -> None:
+        self._permission = permission
+        audience = self._allowed_for(None)
+        self._audience = None if audience is None else fit_into_token(sorted(audience))
 
     def _allowed_for(self, producer: str | None) -> frozenset[str] | None:
         """Return the identities that may subscribe to one of the client's producers, or None if everybody may.
@@ -631,10 +650,14 @@ def _ice_servers(joined: JoinResult) -> list[rtc.ICEServer]:
 def _track_of(announced: PendingTrack, peer: str) -> Track:
     id, request = announced
     kind: Kind = "video" if request.type else "audio"
-    default: Source = "camera" if kind == "video" else "microphone"
-    source = SOURCES.get(request.source, default)
+    source = _source_of(request)
     encodings = _encodings(request)
     return Track(id, peer, kind, source, request.muted, request.name, sizes=layer_sizes(encodings), encodings=encodings)
+
+
+def _source_of(request: rtc.AddTrackRequest) -> Source:
+    default: Source = "camera" if request.type else "microphone"
+    return SOURCES.get(request.source, default)
 
 
 def _encodings(request: rtc.AddTrackRequest) -> list[Encoding]:

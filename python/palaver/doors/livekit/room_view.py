@@ -174,8 +174,18 @@ class RoomView:
     # --- messages about participants ---
 
     def participant(self, peer: str, state: ParticipantInfo.State = ParticipantInfo.ACTIVE) -> ParticipantInfo:
+        return self._describe(peer, state, [track.info for track in self.tracks_of(peer)])
+
+    def _describe_all(self, peers: Iterable[str]) -> list[ParticipantInfo]:
+        """Describe those of `peers` who are in the room, with one pass over all tracks."""
+        tracks: dict[str, list[TrackInfo]] = {peer: [] for peer in peers if peer in self.participants}
+        for track in self.tracks.values():
+            if track.peer in tracks:
+                tracks[track.peer].append(track.info)
+        return [self._describe(peer, ParticipantInfo.ACTIVE, infos) for peer, infos in tracks.items()]
+
+    def _describe(self, peer: str, state: ParticipantInfo.State, tracks: list[TrackInfo]) -> ParticipantInfo:
         participant = self.participants[peer]
-        tracks = [track.info for track in self.tracks_of(peer)]
         self.last_version += 1
         return ParticipantInfo(
             sid=participant_sid(peer),
@@ -191,11 +201,11 @@ class RoomView:
         )
 
     def others(self) -> list[ParticipantInfo]:
-        return [self.participant(peer) for peer in self.participants if peer != self.own_peer]
+        return self._describe_all(peer for peer in self.participants if peer != self.own_peer)
 
     def update(self, peers: Iterable[str]) -> SignalResponse:
         """Return a LiveKit participant update with the current state of the participants `peers`, except those who have left."""
-        return _update(self.participant(peer) for peer in peers if peer in self.participants)
+        return _update(self._describe_all(peers))
 
     def own_update(self) -> SignalResponse:
         return self.update([self.own_peer])

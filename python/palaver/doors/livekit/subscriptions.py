@@ -35,8 +35,8 @@ class Subscriptions:
     """Client's preferences for the tracks of others, and the task that makes the client's consumers match them.
 
     Preferences are stored until a track has a consumer, because clients send them as soon as they know of the track. Each
-    consumer has the id of its producer. Call `update` after a producer was added, and `forget` after one was closed.
-    Refused requests are ignored, because a producer may have just been closed.
+    consumer has the id of its producer. Call `update` after a producer was added or the grants have changed, and `forget` after
+    a producer was closed. Refused requests are ignored, because a producer may have just been closed.
     """
 
     client: InProcessClient
@@ -116,7 +116,7 @@ class Subscriptions:
 
     def _wants(self, producer: str) -> bool:
         track = self.view.tracks.get(producer)
-        if track is None or track.peer == self.view.own_peer:
+        if track is None or track.peer == self.view.own_peer or not self.view.grants["canSubscribe"]:
             return False
         return self._is_subscribed.get(producer, self.auto_subscribe)
 

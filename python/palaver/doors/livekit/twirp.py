@@ -5,19 +5,25 @@ See https://twitchtv.github.io/twirp/docs/spec_v7.html.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Mapping
+from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from aiohttp import web
 from google.protobuf import json_format
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import Message
 
-from palaver.doors.requests import bearer_of
+from palaver.doors.entrance import Entrance
+from palaver.doors.guard import AdmittedRequest
+from palaver.doors.livekit.parsing import parse_json, parse_protobuf
+from palaver.doors.requests import SERVER_TOKEN_STATUS
 from palaver.doors.server import MAX_BODY_BYTES
 from palaver.errors import PalaverError
-from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
+
+log = logging.getLogger(__name__)
 
 STATUS: Final = {
     "invalid_argument": 400,
@@ -35,6 +41,18 @@ STATUS: Final = {
     "unavailable": 503,
 }
 """HTTP status for each error code."""
+GUARD_CODES: Final[Mapping[int, str]] = {
+    HTTPStatus.BAD_REQUEST: "malformed",
+    HTTPStatus.UNAUTHORIZED: "unauthenticated",
+    HTTPStatus.FORBIDDEN: "permission_denied",
+    HTTPStatus.REQUEST_TIMEOUT: "deadline_exceeded",
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE: "invalid_argument",
+    HTTPStatus.UNSUPPORTED_MEDIA_TYPE: "malformed",
+    HTTPStatus.TOO_MANY_REQUESTS: "resource_exhausted",
+}
+"""Error code for each HTTP status with which the guard refuses a request. All other statuses become `internal`."""
+FREQUENT_METHODS: Final = ("List", "Get", "SendData")
+"""Prefixes of the methods that change no room. Their calls are logged at the level debug, and all others at the level info."""
 PROTOBUF: Final = "application/protobuf"
 JSON: Final = "application/json"
 
@@ -57,36 +75,45 @@ class TwirpServer:
     """HTTP handler for the Twirp services of the package `livekit`. Every request needs a valid token."""
 
     def __init__(
-        self, verify: Callable[[str], Awaitable[Claims]], services: Mapping[str, Mapping[str, Method]]
+        self, with_current_role: Callable[[Claims], Awaitable[Claims]], services: Mapping[str, Mapping[str, Method]]
     ) -> None:
-        """Serve `services`, by name. `verify` returns the claims of a token, or raises ProtocolError or TwirpError."""
-        self._verify = verify
+        """Serve `services`, by name. `with_current_role` applies demotions to the claims of a token, or raises TwirpError."""
+        self._with_current_role = with_current_role
         self._services = services
 
-    def routes(self) -> list[web.RouteDef]:
-        return [web.route("*", "/twirp/{path:.*}", self._answer)]
+    def entrance(self) -> Entrance:
+        return Entrance(
+            routes=[("*", "/twirp/{path:.*}")],
+            handler=self._answer,
+            error_response=lambda status, message: _error_response(GUARD_CODES.get(status, "internal"), message),
+            holder="server",
+            statuses=SERVER_TOKEN_STATUS,
+        )
 
-    async def _answer(self, request: web.Request) -> web.Response:
+    async def _answer(self, request: AdmittedRequest) -> web.Response:
         try:
-            method = self._method_of(request)
-            try:
-                claims = await self._verify(bearer_of(request))
-            except ProtocolError as error:
-                raise TwirpError("unauthenticated", str(error)) from None
-            message = _decode(method.request, await _read_body(request), request.content_type)
-            response = await method.handler(message, claims)
+            name, method = self._method_of(request.http)
         except TwirpError as error:
-            # SDKs read the error only if the Content-Type has no parameters.
-            body = msgspec.json.encode({"code": error.code, "msg": str(error)})
-            return web.Response(body=body, status=STATUS[error.code], content_type=JSON)
-        if request.content_type == JSON:
+            return _error_response(error.code, str(error))
+        is_json = request.http.content_type == JSON
+        body = await request.read_body(MAX_BODY_BYTES)
+        message, fields = (parse_json if is_json else parse_protobuf)(method.request, body)
+        request.charge_items(fields)
+        try:
+            response = await method.handler(message, await self._with_current_role(request.claims))
+        except TwirpError as error:
+            _log_call(request, name, error.code)
+            return _error_response(error.code, str(error))
+        _log_call(request, name, "ok")
+        if is_json:
             text = json_format.MessageToJson(
                 response, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
             )
             return web.Response(body=text.encode(), content_type=JSON)
         return web.Response(body=response.SerializeToString(), content_type=PROTOBUF)
 
-    def _method_of(self, request: web.Request) -> Method:
+    def _method_of(self, request: web.Request) -> tuple[str, Method]:
+        """Return the name of the requested method, and the method. Raise TwirpError."""
         service, _, name = request.match_info["path"].partition("/")
         package, _, service = service.partition(".")
         if package != "livekit" or not name:
@@ -98,20 +125,16 @@ class TwirpServer:
         method = self._services.get(service, {}).get(name)
         if method is None:
             raise TwirpError("unimplemented", f"this node does not support {service}.{name}")
-        return method
+        return name, method
 
 
-async def _read_body(request: web.Request) -> bytes:
-    try:
-        return await request.read()
-    except web.HTTPRequestEntityTooLarge:
-        raise TwirpError("invalid_argument", f"a request can have at most {MAX_BODY_BYTES} bytes") from None
+def _log_call(request: AdmittedRequest, method: str, result: str) -> None:
+    level = logging.DEBUG if method.startswith(FREQUENT_METHODS) else logging.INFO
+    fields = {"method": method, "room": request.claims.grants.room, "result": result}
+    log.log(level, "a call of LiveKit's server API", extra=fields | request.log_fields)
 
 
-def _decode(kind: type[Message], body: bytes, content_type: str) -> Message:
-    try:
-        if content_type == PROTOBUF:
-            return kind.FromString(body)
-        return json_format.Parse(body, kind(), ignore_unknown_fields=True)
-    except (DecodeError, json_format.ParseError, UnicodeDecodeError, RecursionError) as error:
-        raise TwirpError("malformed", f"the body is not a valid {kind.DESCRIPTOR.name}: {error}") from None
+def _error_response(code: str, message: str) -> web.Response:
+    # SDKs read the error only if the Content-Type has no parameters.
+    body = msgspec.json.encode({"code": code, "msg": message.encode(errors="replace").decode()})
+    return web.Response(body=body, status=STATUS[code], content_type=JSON)

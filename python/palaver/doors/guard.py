@@ -1,0 +1,293 @@
+"""Checks that every request of another protocol (door) passes before its handler runs, and bounded access to its data."""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
+from typing import Final, cast
+
+from aiohttp import web
+from aiohttp.http import HttpProcessingError
+
+from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.entrance import Entrance, HttpError
+from palaver.doors.http_connection import DoorHttpConnection
+from palaver.doors.turn_share import TurnShare
+from palaver.doors.websocket import DoorWebSocket, new_socket_table
+from palaver.gateway import ClientGateway
+from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
+from palaver.gateway.refusal import HttpRefusal
+from palaver.gateway.upgrade import record_refusal
+from palaver.protocol.errors import ProtocolError
+from palaver.rooms.rights import Claims
+from palaver.signaling.admission import RequestBudget
+from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.tokens import UnknownKey
+
+SMALL_BODY_BYTES: Final = 16 * 1024
+"""Size of a request body that counts against no byte rate limit, in bytes: the SDP offer of a browser. Requests without a token
+may have no more."""
+RETRY_SECONDS: Final = 5
+"""Value of the header Retry-After if a node is full or a client exceeds a rate limit, in seconds."""
+CLOSE_SECONDS: Final = 1.0
+"""Time that WebSockets have for their closing handshakes when the node closes, in seconds."""
+_WINDOW_BITS: Final = {"gzip": 16 + zlib.MAX_WBITS, "deflate": zlib.MAX_WBITS}
+"""Argument of zlib for each supported Content-Encoding."""
+_RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
+
+
+class EntranceGuard:
+    """Admission of requests at all entrances of the doors. Call `start` before `serve`, and await `close`.
+
+    A request waits for its share of a turn. Then the guard checks, in this order: the origin, the node's capacity, the token
+    with its revocations, and the rate limits. The socket is not read until the handler asks for the body or the WebSocket.
+    """
+
+    def __init__(self, gateway: ClientGateway, plane: SignalingPlane, *, checks_origins: bool) -> None:
+        self.gateway = gateway
+        self.plane = plane
+        self.turns = TurnShare()
+        self.sockets = new_socket_table(gateway.table)
+        self._checks_origins = checks_origins
+        self._tasks: set[asyncio.Task[object]] = set()
+        """Tasks that serve requests. aiohttp no longer tracks those whose socket has become a WebSocket."""
+
+    def start(self) -> None:
+        self.sockets.start()
+
+    async def close(self) -> None:
+        """Close the remaining WebSockets, and end their handlers."""
+        await self.sockets.wait_until_empty(CLOSE_SECONDS)
+        self.sockets.abort_all()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self.sockets.stop()
+
+    async def serve(self, entrance: Entrance, request: web.Request) -> web.Response:
+        """Admit a request and call the entrance's handler. Return any failure in the error format of the entrance."""
+        task = asyncio.current_task()
+        assert task is not None, "aiohttp runs each handler in a task"
+        self._tasks.add(task)
+        admitted = None
+        try:
+            await self.turns.wait()
+            admitted = await self._admit(entrance, request)
+            return await entrance.handler(admitted)
+        except HttpError as error:
+            status, message = error.status, str(error)
+        except (RequestRefused, ProtocolError) as error:
+            status, message = entrance.statuses.get(error.reason, HTTPStatus.BAD_REQUEST), str(error)
+        except ConnectionError:
+            status, message = HTTPStatus.BAD_REQUEST, "the connection has ended"
+        except Exception:
+            caller = None if admitted is None else admitted.log_fields
+            self.gateway.table.log_exception("the handler of a door failed", extra=caller)
+            status, message = HTTPStatus.INTERNAL_SERVER_ERROR, "internal error"
+        finally:
+            self._tasks.discard(task)
+            if admitted is not None and admitted.socket is not None:
+                admitted.socket.close()
+        # Messages may quote text of the client that is not valid UTF-8.
+        response = entrance.error_response(status, message.encode(errors="replace").decode())
+        if status in _RETRYABLE:
+            response.headers["Retry-After"] = str(RETRY_SECONDS)
+        return response
+
+    async def _admit(self, entrance: Entrance, request: web.Request) -> AdmittedRequest:
+        gateway, head = self.gateway, _head_of(request)
+        address = gateway.client_address(request.remote or "", head.all("x-forwarded-for"))
+        if self._checks_origins:
+            self.refuse_if(origin_refusal(head, head.all("origin"), gateway.policy), request, address)
+        if entrance.needs_capacity:
+            self.refuse_if(gateway.capacity_refusal(address), request, address)
+        token = entrance.token_of(request) if entrance.holder else ""
+        claims = await self._verify(entrance, token, address) if entrance.holder else None
+        budget = self.plane.admission.new_budget(address, claims)
+        self.plane.admission.charge_request(budget, 0, gateway.table.clock())
+        return AdmittedRequest(self, entrance, request, address, host_name(request.host) or "", token, claims, budget)
+
+    def refuse_if(self, refusal: HttpRefusal | None, request: web.Request, address: str) -> None:
+        """Raise HttpError for a refusal by one of the gateway's rules, and report it as the gateway does. Ignore None."""
+        if refusal is not None:
+            record_refusal(self.gateway.table, refusal, request.remote or "", address)
+            raise HttpError(refusal.status, refusal.reason)
+
+    async def _verify(self, entrance: Entrance, token: str, address: str) -> Claims:
+        """Return the claims of a token. Raise ProtocolError, and list the refusal for the operator."""
+        if not token:
+            raise HttpError(HTTPStatus.UNAUTHORIZED, "a token is missing: add the header Authorization: Bearer <token>")
+        token = token.encode(errors="replace").decode()
+        auth = self.plane.auth
+        verify = auth.verify_server if entrance.holder == "server" else self._verify_participant
+        try:
+            try:
+                return verify(token)
+            except UnknownKey as error:
+                if not error.may_be_published or (fetched := auth.refetch_keys()) is None:
+                    raise
+            await fetched
+            return verify(token)
+        except ProtocolError as error:
+            auth.tokens.count(error.reason, str(error))
+            claims = auth.known_claims(token)
+            identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
+            self.plane.refused_joins.record(address, error.reason, str(error), identity, room)
+            raise
+
+    def _verify_participant(self, token: str) -> Claims:
+        plane = self.plane
+        claims = plane.invitations.claims_of(token) or plane.verifier.verify(token)
+        plane.rulings.check_token(claims, plane.wall())
+        return claims
+
+
+@dataclass(eq=False, repr=False)
+class AdmittedRequest:
+    """Request that has passed the guard. The body and the WebSocket are available only through this object, within the limits."""
+
+    _guard: EntranceGuard
+    _entrance: Entrance
+    http: web.Request
+    """Request line and headers."""
+    address: str
+    """IP address of the client. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
+    host: str
+    """Host that the client connected to, without the port, or an empty string if the Host header is invalid."""
+    token: str
+    _claims: Claims | None
+    _budget: RequestBudget
+    socket: DoorWebSocket | None = None
+
+    @property
+    def claims(self) -> Claims:
+        """Claims of the verified token."""
+        assert self._claims is not None, "the entrance needs a token"
+        return self._claims
+
+    @property
+    def log_fields(self) -> dict[str, str]:
+        """Fields that name the caller in a log record."""
+        if self._claims is None:
+            return {"client": self.address}
+        return {"client": self.address, "identity": self._claims.identity, "issuer": self._claims.key_id}
+
+    def connect(self, listener: ClientEventListener, *, can_resume: bool = True) -> InProcessClient:
+        """Open a signaling connection on behalf of the client. `can_resume`: its protocol can resume a session.
+
+        Raise HttpError if the entrance needs a WebSocket and the request is no upgrade, so that such a request joins no room.
+        """
+        if self._entrance.is_websocket and self.socket is None:
+            self._require_upgrade()
+        return InProcessClient(self._guard.gateway, listener, self.address, self.host, can_resume=can_resume)
+
+    def charge_items(self, items: int) -> None:
+        """Charge the fields of a parsed message, or other items of work, to the caller's rate limit."""
+        self._guard.plane.admission.charge_items(self._budget, items)
+
+    async def wait_for_turn(self) -> None:
+        """Let other clients run if the doors have used up their share of this turn. For loops over many items."""
+        await self._guard.turns.wait()
+
+    async def read_body(self, max_bytes: int) -> bytes:
+        """Return the decompressed body. Raise HttpError if it is too large, too slow or malformed, or ProtocolError."""
+        if self._claims is None:
+            max_bytes = min(max_bytes, SMALL_BODY_BYTES)
+        encoding = self.http.headers.get("Content-Encoding", "identity").lower()
+        if encoding != "identity" and encoding not in _WINDOW_BITS:
+            raise HttpError(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "the Content-Encoding must be gzip or deflate")
+        if (self.http.content_length or 0) > max_bytes:
+            raise _too_large(max_bytes)
+        seconds = self._guard.gateway.settings.handshake_seconds
+        try:
+            async with asyncio.timeout(seconds):
+                body = await self._read_raw_body(max_bytes)
+        except TimeoutError:
+            raise HttpError(HTTPStatus.REQUEST_TIMEOUT, f"the body did not arrive within {seconds:g} s") from None
+        except (HttpProcessingError, web.RequestPayloadError):
+            raise HttpError(HTTPStatus.BAD_REQUEST, "the body is not valid HTTP") from None
+        await self.wait_for_turn()
+        if encoding != "identity":
+            body = decompress(body, encoding, max_bytes)
+            self._charge_body(0, len(body))
+        return body
+
+    async def _read_raw_body(self, max_bytes: int) -> bytes:
+        content, body, received = self.http.content, bytearray(), 0
+        while not content.at_eof():
+            size = await self._connection.feed_parser()
+            self._charge_body(received, size)
+            received += size
+            body += content.read_nowait()
+            # The headers of chunks may take any number of bytes.
+            if len(body) > max_bytes or received > 2 * max_bytes:
+                raise _too_large(max_bytes)
+            await self.wait_for_turn()
+        return bytes(body)
+
+    def _charge_body(self, offset: int, size: int) -> None:
+        if offset + size > SMALL_BODY_BYTES:
+            self._guard.plane.admission.charge_body(self._budget, size, self._guard.gateway.table.clock())
+
+    def upgrade(self, heartbeat_seconds: float | None = None) -> DoorWebSocket:
+        """Accept the WebSocket. Raise HttpError if the request is no upgrade, or ConnectionError if the client has gone.
+
+        The socket counts as an unfinished handshake, with the gateway's limits for their number and time, until `release`.
+        """
+        self._require_upgrade()
+        guard, connection = self._guard, self._connection
+        transport, data = connection.detach()
+        admission, budget, clock = guard.plane.admission, self._budget, guard.gateway.table.clock
+        socket = self.socket = DoorWebSocket(
+            guard.sockets,
+            transport,
+            self.address,
+            turns=guard.turns,
+            charge=lambda size: admission.charge_request(budget, size, clock()),
+            on_lost=connection.release,
+            heartbeat_seconds=heartbeat_seconds,
+        )
+        upgrade = AcceptedUpgrade(self.http.headers["Sec-WebSocket-Key"], None, None, self.address, self.host)
+        socket.open(upgrade.response(), data)
+        if self._entrance.holder == "server":  # the token of a participant is watched by the participant's session
+            socket.watch_token(partial(guard.plane.auth.verify_server, self.token))
+        return socket
+
+    def release(self) -> None:
+        """Stop counting the WebSocket as an unfinished handshake. The gateway counts the client's InProcessClient instead."""
+        self._connection.release()
+
+    def _require_upgrade(self) -> None:
+        self._guard.refuse_if(upgrade_refusal(_head_of(self.http), []), self.http, self.address)
+
+    @property
+    def _connection(self) -> DoorHttpConnection:
+        return cast(DoorHttpConnection, self.http.protocol)
+
+
+def decompress(data: bytes, encoding: str, max_bytes: int) -> bytes:
+    """Decompress "gzip" or "deflate" data to at most `max_bytes`. Raise HttpError if the data is invalid or expands to more."""
+    decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
+    try:
+        result = decompressor.decompress(data, max_bytes + 1)
+    except zlib.error:
+        result = b""
+    if len(result) > max_bytes:
+        raise _too_large(max_bytes)
+    if not decompressor.eof or decompressor.unused_data:
+        raise HttpError(HTTPStatus.BAD_REQUEST, f"the data is not valid {encoding}")
+    return result
+
+
+def _head_of(request: web.Request) -> Request:
+    headers: dict[str, list[str]] = {}
+    for name, value in request.headers.items():
+        headers.setdefault(name.lower(), []).append(value)
+    return Request(request.path, headers)
+
+
+def _too_large(max_bytes: int) -> HttpError:
+    return HttpError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the request can have at most {max_bytes} bytes")

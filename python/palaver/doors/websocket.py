@@ -1,0 +1,185 @@
+"""WebSockets of other protocols (doors), with the gateway's frame parser, limits and closing handshake."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, Self, cast
+
+from palaver.doors.turn_share import TurnShare
+from palaver.gateway import WebSocketConnection
+from palaver.gateway.connection_table import ConnectionTable
+from palaver.gateway.inbox import Inbox
+from palaver.gateway.message_handler import batch_receiver
+from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.errors import ProtocolError
+from palaver.signaling.ports import Connection
+
+HEARTBEAT_SECONDS: Final = 10.0
+"""Default time of silence after which the node sends a ping, in seconds. LiveKit's Go SDK sends no pings of its own."""
+TOKEN_CHECK_SECONDS: Final = 0.5
+"""Interval at which the token of an agent worker is verified again, in seconds."""
+
+
+class DoorWebSocket(WebSocketConnection):
+    """WebSocket with binary messages. The limits of `gateway` and `limits` apply as at the gateway's own path.
+
+    `AdmittedRequest.upgrade` creates and opens the socket. Sending never waits. The guard closes the socket when the handler of
+    the request returns.
+    """
+
+    __slots__ = (
+        "_charge",
+        "_heard_at",
+        "_heartbeat_seconds",
+        "_heartbeat_timer",
+        "_is_dismissed",
+        "_on_lost",
+        "_token_timer",
+        "_turns",
+        "on_pong",
+    )
+
+    def __new__(cls, table: ConnectionTable, *_: object, **__: object) -> Self:
+        return super().__new__(cls, table)
+
+    def __init__(
+        self,
+        table: ConnectionTable,
+        transport: asyncio.Transport,
+        address: str,
+        *,
+        turns: TurnShare,
+        charge: Callable[[int], None],
+        on_lost: Callable[[], None],
+        heartbeat_seconds: float | None,
+    ) -> None:
+        """Create the socket. `charge(size)` counts a message against the rate limits, or raises ProtocolError.
+
+        A client that is silent for `heartbeat_seconds` gets a ping, and is disconnected if the pong takes half as long.
+        """
+        super().__init__(table, transport, address, None, "")
+        self.inbox = Inbox(self.pause_reading, self.resume_reading)
+        self.on_pong: Callable[[], None] | None = None
+        """Function that is called when the client answers a ping."""
+        self._turns = turns
+        self._charge = charge
+        self._on_lost = on_lost
+        self._is_dismissed = False
+        """Whether the node has closed the socket, so that messages in the inbox are discarded."""
+        self._heard_at = table.clock()
+        self._heartbeat_seconds = heartbeat_seconds or HEARTBEAT_SECONDS
+        self._heartbeat_timer = table.loop.call_later(self._heartbeat_seconds, self._check_silence)
+        self._token_timer: asyncio.TimerHandle | None = None
+
+    def open(self, response: bytes, data: bytes) -> None:
+        """Take over the socket, and send the `response` to the upgrade request. `data` is what followed the request."""
+        transport = self._transport
+        is_secure = transport.get_extra_info("sslcontext") is not None
+        self.adopt(-1 if is_secure else transport.get_extra_info("socket").fileno(), binary=True)
+        self.push_frame(response)
+        transport.resume_reading()
+        self._reader.feed(data)
+
+    async def receive(self) -> bytes | None:
+        """Return the next message, or None once the node has closed the socket or the client's last message was returned."""
+        message = await super().receive()
+        await self._turns.wait()
+        return None if self._is_dismissed else message
+
+    def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
+        self._is_dismissed = True
+        super().close(code, reason)
+
+    def ping(self) -> None:
+        if self.is_open:
+            self._ping()
+
+    def watch_token(self, verify: Callable[[], object]) -> None:
+        """Close the socket as soon as `verify` raises ProtocolError, because the token has expired or was revoked."""
+        try:
+            verify()
+        except ProtocolError as error:
+            code = {"token_expired": CloseCode.TOKEN_EXPIRED, "banned": CloseCode.BANNED}.get(error.reason)
+            self.close(code or CloseCode.BAD_TOKEN, str(error))
+        else:
+            self._token_timer = self._table.loop.call_later(TOKEN_CHECK_SECONDS, self.watch_token, verify)
+
+    # --- what the frame reader and the connection table call ---
+
+    def message_received(self, message: bytes) -> None:
+        assert self.inbox is not None, "the constructor creates the inbox"
+        self._heard_at = self._table.clock()
+        try:
+            self._charge(len(message))
+        except ProtocolError as error:
+            self.close(CloseCode.RATE_LIMITED, str(error))
+        else:
+            self.inbox.put(message)
+
+    def pong_received(self) -> None:
+        self._heard_at = self._table.clock()
+        if self.on_pong is not None:
+            self.on_pong()
+
+    def handle_deadline(self, now: float) -> float | None:
+        """Abort the socket if its closing handshake takes too long. Heartbeats have timers of their own, which are exact."""
+        return None if self.is_open else super().handle_deadline(now)
+
+    def clean_up(self) -> None:
+        super().clean_up()
+        self._heartbeat_timer.cancel()
+        if self._token_timer is not None:
+            self._token_timer.cancel()
+        self.on_pong = None
+        self._on_lost()
+
+    # --- heartbeats ---
+
+    def _check_silence(self) -> None:
+        loop = self._table.loop
+        remaining = self._heard_at + self._heartbeat_seconds - self._table.clock()
+        if remaining > 0:
+            self._heartbeat_timer = loop.call_later(remaining, self._check_silence)
+        else:
+            self._reader.take_activity()
+            self.ping()
+            self._heartbeat_timer = loop.call_later(self._heartbeat_seconds / 2, self._check_pong)
+
+    def _check_pong(self) -> None:
+        if self._reader.take_activity() or self._is_reading_paused:
+            self._check_silence()
+        else:
+            self.close(CloseCode.NO_PONG, "no answer to a ping")
+
+
+class _InboxHandler:
+    """Message handler that queues the messages of each DoorWebSocket for its `receive`."""
+
+    def connected(self, connection: Connection) -> None: ...
+
+    def received(self, connection: Connection, message: bytes) -> None:
+        cast(DoorWebSocket, connection).message_received(message)
+
+    def disconnected(self, connection: Connection, code: int) -> None:
+        inbox = cast(DoorWebSocket, connection).inbox
+        assert inbox is not None, "the constructor creates the inbox"
+        inbox.close()
+
+
+def new_socket_table(gateway: ConnectionTable) -> ConnectionTable:
+    """Return a connection table for DoorWebSockets that follows the settings of the gateway's table.
+
+    The gateway's table counts and drains the InProcessClient of each socket, so the sockets themselves need another table.
+    """
+    handler = _InboxHandler()
+    table = ConnectionTable(
+        settings=gateway.settings,
+        handler=handler,
+        deliver=batch_receiver(handler),
+        clock=gateway.clock,
+        close_seconds=gateway.close_seconds,
+        linger_seconds=gateway.linger_seconds,
+    )
+    gateway.followers.append(table)
+    return table
