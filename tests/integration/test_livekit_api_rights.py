@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, get_args
 
 import msgspec
 import pytest
+from aiohttp import web
 from google.protobuf.message import Message
 from livekit.protocol import agent_dispatch as dispatch
 from livekit.protocol import room as api
@@ -19,6 +20,8 @@ from harness.livekit.server_api import call_api, owner_and_other, server_token, 
 from harness.livekit.server_scenarios import next_event
 from harness.node import RunningNode, running_node
 from harness.raw_client import RawClient, connected_client, joined_client
+from harness.settings import KEY_ID
+from harness.web_app import serve_application
 from palaver.admin.requests import AdminRequest
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.protocol.types import Role
@@ -182,10 +185,24 @@ async def test_a_moderator_can_only_withdraw_permissions(node: RunningNode) -> N
 
 async def test_a_withdrawn_permission_also_applies_to_calls(node: RunningNode) -> None:
     token = node.token("mona", "demo", "moderator")
-    async with joined_with(node, token, "demo"):
+    async with joined_with(node, token, "demo") as mona, joined_client(node, "tara", "demo"):
         request = api.UpdateParticipantRequest(room="demo", identity="mona", permission={"can_subscribe": True})
         await call_api(node, server_token(roomAdmin=True, room="demo"), "UpdateParticipant", request)
         assert (await call_api(node, token, "SendData", api.SendDataRequest(room="demo"))).code == "permission_denied"
+        await mona.call("leave")
+        assert (await call_api(node, token, "SendData", api.SendDataRequest(room="demo"))).code == "permission_denied"
+
+
+async def test_a_role_that_the_application_has_lowered_at_the_join_applies_to_calls() -> None:
+    async def decide(request: web.Request) -> web.Response:
+        return web.json_response({"admit": True, "role": "participant"})
+
+    async with serve_application(web.post("/ask", decide)) as application:
+        auth = {"ask": f"{application}/ask", "ask_key": KEY_ID}
+        async with running_node(auth=auth, doors={"livekit": True}, media={"embedded": False}) as node:
+            token, request = node.token("mona", "demo", "moderator"), api.UpdateRoomMetadataRequest(room="demo")
+            async with joined_with(node, token, "demo"):
+                assert (await call_api(node, token, "UpdateRoomMetadata", request)).code == "unauthenticated"
 
 
 async def test_only_a_server_sees_hidden_participants(node: RunningNode) -> None:

@@ -46,6 +46,8 @@ def current_claims(claims: Claims, room: Room | None) -> Claims:
     """Return a person's claims with the demotions and the changes of grants that the room has seen since the token's issue."""
     overrides = _overrides_of(room, claims.identity)
     applied = None if overrides is None else overrides.with_token(claims)
+    if applied is None and room is not None:  # The room also remembers the changes for those who have left.
+        applied = room.role_revocations.overrides_of(claims)
     grants = claims.grants if applied is None else applied.claims.grants
     return replace(claims, role=demotions_of(room, claims.identity).role_of(claims), grants=grants)
 
