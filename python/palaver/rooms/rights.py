@@ -418,7 +418,7 @@ class RoleDemotions(Struct):
         """Record changes of a participant's grants, in addition to the earlier ones that apply to its token."""
         earlier = self.overrides_of(token)
         self.grants.pop(token.identity, None)
-        self.grants[token.identity] = combine_grants(earlier and earlier.grants, changes), now
+        self.grants[token.identity] = combine_grants(None if earlier is None else earlier.grants, changes), now
         self._drop_oldest()
 
     def overrides_of(self, token: Claims) -> ClaimOverrides | None:

@@ -20,7 +20,14 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.message import ClientConnectionState, Message
-from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, KeyRefreshPending, RoomDirectory
+from palaver.signaling.ports import (
+    ClientForwarder,
+    Connection,
+    FastPathHandler,
+    KeyRefreshPending,
+    QueryNeedsOwnerError,
+    RoomDirectory,
+)
 
 Outcome = Struct | Coroutine[Any, Any, Struct]
 """Result of a handler, or a coroutine that returns one after waiting for a media node."""
@@ -193,6 +200,9 @@ class RoomQueryHandler:
             reply = _encode(RoomQueryReply(self._execute(query, now)))
         except ProtocolError as error:
             return _encode_error(error)
+        except QueryNeedsOwnerError:
+            rule = "the request concerns rooms of two nodes: check tokens for other rooms with a token for any room"
+            return _encode_error(ProtocolError("unavailable", rule, retry="never"))
         except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
             # The query is from another release, or its client must repeat it.
             return _encode(RoomQueryReply())

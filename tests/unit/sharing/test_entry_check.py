@@ -45,3 +45,15 @@ def test_check_opens_no_room_replaces_no_session_and_does_not_knock(cluster: Clu
     assert owner.is_open
     assert owner.take() == []
     assert [room for node in cluster.nodes.values() for room in node.plane.sessions.rooms] == ["room"]
+
+
+def test_check_that_needs_the_owners_of_two_rooms_is_refused_with_advice(cluster: Cluster) -> None:
+    bound, unbound = cluster.connect_at("a"), cluster.enter_at("a", "olivia", role="owner")
+    bound.join(token=cluster.token("mo", "moderator", room="room"))
+    rooms = [f"room {number}" for number in range(6)]
+    for room in rooms:
+        cluster.enter_at("b", "alice", room)
+    room = next(room for room in rooms if cluster.owner(room) != cluster.owner())
+    with pytest.raises(Refusal, match="a token for any room"):
+        bound.call("validateToken", token=cluster.token("bob"), room=room, action="enter")
+    assert unbound.call("validateToken", token=cluster.token("bob"), room=room, action="enter")["wouldAllow"]
