@@ -110,6 +110,14 @@ impl<R, E> EventLogTail<R, E> {
         }
     }
 
+    /// Iterate over the entries that are stored as objects, oldest first.
+    pub fn objects(&self) -> impl Iterator<Item = &E> {
+        self.entries.iter().filter_map(|entry| match entry {
+            StoredLogEntry::Object(object, _) => Some(object),
+            StoredLogEntry::Frame(_) => None,
+        })
+    }
+
     /// Iterate over the newest `count` entries or all of them, oldest first. Takes O(count) time in total.
     pub fn newest(&self, count: usize) -> impl Iterator<Item = LogEntryView<'_, R, E>> {
         let entries = self.entries.range(self.entries.len().saturating_sub(count)..);

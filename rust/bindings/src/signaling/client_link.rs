@@ -69,6 +69,7 @@ impl ClientTrafficLink {
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.member)?;
         visit.call(&self.send)?;
         visit.call(&self.pipe)?;
         [&self.replicas, &self.remote_clients, &self.proxies].into_iter().try_for_each(|dict| visit.call(dict))

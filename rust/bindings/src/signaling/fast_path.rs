@@ -92,10 +92,12 @@ impl FastPathContext {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
-        if let Some(HeartbeatContext { wall, has_news, .. }) = &self.heartbeats {
+        if let Some(HeartbeatContext { wall, seconds, has_news, .. }) = &self.heartbeats {
             visit.call(wall)?;
+            visit.call(seconds)?;
             visit.call(has_news)?;
         }
+        self.seconds.iter().try_for_each(|histogram| visit.call(histogram))?;
         self.unless.iter().try_for_each(|list| visit.call(list))
     }
 }
@@ -234,6 +236,7 @@ impl FastPath {
         visit.call(&self.sink)?;
         visit.call(&self.log)?;
         visit.call(&self.routes.find)?;
+        self.meters.iter().try_for_each(|meter| visit.call(meter))?;
         self.routes.cached.iter().try_for_each(|route| {
             visit.call(&route.negotiation)?;
             visit.call(&route.receiver)

@@ -93,6 +93,7 @@ impl HeartbeatReplyCache {
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.context)?;
+        visit.call(self.forwarded.as_ref().map(|(_, node_urls)| node_urls))?;
         visit.call(&self.requests)
     }
 }

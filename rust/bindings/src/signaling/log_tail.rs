@@ -6,6 +6,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyString};
+use pyo3::{PyTraverseError, PyVisit};
 
 use crate::signaling::client_frames::join;
 use crate::signaling::relay_replication::RelayReplicationQueue;
@@ -142,5 +143,16 @@ impl EventLogTail {
 
     fn __len__(&self) -> usize {
         self.tail.count()
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(self.dirty.as_ref().map(|dirty| &dirty.names))?;
+        visit.call(self.replica.as_ref().map(|(_, queue)| queue))?;
+        self.tail.objects().try_for_each(|entry| visit.call(entry))
+    }
+
+    fn __clear__(&mut self) {
+        (self.dirty, self.replica) = (None, None);
+        self.tail.shorten(0);
     }
 }

@@ -3,6 +3,7 @@
 use palaver_signaling::{self as signaling, GlareRole, SdpAnswerOutcome, SdpOfferOutcome};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
+use pyo3::{PyTraverseError, PyVisit};
 
 use crate::error::CoreResult;
 
@@ -74,6 +75,14 @@ impl OfferAnswer {
             SdpAnswerOutcome::Stale => "stale",
             SdpAnswerOutcome::Ahead => "ahead",
         }
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.news)
+    }
+
+    fn __clear__(&mut self) {
+        self.news = None;
     }
 
     fn __repr__(&self) -> String {

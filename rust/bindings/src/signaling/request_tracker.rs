@@ -3,6 +3,7 @@
 use palaver_signaling::{ClientMessageKind, ServerMessageKind, next_frame};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
+use pyo3::{PyTraverseError, PyVisit};
 
 /// Base class that tracks the unanswered requests and the last event of a client whose room is on another node.
 #[pyclass(subclass, module = "palaver.core")]
@@ -66,5 +67,9 @@ impl RequestTracker {
     fn hear_plain(&mut self, frame: &Bound<'_, PyBytes>) -> PyResult<bool> {
         let kind = next_frame(&mut frame.as_bytes()).and_then(|(frame, head)| ServerMessageKind::read(&frame[head..]));
         kind.map_or(Ok(false), |kind| self.record(frame.py(), kind).map(|()| true))
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.unanswered)
     }
 }
