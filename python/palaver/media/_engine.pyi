@@ -24,6 +24,8 @@ _Event = (
     | tuple[Literal["channel"], int, str, bool]  # peer, label of its data channel, and whether that is open
     | tuple[Literal["channel_broken"], int, str, str]
     # peer, label of a reliable data channel that the engine closes, and why it cannot deliver all messages
+    | tuple[Literal["too_large"], int, str, int]
+    # receiver, label, and size in bytes of a message that was dropped because it exceeds the receiver's max-message-size
     | tuple[Literal["data"], int, str, bytes, bool]  # peer, label, message, and whether the message is text
 )
 
@@ -57,6 +59,12 @@ class Engine:
     def fileno(self) -> int: ...
     def events(self) -> list[_Event]:
         """Return the replies to requests and the notifications, such as state changes, that were queued since the last call."""
+
+    def acknowledge(self) -> None:
+        """Report that all events returned by `events` have been handled.
+
+        The engine passes on at most 16 unacknowledged data channel messages of a peer, and holds back the peer's later events.
+        """
 
     def answer(self, request: int, peer: int, offer: str) -> None:
         """Apply a peer's SDP offer, and create the peer if it is new. A refused offer changes nothing.

@@ -7,6 +7,7 @@ support are rejected one by one.
 from __future__ import annotations
 
 import asyncio
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -29,6 +30,8 @@ from palaver.signaling.ports import (
     SfuTransportId,
     TransportState,
 )
+
+log = logging.getLogger(__name__)
 
 
 class MediaHealthIssue(NamedTuple):
@@ -347,18 +350,29 @@ class EmbeddedMediaNode(ABC):
         self._to_forward.update(dict.fromkeys((room, producer) for producer in producers))
 
     def _update_forwarding(self) -> None:
+        """Apply the changes of this turn. They belong to any rooms, so an exception for one change must not drop the others."""
         transports, self._to_reassign = self._to_reassign, {}
         for transport in transports:
-            self._reassign_sections(transport)
+            try:
+                self._reassign_sections(transport)
+            except Exception:
+                log.exception("cannot assign the media sections of a transport", extra={"room": transport.handle.room})
         producers, self._to_forward = self._to_forward, {}
         for room, name in producers:
-            producer = self._producers.get((room, name))
-            if producer is not None and producer.source is not None:
-                consumers = () if producer.paused else self._consumers_of(room, name)
-                downtracks = [c.downtrack for c in consumers if c.downtrack is not None and not c.paused]
-                producer.source.forward_to(frozenset(downtracks))
-                if producer.is_voice:
-                    self._update_speaker_detection(producer)
+            try:
+                self._forward(room, name)
+            except Exception:
+                log.exception("cannot update the receivers of a producer", extra={"room": room})
+
+    def _forward(self, room: str, name: str) -> None:
+        """Forward the media of a producer to the sections of its consumers that are not paused."""
+        producer = self._producers.get((room, name))
+        if producer is not None and producer.source is not None:
+            consumers = () if producer.paused else self._consumers_of(room, name)
+            downtracks = [c.downtrack for c in consumers if c.downtrack is not None and not c.paused]
+            producer.source.forward_to(frozenset(downtracks))
+            if producer.is_voice:
+                self._update_speaker_detection(producer)
 
     def _consumers_of(self, room: str, producer: str) -> Iterable[Consumer]:
         return self._consumers_by_producer.get((room, producer), {}).values()

@@ -9,9 +9,10 @@ import asyncio
 import ipaddress
 import logging
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import count
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec import Struct
 
@@ -22,6 +23,9 @@ from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayers
 from palaver.media.transport import Producer
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, SfuTransportId
+
+if TYPE_CHECKING:
+    from palaver.media._engine import _Event
 
 log = logging.getLogger(__name__)
 
@@ -44,6 +48,8 @@ FAILURE_REPORT_SECONDS: Final = 3600.0
 """Time for which a crash of the engine stays in the node's health report, in seconds."""
 MIN_TCP_PACKETS: Final = 100
 """Number of media packets over TCP, with none over UDP, from which the node reports that UDP is blocked."""
+TURN_SECONDS: Final = 0.002
+"""Time after which the remaining events of the engine wait for the next turn of the event loop, in seconds."""
 
 
 class NativeMediaNode(EmbeddedMediaNode):
@@ -142,6 +148,8 @@ class AsyncEngineWrapper:
         self._requests: dict[int, asyncio.Future[str]] = {}
         self._peers: dict[int, NativeConnection] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._batch: deque[_Event] = deque()
+        """Events that were taken from the engine and are not handled yet."""
         self._closed = False
         self.crashed_at: float | None = None
         """Time at which the engine was last restarted after a crash, in monotonic seconds. None if it never crashed."""
@@ -149,7 +157,7 @@ class AsyncEngineWrapper:
     def new_peer(self, connection: NativeConnection) -> int:
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
-            self._loop.add_reader(self.engine.fileno(), self._dispatch_events)
+            self._loop.add_reader(self.engine.fileno(), self._on_readable)
         number = next(self._numbers)
         self._peers[number] = connection
         return number
@@ -172,44 +180,75 @@ class AsyncEngineWrapper:
     def close(self) -> None:
         if not self._closed:
             self._closed = True
+            self._batch.clear()
             if self._loop is not None:
                 self._loop.remove_reader(self.engine.fileno())
             self.engine.close()
 
-    def _dispatch_events(self) -> None:
-        for event in self.engine.events():
-            match event:
-                case "state", peer, state if peer in self._peers:
-                    self._peers[peer].report_state(state)
-                case "share", peer, layers if peer in self._peers:
-                    self._peers[peer].on_layers(self._peers[peer], *layers)
-                case "broken", peer, reason if peer in self._peers:
-                    log.info(
-                        "closed a media connection because of invalid data from its client: %s",
-                        reason,
-                        extra=_log_fields(self._peers[peer].handle),
-                    )
-                case "fault", reason:
-                    self._fail_all(reason)
-                case "speakers", room, speakers:
-                    self._events.speakers(room, speakers)
-                case "channel", peer, label, is_open if peer in self._peers:
-                    self._peers[peer].report_data_channel(label, is_open)
-                    self._events.data_channel(self._peers[peer].handle, label, is_open)
-                case "channel_broken", peer, label, reason if peer in self._peers:
-                    log.info(
-                        "closed a reliable data channel, because it cannot deliver all messages: %s",
-                        reason,
-                        extra=_log_fields(self._peers[peer].handle) | {"label": label},
-                    )
-                case "data", peer, label, data, is_text if peer in self._peers:
-                    self._events.data(self._peers[peer].handle, label, data, is_text)
-                case "done", request, text:
-                    self._complete_request(request, text)
-                case "refused", request, "":
-                    self._complete_request(request, MediaUnavailable("this transport has nothing to offer"))
-                case "refused", request, reason:
-                    self._complete_request(request, BadSdp(f"the description cannot be applied: {reason}"))
+    def _on_readable(self) -> None:
+        if not self._batch:  # otherwise `_dispatch_batch` is already scheduled
+            self._batch.extend(self.engine.events())
+            self._dispatch_batch()
+
+    def _dispatch_batch(self) -> None:
+        """Handle events in order for one turn's share of time, and schedule the rest. An exception affects only its own event."""
+        deadline = time.monotonic() + TURN_SECONDS
+        while self._batch:
+            event = self._batch.popleft()
+            try:
+                self._dispatch(event)
+            except Exception:
+                connection = self._peers.get(event[1]) if isinstance(event[1], int) else None
+                fields = {} if connection is None else _log_fields(connection.handle)
+                log.exception("cannot handle an event of the media engine: %s", event[0], extra=fields)
+            if self._batch and time.monotonic() >= deadline:
+                asyncio.get_running_loop().call_soon(self._dispatch_batch)
+                return
+        self.engine.acknowledge()
+
+    def _dispatch(self, event: _Event) -> None:
+        match event:
+            case "state", peer, state if peer in self._peers:
+                self._peers[peer].report_state(state)
+            case "share", peer, layers if peer in self._peers:
+                self._peers[peer].on_layers(self._peers[peer], *layers)
+            case "broken", peer, reason if peer in self._peers:
+                log.info(
+                    "closed a media connection because of invalid data from its client: %s",
+                    reason,
+                    extra=_log_fields(self._peers[peer].handle),
+                )
+            case "fault", reason:
+                self._fail_all(reason)
+            case "speakers", room, speakers:
+                self._events.speakers(room, speakers)
+            case "channel", peer, label, is_open if peer in self._peers:
+                self._peers[peer].report_data_channel(label, is_open)
+                self._events.data_channel(self._peers[peer].handle, label, is_open)
+            case "channel_broken", peer, label, reason if peer in self._peers:
+                connection = self._peers[peer]
+                log.info(
+                    "closed a media connection, because a reliable data channel cannot deliver all messages: %s",
+                    reason,
+                    extra=_log_fields(connection.handle) | {"label": label},
+                )
+                # Clients do not reopen a channel, but they replace a failed connection.
+                self.close_peer(peer)
+                connection.report_state("failed")
+            case "too_large", peer, label, size if peer in self._peers:
+                log.warning(
+                    "dropped a data channel message of %d bytes, which exceeds the max-message-size of its receiver",
+                    size,
+                    extra=_log_fields(self._peers[peer].handle) | {"label": label},
+                )
+            case "data", peer, label, data, is_text if peer in self._peers:
+                self._events.data(self._peers[peer].handle, label, data, is_text)
+            case "done", request, text:
+                self._complete_request(request, text)
+            case "refused", request, "":
+                self._complete_request(request, MediaUnavailable("this transport has nothing to offer"))
+            case "refused", request, reason:
+                self._complete_request(request, BadSdp(f"the description cannot be applied: {reason}"))
 
     def _fail_all(self, reason: str) -> None:
         """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""

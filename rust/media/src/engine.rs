@@ -22,6 +22,12 @@ use crate::events::{EngineEvent, EventQueue};
 use crate::reactor::{Job, Reactor, ReactorCounters, WAKER};
 use crate::sockets;
 
+/// Initialize the Python module.
+#[pymodule]
+pub fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add_class::<Engine>()
+}
+
 /// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
 #[pyclass(frozen, module = "palaver.media._engine")]
 pub(crate) struct Engine {
@@ -133,6 +139,14 @@ impl Engine {
         self.event_queue.take().into_iter().map(|event| event_to_python(py, event)).collect()
     }
 
+    fn acknowledge(&self) -> PyResult<()> {
+        let messages = self.event_queue.take_unacknowledged();
+        if messages.is_empty() {
+            return Ok(());
+        }
+        self.submit(move |reactor| reactor.acknowledge(&messages))
+    }
+
     fn close(&self, py: Python<'_>) -> PyResult<()> {
         self.submit(|reactor| reactor.is_closed = true)?;
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -197,6 +211,7 @@ fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
         Event::Speakers(room, speakers) => ("speakers", room, speakers).into_py_any(py),
         Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(py),
         Event::ChannelBroken(peer, label, reason) => ("channel_broken", peer, label, reason).into_py_any(py),
+        Event::MessageTooLarge(peer, label, size) => ("too_large", peer, label, size).into_py_any(py),
         Event::Data(peer, label, DataMessage { is_text, bytes }) => {
             ("data", peer, label, PyBytes::new(py, &bytes), is_text).into_py_any(py)
         }

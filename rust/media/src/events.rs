@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use palaver_sfu::Event;
+use palaver_sfu::{Event, PeerId};
 use rustix::event::{EventfdFlags, eventfd};
 
 /// Reply to a request from Python, by request id, or an event of the SFU.
@@ -18,8 +18,8 @@ pub(crate) enum EngineEvent {
 #[derive(Default)]
 struct EventQueueState {
     events: Vec<EngineEvent>,
-    /// Total size of the queued data channel messages in bytes.
-    bytes: usize,
+    /// Sender and size in bytes of each data channel message that Python has taken and not acknowledged yet.
+    unacknowledged: Vec<(PeerId, usize)>,
 }
 
 pub(crate) struct EventQueue {
@@ -38,25 +38,27 @@ impl EventQueue {
 
     pub(crate) fn push(&self, event: EngineEvent) {
         let mut state = self.lock();
-        if let EngineEvent::Sfu(Event::Data(_, _, data)) = &event {
-            state.bytes += data.bytes.len();
-        }
         if state.events.is_empty() {
             let _ = rustix::io::write(&self.descriptor, &1u64.to_ne_bytes()); // fails only when the counter is full, and then it is readable anyway
         }
         state.events.push(event);
     }
 
-    /// Return the total size of the queued data channel messages in bytes. The SFU throttles senders when this backlog is large, so that
-    /// peers cannot fill the memory while Python's event loop is busy.
-    pub(crate) fn data_bytes(&self) -> usize {
-        self.lock().bytes
-    }
-
     pub(crate) fn take(&self) -> Vec<EngineEvent> {
         let mut state = self.lock();
         let _ = rustix::io::read(&self.descriptor, &mut [0; 8]); // fails if the queue was emptied before
-        std::mem::take(&mut *state).events
+        let events = std::mem::take(&mut state.events);
+        for event in &events {
+            if let EngineEvent::Sfu(Event::Data(peer, _, data)) = event {
+                state.unacknowledged.push((*peer, data.bytes.len()));
+            }
+        }
+        events
+    }
+
+    /// Return the sender and size of each data channel message that `take` has returned since the last call.
+    pub(crate) fn take_unacknowledged(&self) -> Vec<(PeerId, usize)> {
+        std::mem::take(&mut self.lock().unacknowledged)
     }
 
     pub(crate) fn descriptor(&self) -> RawFd {

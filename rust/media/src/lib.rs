@@ -1,18 +1,20 @@
 //! The Python module `palaver.media._engine`, which runs the forwarding unit on its own thread. `_engine.pyi` documents it.
+// A test binary would have to link libpython for `engine`, so the Python tests cover that module, with real peers.
+#![cfg_attr(test, allow(dead_code))]
 
+mod data_window;
+#[cfg(not(test))]
 mod engine;
 mod events;
 mod framing;
+#[cfg(test)]
+#[path = "../../lab/fuzz/checks/framing.rs"]
+mod fuzz;
 mod reactor;
 mod send_pool;
 mod sockets;
 mod tcp;
 mod wakeups;
 
-use pyo3::prelude::*;
-
-/// Initialize the Python module.
-#[pymodule]
-pub fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    module.add_class::<engine::Engine>()
-}
+#[cfg(not(test))]
+pub use engine::_engine;

@@ -10,22 +10,35 @@ use std::time::{Duration, Instant};
 
 use str0m::channel::{ChannelData, ChannelId};
 
+use crate::leaky_bucket::LeakyBucket;
 use crate::peer::PeerId;
 use crate::peers::Peers;
 use crate::sfu::Event;
 
 /// Maximum size of a message in either direction, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: u32 = 64 << 10;
-/// Maximum number of channels of one peer. Messages on further channels are dropped.
+/// Maximum number of channels of one peer. Further channels are closed.
 pub(crate) const MAX_CHANNELS: usize = 8;
+/// Maximum size of a channel's label in bytes, because each message's event has a copy. A channel with a longer label is closed.
+const MAX_LABEL_BYTES: usize = 256;
+/// Maximum number of channels that the SFU closes for these limits before the peer fails. str0m keeps a channel until the peer confirms.
+const MAX_REFUSED_CHANNELS: usize = 32;
 /// Maximum rate at which the application accepts messages of one peer, in bytes per second: a file at 32 Mbit/s, or 4,000 small messages.
 const MAX_RATE: u64 = 4 << 20;
 /// Bytes that the rate limit charges per message on top of the payload, because handling a message costs about as much as 1 KiB of data.
 const MESSAGE_COST: u64 = 1 << 10;
+/// Bytes that the rate limit charges for opening a channel, which allows 64 channels a second.
+const CHANNEL_COST: u64 = 64 << 10;
+/// Number of receivers up to which a peer can send at `MAX_RATE`. With more receivers, the rate falls in proportion.
+const FULL_RATE_RECEIVERS: u64 = 16;
 /// Burst allowance of the rate limit: how far a peer may run ahead of `MAX_RATE`.
 const BURST: Duration = Duration::from_secs(1);
-/// Total size of messages, in bytes, that the application may leave unhandled before the SFU accepts no more.
+/// Total size of the messages that the application has not acknowledged, in bytes, at which the SFU pauses the peers that have sent them.
 const MAX_UNHANDLED_BYTES: usize = 4 << 20;
+/// Size of its own unacknowledged messages, in bytes, below which a peer is not paused because of the messages of other peers.
+const RESERVED_UNHANDLED_BYTES: usize = 16 << 10;
+/// Memory overhead counted for each unacknowledged message, in bytes, so that the limits also bound empty messages.
+const UNHANDLED_COST: usize = 256;
 
 /// Maximum number of bytes that SCTP buffers in a channel for a slow peer.
 pub(crate) const MAX_BUFFERED_BYTES: usize = 64 << 10;
@@ -94,6 +107,24 @@ impl SendQueues {
     }
 }
 
+/// Reason why a message cannot be sent on a channel.
+pub(crate) enum SendFailure {
+    /// The message has this size in bytes, which exceeds the peer's `max-message-size` (RFC 8841 § 6). The channel stays open.
+    TooLarge(ChannelId, usize),
+    /// The reliable channel was closed for this reason, and its queued messages are lost.
+    Broken(ChannelId, String),
+}
+
+/// Outcome of a peer's attempt to open a channel.
+pub(crate) enum Admission {
+    /// The channel is open. There is no event if the peer has another channel with the same label.
+    Accepted(Option<Event>),
+    /// The channel exceeds a limit and must be closed.
+    Refused,
+    /// Too many channels were refused, and the peer must be removed.
+    Abusive,
+}
+
 struct Channel {
     id: ChannelId,
     label: String,
@@ -103,38 +134,45 @@ struct Channel {
 #[derive(Default)]
 struct PeerDataChannels {
     open: Vec<Channel>,
-    /// State of the peer's leaky bucket: the time at which all bytes charged so far will have drained at `MAX_RATE`.
-    drained_at: Option<Instant>,
+    /// Number of channels that were closed because of their number or label.
+    refused: usize,
+    rate: LeakyBucket,
+    /// Total size of the peer's messages that the application has not acknowledged, in bytes.
+    unhandled: usize,
 }
 
 impl PeerDataChannels {
-    fn is_too_fast(&self, now: Instant) -> bool {
-        self.drained_at.is_some_and(|at| at > now + BURST)
-    }
-
     /// Charge bytes to the peer's rate limit.
     fn charge(&mut self, bytes: u64, now: Instant) {
-        let drained_at = self.drained_at.map_or(now, |at| at.max(now));
-        self.drained_at = Some(drained_at + Duration::from_nanos(bytes * 1_000_000_000 / MAX_RATE));
+        self.rate.add(Duration::from_secs_f64(bytes as f64 / MAX_RATE as f64), now);
     }
 }
 
 #[derive(Default)]
 pub(crate) struct DataChannels {
     by_peer: HashMap<PeerId, PeerDataChannels>,
-    /// Total size of the messages that the application has not handled yet, in bytes.
-    pub(crate) unhandled: usize,
+    /// Total size of the messages that the application has not acknowledged, in bytes.
+    unhandled: usize,
 }
 
 impl DataChannels {
-    pub(crate) fn opened(&mut self, peer: PeerId, id: ChannelId, label: String, is_reliable: bool) -> Option<Event> {
-        let open = &mut self.by_peer.entry(peer).or_default().open;
-        if open.len() >= MAX_CHANNELS {
-            return None;
+    pub(crate) fn opened(
+        &mut self,
+        peer: PeerId,
+        id: ChannelId,
+        label: String,
+        is_reliable: bool,
+        now: Instant,
+    ) -> Admission {
+        let channels = self.by_peer.entry(peer).or_default();
+        channels.charge(CHANNEL_COST, now);
+        if channels.open.len() >= MAX_CHANNELS || label.len() > MAX_LABEL_BYTES {
+            channels.refused += 1;
+            return if channels.refused > MAX_REFUSED_CHANNELS { Admission::Abusive } else { Admission::Refused };
         }
-        let is_first = open.iter().all(|other| other.label != label);
-        open.push(Channel { id, label: label.clone(), is_reliable });
-        is_first.then_some(Event::Channel(peer, label, true))
+        let is_first = channels.open.iter().all(|other| other.label != label);
+        channels.open.push(Channel { id, label: label.clone(), is_reliable });
+        Admission::Accepted(is_first.then_some(Event::Channel(peer, label, true)))
     }
 
     pub(crate) fn closed(&mut self, peer: PeerId, id: ChannelId) -> Option<Event> {
@@ -147,7 +185,16 @@ impl DataChannels {
     /// Return whether to drop a peer's data channel packets for now, as backpressure. The peer's SCTP retransmits and slows down.
     pub(crate) fn is_paused(&self, peer: PeerId, now: Instant) -> bool {
         let Some(channels) = self.by_peer.get(&peer) else { return false };
-        self.unhandled >= MAX_UNHANDLED_BYTES || channels.is_too_fast(now)
+        let has_backlog = self.unhandled >= MAX_UNHANDLED_BYTES && channels.unhandled >= RESERVED_UNHANDLED_BYTES;
+        has_backlog || channels.rate.exceeds(BURST, now)
+    }
+
+    /// Record that the application has handled a message of `size` bytes. The peer may be gone, and the SFU may have been reset since.
+    pub(crate) fn acknowledge(&mut self, peer: PeerId, size: usize) {
+        self.unhandled = self.unhandled.saturating_sub(size + UNHANDLED_COST);
+        if let Some(channels) = self.by_peer.get_mut(&peer) {
+            channels.unhandled = channels.unhandled.saturating_sub(size + UNHANDLED_COST);
+        }
     }
 
     /// Charge a received message to the peer's rate limit, and return its event for the application. Return None if the channel is unknown,
@@ -161,12 +208,13 @@ impl DataChannels {
         }
         let label = label.clone();
         channels.charge(data.data.len() as u64 + MESSAGE_COST, now);
-        self.unhandled += data.data.len();
+        channels.unhandled += data.data.len() + UNHANDLED_COST;
+        self.unhandled += data.data.len() + UNHANDLED_COST;
         Some(Event::Data(peer, label, DataMessage { is_text: !data.binary, bytes: data.data }))
     }
 
     /// Send a message to each peer in `to` that has an open channel with this label. Throttle the sender `from` if receivers read too
-    /// slowly. Return events about channels that had to be closed.
+    /// slowly, or are many. Return events about messages that could not be sent.
     pub(crate) fn send(
         &mut self,
         from: Option<PeerId>,
@@ -183,27 +231,32 @@ impl DataChannels {
             if let Some(channel) = channels.iter().rev().find(|channel| channel.label == label)
                 && let Some(peer) = peers.get(id)
             {
+                let report = |failure| events.extend(self.failure_event(id, failure));
                 if channel.is_reliable {
-                    if let Err((closed, reason)) = peer.write_reliably(channel.id, data.clone()) {
-                        events.extend(self.broken(id, closed, reason));
-                    }
+                    peer.write_reliably(channel.id, data.clone(), report);
                     longest_queue = longest_queue.max(peer.unsent.bytes);
                 } else {
-                    peer.write_unreliably(channel.id, data);
+                    peer.write_unreliably(channel.id, data, report);
                 }
                 peers.mark_for_poll(id);
             }
         }
         if let Some(sender) = from.and_then(|from| self.by_peer.get_mut(&from)) {
-            sender.charge((data.bytes.len() * (longest_queue / QUEUE_STEP)) as u64, now);
+            let (size, further_receivers) =
+                (data.bytes.len() as u64, (to.len() as u64).saturating_sub(FULL_RATE_RECEIVERS));
+            let fan_out = (size + MESSAGE_COST) * further_receivers / FULL_RATE_RECEIVERS;
+            sender.charge(size * (longest_queue / QUEUE_STEP) as u64 + fan_out, now);
         }
         events
     }
 
-    /// Return the `ChannelBroken` event for a reliable channel that the SFU had to close, or None if the channel is unknown.
-    pub(crate) fn broken(&self, peer: PeerId, id: ChannelId, reason: String) -> Option<Event> {
-        let channel = self.by_peer.get(&peer)?.open.iter().find(|channel| channel.id == id)?;
-        Some(Event::ChannelBroken(peer, channel.label.clone(), reason))
+    /// Return the event for a message that could not be sent, or None if the channel is unknown.
+    pub(crate) fn failure_event(&self, peer: PeerId, failure: SendFailure) -> Option<Event> {
+        let label = |id| Some(self.by_peer.get(&peer)?.open.iter().find(|channel| channel.id == id)?.label.clone());
+        Some(match failure {
+            SendFailure::TooLarge(id, size) => Event::MessageTooLarge(peer, label(id)?, size),
+            SendFailure::Broken(id, reason) => Event::ChannelBroken(peer, label(id)?, reason),
+        })
     }
 
     pub(crate) fn forget(&mut self, peer: PeerId) {

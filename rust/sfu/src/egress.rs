@@ -115,7 +115,9 @@ impl Egress {
 
     /// Start to send: the DTLS handshake is complete, so the SRTP keys exist.
     pub(crate) fn open(&mut self) {
-        self.ciphers = self.keys.get().and_then(ciphers);
+        if !self.is_open() {
+            self.ciphers = self.keys.get().and_then(ciphers); // only once, because new ciphers would repeat the SRTCP indexes
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {

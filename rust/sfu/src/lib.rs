@@ -24,8 +24,12 @@ mod descriptor;
 mod downtrack;
 mod egress;
 mod frames;
+#[cfg(test)]
+#[path = "../../lab/fuzz/checks/srtp.rs"]
+mod fuzz;
 mod keyframes;
 mod keys;
+mod leaky_bucket;
 mod loss_control;
 mod outbox;
 mod pacer;

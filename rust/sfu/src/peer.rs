@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use str0m::change::{SdpAnswer, SdpOffer, SdpPendingOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
 use str0m::config::DtlsCert;
+use str0m::error::{ProtoError, SctpError};
 use str0m::ice::{StunMessage, TransId};
 use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive};
@@ -16,9 +17,10 @@ use str0m::rtp::Ssrc;
 use str0m::{Candidate, Input, Output, Rtc, RtcError};
 
 use crate::capabilities::negotiable;
-use crate::data::{DataMessage, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendQueues};
+use crate::data::{DataMessage, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendFailure, SendQueues};
 use crate::egress::Egress;
 use crate::keys::{CRYPTO, hmac, with_key_slot};
+use crate::leaky_bucket::LeakyBucket;
 use crate::packet::Packet;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
 
@@ -32,6 +34,16 @@ const MAX_STUN_BYTES: usize = 1024;
 
 /// Maximum number of unadvertised local addresses that become candidates. The limit is needed because a host may own a whole IPv6 prefix.
 const MAX_TRANSLATED: usize = 8;
+
+/// Cost of a packet for a peer's rate limit: 20,000 packets a second, or 190 Mbit/s. All peers share a UDP socket, so a peer whose packets
+/// arrive faster than they are processed would delay everybody. Dropping a packet costs only a lookup.
+const PACKET_COST: Duration = Duration::from_micros(50);
+/// Additional cost of an authentic RTCP packet, which may start retransmissions and an allocation of bandwidth: 4,000 a second.
+pub(crate) const REPORT_COST: Duration = Duration::from_micros(200);
+/// Additional cost of an answered connectivity check: 1,000 a second, five times what RFC 8445 § 14.2 allows.
+pub(crate) const CHECK_COST: Duration = Duration::from_micros(950);
+/// Burst allowance of the rate limit for packets: 4,000 packets, or 200 connectivity checks.
+const PACKET_BURST: Duration = Duration::from_millis(200);
 
 /// SCTP stream id of an unused data channel, which gives an offer without media a section to connect with. Clients count from 0.
 const UNUSED_STREAM: u16 = 65_534;
@@ -78,6 +90,10 @@ pub(crate) struct Peer {
     checks: Option<Vec<ConnectivityCheck>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
     pub(crate) unsent: SendQueues,
+    /// Rate limit for the peer's incoming packets.
+    pub(crate) packet_rate: LeakyBucket,
+    /// Rate limit for connectivity checks from unknown addresses. Separate, because the checks need not come from the peer.
+    new_address_rate: LeakyBucket,
     /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
     has_unused_stream: bool,
 }
@@ -117,8 +133,24 @@ impl Peer {
             is_publisher: false,
             checks: (!is_full_agent).then(Vec::new),
             unsent: SendQueues::default(),
+            packet_rate: LeakyBucket::default(),
+            new_address_rate: LeakyBucket::default(),
             has_unused_stream: false,
         }
+    }
+
+    /// Charge a packet to the rate limit for its source address. Return false if the packet exceeds the limit and must be dropped.
+    pub(crate) fn charge_packet(&mut self, is_known_source: bool, now: Instant) -> bool {
+        let (rate, cost) = if is_known_source {
+            (&mut self.packet_rate, PACKET_COST)
+        } else {
+            (&mut self.new_address_rate, CHECK_COST)
+        };
+        let is_allowed = !rate.exceeds(PACKET_BURST, now);
+        if is_allowed {
+            rate.add(cost, now);
+        }
+        is_allowed
     }
 
     /// Return the local ICE username fragment, by which the peer addresses the node in its STUN requests.
@@ -208,7 +240,12 @@ impl Peer {
         let mids: HashSet<Mid> = new.chain(self.egress.streams.keys().copied()).collect();
         for mid in mids {
             let mut api = self.rtc.direct_api();
-            let ssrcs = api.stream_tx_by_mid(mid, None).map(|stream| (stream.ssrc(), stream.rtx()));
+            let mut ssrcs = None;
+            // str0m makes a stream for each simulcast layer that a peer asks to receive. None of them may stay.
+            while let Some(found) = api.stream_tx_by_mid(mid, None).map(|stream| (stream.ssrc(), stream.rtx())) {
+                api.remove_stream_tx(found.0);
+                ssrcs = Some(found);
+            }
             let (Some((ssrc, rtx)), Some(media)) = (ssrcs, self.rtc.media(mid)) else {
                 self.egress.streams.remove(&mid);
                 continue;
@@ -216,7 +253,6 @@ impl Peer {
             let ssrcs = Ssrcs { ssrc: *ssrc, rtx: rtx.map(|ssrc| *ssrc) };
             let stream = self.egress.streams.entry(mid).or_insert_with(|| OutgoingRtpStream::new(mid, ssrcs));
             stream.apply_negotiation(media);
-            self.rtc.direct_api().remove_stream_tx(ssrc);
         }
     }
 
@@ -346,48 +382,71 @@ impl Peer {
     }
 
     /// Send a message on an unreliable data channel, or drop it if too much is buffered.
-    pub(crate) fn write_unreliably(&mut self, id: ChannelId, data: &DataMessage) {
-        let _ = guarded(|| {
+    pub(crate) fn write_unreliably(&mut self, id: ChannelId, data: &DataMessage, report: impl FnOnce(SendFailure)) {
+        let written = guarded(|| {
             let Some(mut channel) = self.rtc.channel(id) else { return Ok(false) };
             Ok(channel.buffered_amount() <= MAX_BUFFERED_BYTES && channel.write(!data.is_text, &data.bytes)?)
         });
+        if written.is_err_and(|error| is_too_large(&error)) {
+            report(SendFailure::TooLarge(id, data.bytes.len()));
+        }
     }
 
-    /// Queue a message on a reliable data channel. If the write fails, close this channel. If the queues overflow, close the channel with
-    /// the longest queue. The error names the closed channel and the reason.
-    pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<DataMessage>) -> Result<(), (ChannelId, String)> {
+    /// Queue a message on a reliable data channel. If the queues overflow, close the channel with the longest queue.
+    pub(crate) fn write_reliably(
+        &mut self,
+        id: ChannelId,
+        data: Arc<DataMessage>,
+        mut report: impl FnMut(SendFailure),
+    ) {
         self.unsent.push(id, data);
         if let Some(slowest) = self.unsent.overflowing() {
             self.close_channel(slowest);
-            return Err((slowest, "the client reads more slowly than others send".to_owned()));
+            report(SendFailure::Broken(slowest, "the client reads more slowly than others send".to_owned()));
         }
-        self.write_unsent(id).map_err(|reason| (id, reason))
+        self.write_unsent(id, report);
     }
 
-    /// Pass queued messages to SCTP until its buffer is full. If a write fails, close the channel and return the reason.
-    pub(crate) fn write_unsent(&mut self, id: ChannelId) -> Result<(), String> {
+    /// Pass queued messages to SCTP until its buffer is full. Skip messages that are too large for the peer. If a write fails for another
+    /// reason, close the channel.
+    pub(crate) fn write_unsent(&mut self, id: ChannelId, mut report: impl FnMut(SendFailure)) {
         let (rtc, unsent) = (&mut self.rtc, &mut self.unsent);
         let written = guarded(|| {
             let Some(mut channel) = rtc.channel(id) else { return Ok(()) };
             channel.set_buffered_amount_low_threshold(MAX_BUFFERED_BYTES / 2); // reported by ChannelBufferedAmountLow
             while let Some(data) = unsent.first(id)
                 && channel.buffered_amount() <= MAX_BUFFERED_BYTES
-                && channel.write(!data.is_text, &data.bytes)?
             {
+                match channel.write(!data.is_text, &data.bytes) {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(error) if is_too_large(&error) => report(SendFailure::TooLarge(id, data.bytes.len())),
+                    Err(error) => return Err(error),
+                }
                 unsent.remove_first(id);
             }
             Ok(())
         });
-        written.map_err(|error| {
-            self.close_channel(id);
-            error.to_string()
-        })
+        match written {
+            Ok(()) => {}
+            // The peer is closing the channel, and so expects no further message.
+            Err(RtcError::Sctp(SctpError::Proto(ProtoError::ErrStreamClosed))) => self.unsent.forget(id),
+            Err(error) => {
+                self.close_channel(id);
+                report(SendFailure::Broken(id, error.to_string()));
+            }
+        }
     }
 
-    fn close_channel(&mut self, id: ChannelId) {
+    pub(crate) fn close_channel(&mut self, id: ChannelId) {
         self.unsent.forget(id);
         self.rtc.direct_api().close_data_channel(id);
     }
+}
+
+/// Return whether a write has failed only because the message exceeds the peer's `max-message-size`.
+fn is_too_large(error: &RtcError) -> bool {
+    matches!(error, RtcError::Sctp(SctpError::Proto(ProtoError::ErrOutboundPacketTooLarge)))
 }
 
 /// Run a call into str0m, and turn a panic into an error, so that the panic ends only this peer's connection.

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use foldhash::HashMap;
-use str0m::ice::StunMessage;
+use foldhash::{HashMap, HashSet};
 use str0m::net::Protocol;
 
 use crate::peer::PeerId;
@@ -12,6 +11,14 @@ use crate::sfu::is_stun;
 
 /// Maximum number of source addresses of one peer, which may try several and change networks. A new address replaces the oldest.
 const MAX_ADDRESSES: usize = 32;
+/// Maximum number of different source addresses of one peer between ICE restarts. str0m keeps each as a candidate, and searches them all.
+const MAX_NEW_ADDRESSES: usize = 256;
+
+/// Size of the STUN header in bytes, and type of the attribute USERNAME (RFC 8489 § 5, § 18.3).
+const STUN_HEADER: usize = 20;
+const USERNAME: [u8; 2] = [0, 6];
+/// Maximum number of STUN attributes that are searched for USERNAME. A connectivity check has fewer than ten.
+const MAX_ATTRIBUTES: usize = 16;
 
 /// Protocol and source address of a datagram.
 type SourceAddress = (Protocol, SocketAddr);
@@ -19,24 +26,27 @@ type SourceAddress = (Protocol, SocketAddr);
 /// Peers by local ICE username fragment and by remote address.
 #[derive(Default)]
 pub(crate) struct PeerDemux {
-    by_ufrag: HashMap<String, PeerId>,
+    by_ufrag: HashMap<Vec<u8>, PeerId>,
     by_address: HashMap<SourceAddress, PeerId>,
     by_peer: HashMap<PeerId, PeerAddresses>,
 }
 
 #[derive(Default)]
 struct PeerAddresses {
-    ufrag: String,
+    ufrag: Vec<u8>,
     addresses: VecDeque<SourceAddress>,
+    /// All addresses added since `ufrag` was set.
+    admitted: HashSet<SourceAddress>,
 }
 
 impl PeerDemux {
     /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
     pub(crate) fn set_ufrag(&mut self, ufrag: String, id: PeerId) {
-        let known = self.by_peer.entry(id).or_default();
+        let (known, ufrag) = (self.by_peer.entry(id).or_default(), ufrag.into_bytes());
         if known.ufrag != ufrag {
             self.by_ufrag.remove(&known.ufrag);
             known.ufrag.clone_from(&ufrag);
+            known.admitted.clear();
             self.by_ufrag.insert(ufrag, id);
         }
     }
@@ -45,16 +55,18 @@ impl PeerDemux {
     /// needs authentication before `admit`. A STUN request is matched by user name instead of address, because NATs reassign ports.
     pub(crate) fn find(&self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<(PeerId, bool)> {
         let known = self.by_address.get(&(protocol, from)).copied();
-        let id = self.find_by_ufrag(bytes).or(known)?;
+        let id = local_ufrag(bytes).and_then(|ufrag| self.by_ufrag.get(ufrag).copied()).or(known)?;
         Some((id, known == Some(id)))
     }
 
-    fn find_by_ufrag(&self, bytes: &[u8]) -> Option<PeerId> {
-        if !is_stun(bytes) {
-            return None;
-        }
-        let message = StunMessage::parse(bytes).ok()?;
-        self.by_ufrag.get(message.split_username()?.0).copied()
+    pub(crate) fn contains(&self, protocol: Protocol, from: SocketAddr) -> bool {
+        self.by_address.contains_key(&(protocol, from))
+    }
+
+    /// Return whether a peer may use this source address. An address that was replaced can always return.
+    pub(crate) fn may_admit(&self, protocol: Protocol, from: SocketAddr, id: PeerId) -> bool {
+        let admitted = self.by_peer.get(&id).map(|known| &known.admitted);
+        admitted.is_none_or(|admitted| admitted.len() < MAX_NEW_ADDRESSES || admitted.contains(&(protocol, from)))
     }
 
     /// Add a source address of a peer, after the peer has authenticated there.
@@ -67,6 +79,7 @@ impl PeerDemux {
         }
         let known = self.by_peer.entry(id).or_default();
         known.addresses.push_back(address);
+        known.admitted.insert(address);
         if known.addresses.len() > MAX_ADDRESSES
             && let Some(oldest) = known.addresses.pop_front()
         {
@@ -76,7 +89,7 @@ impl PeerDemux {
 
     /// Add the target address of one of the node's own connectivity checks, so that responses are routed. Skip an address already in use.
     pub(crate) fn expect(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
-        if !self.by_address.contains_key(&(protocol, from)) {
+        if !self.contains(protocol, from) {
             self.admit(protocol, from, id);
         }
     }
@@ -88,6 +101,22 @@ impl PeerDemux {
             self.by_address.remove(&address);
         }
     }
+}
+
+/// Return the node's username fragment from a STUN message (RFC 8445 § 7.2.2).
+///
+/// Anybody can send these messages, so they are not parsed or verified further until they name a peer.
+fn local_ufrag(message: &[u8]) -> Option<&[u8]> {
+    let mut attributes = message.get(STUN_HEADER..).filter(|_| is_stun(message))?;
+    for _ in 0..MAX_ATTRIBUTES {
+        let (&[kind @ .., high, low], rest) = attributes.split_first_chunk::<4>()?;
+        let length = usize::from(u16::from_be_bytes([high, low]));
+        if kind == USERNAME {
+            return rest.get(..length)?.split(|&byte| byte == b':').next();
+        }
+        attributes = rest.get(length.next_multiple_of(4)..)?;
+    }
+    None
 }
 
 #[cfg(test)]
@@ -126,12 +155,19 @@ mod tests {
     }
 
     #[test]
+    fn the_username_is_found_after_other_attributes_unless_it_is_cut_off() {
+        let message = [&[0; STUN_HEADER][..], b"\x80\x22\0\x01x\0\0\0", b"\0\x06\0\x09node:peer"].concat();
+        assert_eq!(local_ufrag(&message), Some(&b"node"[..]));
+        assert!((0..message.len()).all(|length| local_ufrag(&message[..length]).is_none()));
+    }
+
+    #[test]
     fn a_peer_has_one_name() {
         let mut demux = PeerDemux::default();
         for ufrag in ["first", "first", "second"] {
             demux.set_ufrag(ufrag.to_owned(), 7);
         }
-        assert_eq!(demux.by_ufrag.keys().collect::<Vec<_>>(), ["second"]);
+        assert_eq!(demux.by_ufrag.keys().collect::<Vec<_>>(), [b"second"]);
         demux.forget(7);
         assert!(demux.by_ufrag.is_empty());
     }

@@ -12,6 +12,8 @@ const FIRST_SEQ: u64 = 1_000;
 const MAX_CLOCK_JUMP: Duration = Duration::from_secs(5);
 /// Maximum number of past offsets (`SequenceOffsetRange`) that are kept to renumber packets that arrive out of order.
 const MAX_RANGES: usize = 64;
+/// Number of outgoing sequence numbers, up to the newest, that a late packet can still get. Browsers discard older packets as replays.
+const REORDER_WINDOW: u64 = 1024;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
@@ -21,6 +23,8 @@ pub(crate) struct RtpRewriter {
     /// Highest sequence number of the source, whether forwarded or dropped.
     newest: u64,
     last_seq: u64,
+    /// One bit for each outgoing sequence number in `REORDER_WINDOW`, modulo that size. A bit is set if a packet has got the number.
+    used: [u64; REORDER_WINDOW as usize / 64],
     last: Option<LastTimestamps>,
     time_shift: u32,
     last_picture: u16,
@@ -67,14 +71,17 @@ impl RtpRewriter {
         Some(last.outgoing.wrapping_add(behind).wrapping_sub(ahead))
     }
 
-    /// Return the outgoing sequence number, timestamp and picture id of a packet, or None if the packet predates all known offsets. The
-    /// first packet after `reset` must start a key frame.
+    /// Return the outgoing sequence number, timestamp and picture id of a packet, or None if the packet predates all known offsets or
+    /// its number has been used. The first packet after `reset` must start a key frame.
     pub(crate) fn rewrite(&mut self, packet: &Packet) -> Option<RewrittenFields> {
         if self.ranges.is_empty() {
             self.begin(packet);
         }
         let range = *self.ranges.iter().rev().find(|range| range.from <= packet.seq)?;
         let seq = packet.seq.wrapping_add(range.seqs);
+        if !self.claim(seq) {
+            return None;
+        }
         let is_newest = seq > self.last_seq;
         if is_newest {
             if let Some(last) = self.last
@@ -99,6 +106,22 @@ impl RtpRewriter {
             (self.last_picture, self.last_base) = (picture, base);
         }
         Some(RewrittenFields { seq, time, patch: descriptor.renumber(picture, base) })
+    }
+
+    /// Mark an outgoing sequence number as used. Return false if the number may have been used before.
+    ///
+    /// The number is part of the SRTP nonce, and a publisher can repeat its own numbers, for example with a new SSRC.
+    fn claim(&mut self, seq: u64) -> bool {
+        let bit = |seq: u64| ((seq % REORDER_WINDOW / 64) as usize, 1 << (seq % 64));
+        for (word, mask) in (self.last_seq + 1..=seq).take(REORDER_WINDOW as usize).map(bit) {
+            self.used[word] &= !mask;
+        }
+        let (word, mask) = bit(seq);
+        let is_unused = self.last_seq.saturating_sub(seq) < REORDER_WINDOW && self.used[word] & mask == 0;
+        if is_unused {
+            self.used[word] |= mask;
+        }
+        is_unused
     }
 
     fn begin(&mut self, packet: &Packet) {
@@ -189,6 +212,30 @@ mod tests {
             })
         });
         frames.map(|rewritten| rewritten.time).collect()
+    }
+
+    #[test]
+    fn a_sequence_number_is_given_out_once() {
+        let mut rewriter = RtpRewriter::default();
+        let claims = [
+            (5, true),
+            (5, false),
+            (9, true),
+            (7, true),
+            (7, false),
+            (1_031, true),
+            (7, false),
+            (8, true),
+            (9, false),
+            (1_029, true),
+            (9_000, true),
+            (1_030, false),
+            (8_197, true),
+        ];
+        for (seq, is_unused) in claims {
+            assert_eq!(rewriter.claim(seq), is_unused, "{seq}");
+            rewriter.last_seq = rewriter.last_seq.max(seq);
+        }
     }
 
     #[test]

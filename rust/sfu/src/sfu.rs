@@ -1,5 +1,6 @@
 //! The public interface of the forwarding unit, and its event loop.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,10 +13,10 @@ use str0m::net::{Protocol, Receive};
 use str0m::rtp::RtpPacket;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
-use crate::data::{DataChannels, DataMessage};
+use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
-use crate::peer::{Peer, PeerId, State, guarded};
+use crate::peer::{CHECK_COST, Peer, PeerId, REPORT_COST, State, guarded};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
@@ -61,7 +62,9 @@ pub enum Event {
     Channel(PeerId, String, bool),
     /// Label of a reliable data channel that the SFU closes because it cannot deliver all messages, and the reason.
     ChannelBroken(PeerId, String, String),
-    /// Message that a peer has sent, with the label of its data channel.
+    /// Label and size in bytes of a message that was dropped because it exceeds the receiver's `max-message-size`. The channel stays open.
+    MessageTooLarge(PeerId, String, usize),
+    /// Message that a peer has sent, with the label of its data channel. The application must call `acknowledge_data` for each.
     Data(PeerId, String, DataMessage),
 }
 
@@ -200,10 +203,10 @@ impl Sfu {
         self.flush(now);
     }
 
-    /// Set the total size of the data channel messages that the application has taken from `events` but not handled yet, in bytes. The SFU
-    /// throttles all senders while this backlog is large. `events` must be empty at the time of the call.
-    pub fn set_unhandled_data(&mut self, bytes: usize) {
-        self.channels.unhandled = bytes;
+    /// Record that the application has handled a peer's message of `size` bytes. While many messages are not acknowledged, the SFU
+    /// throttles their senders.
+    pub fn acknowledge_data(&mut self, from: PeerId, size: usize) {
+        self.channels.acknowledge(from, size);
     }
 
     /// Return the number of forwarded frames, counted once for each receiver.
@@ -230,6 +233,9 @@ impl Sfu {
 
     fn process(&mut self, id: PeerId, is_known_source: bool, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, to, bytes } = datagram;
+        if !self.peers.get(id).is_some_and(|peer| peer.charge_packet(is_known_source, now)) {
+            return;
+        }
         if is_dtls(bytes) && self.channels.is_paused(id, now) {
             return;
         }
@@ -241,7 +247,7 @@ impl Sfu {
         let Ok(received) = Receive::new(protocol, from, to, bytes) else { return };
         let input = Input::Receive(now, received);
         if !is_known_source {
-            if !peer.accepts(&input) {
+            if !self.demux.may_admit(protocol, from, id) || !peer.accepts(&input) {
                 return;
             }
             self.demux.admit(protocol, from, id);
@@ -263,6 +269,7 @@ impl Sfu {
     fn receive_rtcp(&mut self, id: PeerId, bytes: &[u8], now: Instant) -> bool {
         let Some(peer) = self.peers.get(id) else { return false };
         let Some(feedback) = peer.egress.receive_rtcp(bytes, now) else { return !peer.egress.is_open() };
+        peer.packet_rate.add(REPORT_COST, now);
         let is_for_str0m = feedback.has_sender_report && peer.is_publisher;
         if feedback.has_retransmissions {
             self.peers.schedule(id, 1, now);
@@ -381,8 +388,11 @@ impl Sfu {
                     if !is_stun(&transmit.contents) {
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
-                    } else if peer.is_full_agent {
-                        self.demux.expect(transmit.proto, transmit.destination, id);
+                    } else {
+                        peer.packet_rate.add(CHECK_COST, now);
+                        if peer.is_full_agent {
+                            self.demux.expect(transmit.proto, transmit.destination, id);
+                        }
                     }
                     self.outbox.push(&transmit);
                 }
@@ -405,8 +415,13 @@ impl Sfu {
                     }
                     RtcEvent::Closed => final_state = Some(State::Closed),
                     RtcEvent::ChannelOpen(channel, label) => {
-                        if let Some(is_reliable) = peer.is_reliable(channel) {
-                            self.events.extend(self.channels.opened(id, channel, label, is_reliable));
+                        let Some(is_reliable) = peer.is_reliable(channel) else { continue };
+                        match self.channels.opened(id, channel, label, is_reliable, now) {
+                            Admission::Accepted(event) => self.events.extend(event),
+                            Admission::Refused => peer.close_channel(channel),
+                            Admission::Abusive => {
+                                return self.fail(id, &io::Error::other("too many data channels").into());
+                            }
                         }
                     }
                     RtcEvent::ChannelClose(channel) => {
@@ -414,9 +429,9 @@ impl Sfu {
                         self.events.extend(self.channels.closed(id, channel))
                     }
                     RtcEvent::ChannelBufferedAmountLow(channel) => {
-                        if let Err(reason) = peer.write_unsent(channel) {
-                            self.events.extend(self.channels.broken(id, channel, reason));
-                        }
+                        peer.write_unsent(channel, |failure| {
+                            self.events.extend(self.channels.failure_event(id, failure))
+                        });
                     }
                     RtcEvent::ChannelData(data) => self.events.extend(self.channels.receive(id, data, now)),
                     _ => {}
@@ -496,6 +511,11 @@ impl Sfu {
         self.tracks = Tracks::default();
         self.speakers = ActiveSpeakerDetector::default();
         self.channels = DataChannels::default();
+    }
+
+    /// Return whether a peer has passed an ICE connectivity check from this address.
+    pub fn has_peer_at(&self, protocol: Protocol, address: SocketAddr) -> bool {
+        self.demux.contains(protocol, address)
     }
 
     /// Return the number of peers.

@@ -30,6 +30,15 @@ pub(crate) struct SrtcpDecryptor {
     rtcp: Cipher,
 }
 
+/// Keys of one direction, for either RTP or RTCP (RFC 3711 § 4.3).
+#[derive(Debug, PartialEq)]
+struct SessionKeys {
+    key: Vec<u8>,
+    /// Key of the HMAC. AEAD profiles do not use it.
+    auth_key: Vec<u8>,
+    salt: Vec<u8>,
+}
+
 enum Cipher {
     Aead { cipher: Aead, salt: [u8; 12] },
     Counter { cipher: Box<dyn Aes128CmSha1_80Cipher>, salt: [u8; 14], auth_key: [u8; 20] },
@@ -42,12 +51,11 @@ enum Aead {
 
 /// Return the ciphers of both directions of a connection, or None for an unsupported SRTP profile.
 pub(crate) fn ciphers(keys: &SrtpKeyMaterial) -> Option<(SrtpEncryptor, SrtcpDecryptor)> {
-    let encryptor = SrtpEncryptor {
-        rtp: Cipher::derive(keys, keys.is_client, SRTP_LABEL, true)?,
-        rtcp: Cipher::derive(keys, keys.is_client, SRTCP_LABEL, true)?,
-        index: 0,
+    let cipher = |label, encrypts| {
+        Cipher::new(keys.profile, SessionKeys::derive(keys, keys.is_client == encrypts, label)?, encrypts)
     };
-    Some((encryptor, SrtcpDecryptor { rtcp: Cipher::derive(keys, !keys.is_client, SRTCP_LABEL, false)? }))
+    let encryptor = SrtpEncryptor { rtp: cipher(SRTP_LABEL, true)?, rtcp: cipher(SRTCP_LABEL, true)?, index: 0 };
+    Some((encryptor, SrtcpDecryptor { rtcp: cipher(SRTCP_LABEL, false)? }))
 }
 
 impl SrtpEncryptor {
@@ -153,8 +161,8 @@ impl Aead {
     }
 }
 
-impl Cipher {
-    fn derive(keys: &SrtpKeyMaterial, of_client: bool, label: u8, encrypts: bool) -> Option<Self> {
+impl SessionKeys {
+    fn derive(keys: &SrtpKeyMaterial, of_client: bool, label: u8) -> Option<Self> {
         let CryptoProvider { srtp_provider, .. } = **CRYPTO;
         let (key_len, salt_len) = match keys.profile {
             SrtpProfile::AEAD_AES_128_GCM => (16, 12),
@@ -183,8 +191,19 @@ impl Cipher {
             stream.truncate(length);
             stream
         };
-        let (session, auth_key, salt) = (derived(label, key_len), derived(label + 1, 20), derived(label + 2, salt_len));
-        Some(match keys.profile {
+        Some(Self {
+            key: derived(label, key_len),
+            auth_key: derived(label + 1, 20),
+            salt: derived(label + 2, salt_len),
+        })
+    }
+}
+
+impl Cipher {
+    fn new(profile: SrtpProfile, keys: SessionKeys, encrypts: bool) -> Option<Self> {
+        let CryptoProvider { srtp_provider, .. } = **CRYPTO;
+        let SessionKeys { key: session, auth_key, salt } = keys;
+        Some(match profile {
             SrtpProfile::AEAD_AES_128_GCM => {
                 let cipher = srtp_provider.aead_aes_128_gcm().create_cipher(session.try_into().ok()?, encrypts);
                 Self::Aead { cipher: Aead::Aes128(cipher), salt: salt.try_into().ok()? }
@@ -212,6 +231,125 @@ mod tests {
     fn keys(profile: SrtpProfile, is_client: bool) -> SrtpKeyMaterial {
         let material = (0..profile.keying_material_len()).map(|at| at as u8).collect();
         SrtpKeyMaterial { profile, material, is_client }
+    }
+
+    /// Master key and master salt of RFC 3711 § B.3.
+    const MASTER: [&str; 2] = ["e1f97a0d3e018be0d64fa32c06de4139", "0ec675ad498afeebb6960b3aabe6"];
+
+    fn hex(text: &str) -> Vec<u8> {
+        let digits: Vec<u8> = text.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
+        digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    }
+
+    fn cipher(profile: SrtpProfile, key: &[u8], salt: &[u8], encrypts: bool) -> Cipher {
+        let keys = SessionKeys { key: key.to_vec(), auth_key: vec![0; 20], salt: salt.to_vec() };
+        Cipher::new(profile, keys, encrypts).expect("a known profile")
+    }
+
+    fn encryptor(profile: SrtpProfile, key: &[u8], salt: &[u8]) -> SrtpEncryptor {
+        SrtpEncryptor { rtp: cipher(profile, key, salt, true), rtcp: cipher(profile, key, salt, true), index: 0 }
+    }
+
+    /// Return the output of a DTLS handshake in which this side has `MASTER`, and the other side zeros (RFC 5764 § 4.2).
+    fn exported(is_client: bool) -> SrtpKeyMaterial {
+        let both_sides = |own: Vec<u8>| {
+            let other = vec![0; own.len()];
+            if is_client { [own, other] } else { [other, own] }.concat()
+        };
+        let material = MASTER.map(hex).map(both_sides).concat();
+        SrtpKeyMaterial { profile: SrtpProfile::AES128_CM_SHA1_80, material, is_client }
+    }
+
+    #[test]
+    fn the_key_stream_matches_rfc_3711_b_2() {
+        let (key, salt) = (hex("2b7e151628aed2a6abf7158809cf4f3c"), hex("f0f1f2f3f4f5f6f7f8f9fafbfcfd"));
+        let mut stream = Vec::new();
+        encryptor(SrtpProfile::AES128_CM_SHA1_80, &key, &salt).encrypt_rtp(
+            &[],
+            0,
+            0,
+            &vec![0; 0xff02 * BLOCK],
+            &mut stream,
+        );
+        let first =
+            "e03ead0935c95e80e166b16dd92b4eb4 d23513162b02d0f72a43a2fe4a5f97ab 41e95b3bb0a2e8dd477901e4fca894c0";
+        let last = "ec8cdf7398607cb0f2d21675ea9ea1e4 362b7c3c6773516318a077d7fc5073ae 6a2cc3787889374fbeb4c81b17ba6c44";
+        assert_eq!(stream[..3 * BLOCK], hex(first));
+        assert_eq!(stream[0xfeff * BLOCK..0xff02 * BLOCK], hex(last));
+    }
+
+    #[test]
+    fn session_keys_match_rfc_3711_b_3_in_both_dtls_roles() {
+        let (key, salt) = (hex("c61e7a93744f39ee10734afe3ff7a087"), hex("30cbbc08863d8c85d49db34a9ae1"));
+        let expected = SessionKeys { key, auth_key: hex("cebe321f6ff7716b6fd4ab49af256a156d38baa4"), salt };
+        for is_client in [true, false] {
+            assert_eq!(SessionKeys::derive(&exported(is_client), is_client, SRTP_LABEL).as_ref(), Some(&expected));
+        }
+    }
+
+    /// RFC 3711 has no vector for a whole packet. libsrtp publishes this one for the master key of § B.3.
+    #[test]
+    fn a_packet_with_hmac_matches_libsrtp_in_both_dtls_roles() {
+        let header = hex("800f1234 decafbad cafebabe");
+        for is_client in [true, false] {
+            let (mut encryptor, _) = ciphers(&exported(is_client)).expect("a known profile");
+            let mut packet = Vec::new();
+            encryptor.encrypt_rtp(&header, 0xcafe_babe, 0x1234, &[0xab; 16], &mut packet);
+            assert_eq!(packet[header.len()..], hex("4e55dc4c e79978d8 8ca4d215 949d2402 b78d6acc 99ea179b 8dbb"));
+        }
+    }
+
+    #[test]
+    fn rtp_matches_rfc_7714_section_16() {
+        let header = hex("8040f17b 8041f8d3 5501a0b2");
+        let vectors = [
+            (
+                SrtpProfile::AEAD_AES_128_GCM,
+                16,
+                "f24de3a3 fb34de6c acba861c 9d7e4bca be633bd5 0d294e6f 42a5f47a
+                 51c7d19b 36de3adf 8833899d 7f27beb1 6a9152cf 765ee439 0cce",
+            ),
+            (
+                SrtpProfile::AEAD_AES_256_GCM,
+                32,
+                "32b1de78 a822fe12 ef9f78fa 332e33aa b1801238 9a58e2f3 b50b2a02
+                 76ffae0f 1ba63799 b87b7aa3 db36dfff d6b0f9bb 7878d7a7 6c13",
+            ),
+        ];
+        for (profile, key_size, expected) in vectors {
+            let mut encryptor = encryptor(profile, &Vec::from_iter(0..key_size), b"Quid pro quo");
+            let mut packet = Vec::new();
+            encryptor.encrypt_rtp(&header, 0x5501_a0b2, 0xf17b, b"Gallia est omnis divisa in partes tres", &mut packet);
+            assert_eq!(packet, [header.clone(), hex(expected)].concat(), "{profile}");
+        }
+    }
+
+    #[test]
+    fn rtcp_matches_rfc_7714_section_17() {
+        let mut report = hex("81c8000d 4d617273 4e545031 4e545032 52545020 0000042a 0000e930 4c756e61");
+        report.extend(hex("deadbeef").repeat(5));
+        let vectors = [
+            (
+                SrtpProfile::AEAD_AES_128_GCM,
+                16,
+                "81c8000d 4d617273 63e94885 dcdab67c a727d766 2f6b7e99 7ff5c0f7 6c06f32d c676a5f1
+                 730d6fda 4ce09b46 86303ded 0bb9275b c84aa458 96cf4d2f c5abf872 45d9eade 800005d4",
+            ),
+            (
+                SrtpProfile::AEAD_AES_256_GCM,
+                32,
+                "81c8000d 4d617273 d50ae4d1 f5ce5d30 4ba297e4 7d470c28 2c3ece5d bffe0a50 a2eaa5c1
+                 110555be 8415f658 c61de047 6f1b6fad 1d1eb30c 4446839f 57ff6f6c b26ac3be 800005d4",
+            ),
+        ];
+        for (profile, key_size, expected) in vectors {
+            let (key, salt) = (Vec::from_iter(0..key_size), b"Quid pro quo");
+            let mut packet = Vec::new();
+            SrtpEncryptor { index: 0x5d3, ..encryptor(profile, &key, salt) }.encrypt_rtcp(&report, &mut packet);
+            assert_eq!(packet, hex(expected), "{profile}");
+            let mut decryptor = SrtcpDecryptor { rtcp: cipher(profile, &key, salt, false) };
+            assert_eq!(decryptor.decrypt(&hex(expected)).as_ref(), Some(&report), "{profile}");
+        }
     }
 
     #[test]

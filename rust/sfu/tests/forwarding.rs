@@ -11,6 +11,8 @@ use palaver_sfu::{
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
+use str0m::crypto::from_feature_flags;
+use str0m::ice::{StunMessage, TransId};
 use str0m::media::{Direction, MediaKind};
 use str0m::net::Receive;
 use str0m::rtp::{ExtensionValues, RtpPacket, RtpWrite};
@@ -26,6 +28,7 @@ struct Client {
     at: SocketAddr,
     /// Username fragment of the node's ICE credentials.
     name: String,
+    password: String,
     rtc: Rtc,
     mid: Mid,
     heard: Vec<RtpPacket>,
@@ -56,6 +59,8 @@ struct World {
     sfu: Sfu,
     clients: Vec<Client>,
     seen: Vec<Event>,
+    /// Whether the application leaves data channel messages unacknowledged.
+    is_busy: bool,
     /// Number of batches that were run outside of the unit.
     parts: u32,
 }
@@ -66,7 +71,8 @@ impl World {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
         let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let mut world = Self { now, node, local: node, sfu, clients: Vec::new(), seen: Vec::new(), parts: 0 };
+        let mut world =
+            Self { now, node, local: node, sfu, clients: Vec::new(), seen: Vec::new(), is_busy: false, parts: 0 };
         for (index, &speaks) in voices.iter().enumerate() {
             world.join(speaks, Rtc::builder().enable_opus(true, index % 2 == 0));
         }
@@ -87,8 +93,9 @@ impl World {
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         let name = answer.lines().find_map(|line| line.strip_prefix("a=ice-ufrag:")).unwrap();
         let codec = *rtc.codec_config().find(|each| each.spec().codec.is_audio()).unwrap().pt();
-        let name = name.to_owned();
-        self.clients.push(Client { name, mid, speaks, codec, ..Client::new(at, rtc) });
+        let password = answer.lines().find_map(|line| line.strip_prefix("a=ice-pwd:")).unwrap();
+        let (name, password) = (name.to_owned(), password.to_owned());
+        self.clients.push(Client { name, password, mid, speaks, codec, ..Client::new(at, rtc) });
     }
 
     fn section(&self, client: usize) -> Section {
@@ -149,8 +156,14 @@ impl World {
 
     fn deliver(&mut self) {
         hand_out(&mut self.sfu.outbox, &mut self.clients, self.now, (self.local, self.node));
-        self.seen.append(&mut self.sfu.events);
-        self.sfu.set_unhandled_data(0);
+        for event in std::mem::take(&mut self.sfu.events) {
+            if let Event::Data(peer, _, data) = &event
+                && !self.is_busy
+            {
+                self.sfu.acknowledge_data(*peer, data.bytes.len());
+            }
+            self.seen.push(event);
+        }
     }
 
     fn heard(&mut self, client: usize) -> Vec<RtpPacket> {
@@ -176,6 +189,7 @@ impl Client {
         Self {
             at,
             name: String::new(),
+            password: String::new(),
             rtc,
             mid: Mid::new(),
             heard: Vec::new(),
@@ -430,6 +444,46 @@ fn a_peer_has_at_most_eight_data_channels() {
 }
 
 #[test]
+fn a_channel_with_a_long_label_is_closed() {
+    let mut world = World::new(&[None]);
+    let channels = world.open(0, vec![reliable(&"x".repeat(256)), reliable(&"x".repeat(257))]);
+    let is_open = |id: &ChannelId| world.clients[0].rtc.channel(*id).is_some();
+    assert_eq!(channels.iter().map(is_open).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(world.seen.iter().filter(|event| matches!(event, Event::Channel(..))).count(), 1);
+}
+
+#[test]
+fn a_peer_that_keeps_opening_channels_beyond_the_limit_fails() {
+    let mut world = World::new(&[None]);
+    world.open(0, (0..50).map(|label| reliable(&label.to_string())).collect());
+    assert!(world.seen.contains(&Event::State(0, State::Failed)));
+    assert!(world.seen.iter().any(|event| matches!(event, Event::Broken(0, why) if why.contains("data channels"))));
+}
+
+#[test]
+fn a_message_that_is_too_large_for_one_receiver_is_dropped_alone() {
+    let mut world = World::new(&[]);
+    for limit in [65_536, 262_144] {
+        world.join(None, Rtc::builder().set_sctp_max_message_size(limit));
+    }
+    for client in [0, 1] {
+        world.open(client, vec![reliable("chat"), lossy("cursor")]);
+    }
+    world.seen.clear();
+    world.sfu.send(None, &[0], "cursor", binary(&[0; 65_537]), world.now);
+    // The first oversized message is written at once, and the second one from the queue.
+    let sizes = [65_537, 65_536, 65_536, 66_300, 1];
+    for size in sizes {
+        world.sfu.send(None, &[0, 1], "chat", binary(&vec![7; size]), world.now);
+    }
+    world.go_on(Duration::from_secs(2));
+    let received = |client: usize| world.clients[client].read.iter().map(Vec::len).collect::<Vec<_>>();
+    assert_eq!((received(0), received(1)), (vec![65_536, 65_536, 1], sizes.to_vec()));
+    let dropped = [("cursor", 65_537), ("chat", 65_537), ("chat", 66_300)];
+    assert_eq!(world.seen, dropped.map(|(label, size)| Event::MessageTooLarge(0, label.to_owned(), size)));
+}
+
+#[test]
 fn a_file_reaches_a_slow_reader_completely() {
     let mut world = World::new(&[None]);
     world.open(0, vec![reliable("file"), lossy("cursor")]);
@@ -533,22 +587,45 @@ fn a_fast_sender_is_slowed_down_and_loses_nothing() {
 }
 
 #[test]
-fn a_busy_application_lets_all_senders_wait() {
-    let mut world = World::new(&[None]);
-    let channel = world.open(0, vec![reliable("file")])[0];
-    world.sfu.set_unhandled_data(100 << 20);
-    assert!(world.clients[0].rtc.channel(channel).unwrap().write(true, &[7]).unwrap());
-    let now = world.now;
-    world.clients[0].handle(Input::Timeout(now));
-    let datagrams = std::mem::take(&mut world.clients[0].says);
-    assert!(!datagrams.is_empty());
-    for bytes in datagrams {
-        world.receive(world.clients[0].at, &bytes);
+fn a_busy_application_pauses_the_sender_of_its_backlog_and_nobody_else() {
+    let mut world = World::new(&[None, None]);
+    let [flood, chat] = [0, 1].map(|client| world.open(client, vec![reliable("chat")])[0]);
+    world.is_busy = true;
+    let mut sent = 0;
+    for _ in 0..1_600 {
+        let mut channel = world.clients[0].rtc.channel(flood).unwrap();
+        sent += (0..15).filter(|_| channel.write(true, &[7]).unwrap()).count();
+        world.go_on(STEP);
     }
-    assert!(world.sfu.events.is_empty());
-    world.deliver();
-    world.go_on(Duration::from_secs(3));
-    assert_eq!(world.taken(0), [[7]]);
+    let taken = world.taken(0).len();
+    assert!((16_000..17_000).contains(&taken), "{taken} of {sent} tiny messages");
+    assert!(world.clients[1].rtc.channel(chat).unwrap().write(true, &[8]).unwrap());
+    world.go_on(STEP);
+    assert_eq!(world.taken(1), [[8]]);
+
+    world.is_busy = false;
+    (0..taken).for_each(|_| world.sfu.acknowledge_data(0, 1));
+    world.go_on(Duration::from_secs(20));
+    assert_eq!(world.taken(0).len(), sent);
+}
+
+#[test]
+fn a_sender_to_many_receivers_has_a_lower_rate() {
+    let mut world = World::new(&[None]);
+    let channel = world.open(0, vec![lossy("cursor")])[0];
+    let (receivers, mut taken) = (Vec::from_iter(1..=160), 0);
+    for _ in 0..400 {
+        for _ in 0..40 {
+            let _ = world.clients[0].rtc.channel(channel).unwrap().write(true, &[7; 100]).unwrap();
+        }
+        world.seen.clear();
+        world.go_on(STEP);
+        for _ in 0..world.taken(0).len() {
+            world.sfu.send(Some(0), &receivers, "cursor", binary(&[7; 100]), world.now);
+            taken += 1;
+        }
+    }
+    assert!((300..1_200).contains(&taken), "{taken} of 16,000 in 2 s, with a burst");
 }
 
 #[test]
@@ -666,6 +743,70 @@ fn a_name_without_its_password_takes_no_address_from_a_peer() {
     world.heard(1);
     world.go_on(Duration::from_secs(1));
     assert!(world.heard(1).len() > 40, "it sends on from its own address");
+}
+
+impl World {
+    /// Return a valid connectivity check of a client.
+    fn connectivity_check(&mut self, client: usize) -> Vec<u8> {
+        let Client { name, password, rtc, .. } = &mut self.clients[client];
+        let user = format!("{name}:{}", rtc.direct_api().local_ice_credentials().ufrag);
+        let hmac = |key: &[u8], parts: &[&[u8]]| from_feature_flags().sha1_hmac_provider.sha1_hmac(key, parts);
+        let mut bytes = [0; 256];
+        let check = StunMessage::binding_request(&user, TransId::new(), true, 0, 1, false);
+        let length = check.to_bytes(Some(password.as_bytes()), &mut bytes, hmac).unwrap();
+        bytes[..length].to_vec()
+    }
+
+    /// Pass a datagram to the unit, and return whether the unit answers it.
+    fn is_answered(&mut self, from: SocketAddr, bytes: &[u8]) -> bool {
+        self.receive(from, bytes);
+        let is_answered = self.sfu.outbox.iter().any(|(route, _)| route.to == from);
+        self.sfu.outbox.clear();
+        is_answered
+    }
+}
+
+#[test]
+fn a_flood_of_one_peer_is_dropped_and_other_peers_are_served() {
+    let mut world = World::new(&[None, None]);
+    world.go_on(Duration::from_secs(1));
+    let [(flooder, check), (other, other_check)] =
+        [0, 1].map(|client| (world.clients[client].at, world.connectivity_check(client)));
+    let answered = (0..5_000).filter(|_| world.is_answered(flooder, &check)).count();
+    assert!((150..=201).contains(&answered), "{answered} checks");
+    assert!(world.is_answered(other, &other_check));
+
+    world.go_on(Duration::from_secs(1));
+    assert!(world.is_answered(flooder, &check), "the limit has passed");
+    (0..5_000).for_each(|_| world.receive(flooder, &[128; 40]));
+    assert!(!world.is_answered(flooder, &check), "packets that fail authentication count, too");
+}
+
+#[test]
+fn forged_checks_are_not_verified_beyond_a_limit_and_do_not_disturb_the_peer() {
+    let mut world = World::new(&[None]);
+    world.go_on(Duration::from_secs(1));
+    let request = binding_request(&format!("{}:x", world.clients[0].name));
+    (0..5_000).for_each(|_| world.receive(SocketAddr::from(([10, 9, 9, 9], 9)), &request));
+    let check = world.connectivity_check(0);
+    assert!(world.is_answered(world.clients[0].at, &check));
+    let new_address = SocketAddr::from(([10, 0, 1, 1], 5001));
+    assert!(!world.is_answered(new_address, &check));
+    world.now += STEP;
+    assert!(world.is_answered(new_address, &check));
+}
+
+#[test]
+fn a_peer_has_at_most_256_addresses_between_ice_restarts() {
+    let mut world = World::new(&[None]);
+    world.go_on(Duration::from_secs(1));
+    let check = world.connectivity_check(0);
+    let answered = (1..400).filter(|&port| {
+        world.now += Duration::from_millis(2);
+        world.is_answered(SocketAddr::from(([10, 9, 9, 9], port)), &check)
+    });
+    assert_eq!(answered.count(), 255);
+    assert!(world.is_answered(world.clients[0].at, &check), "an earlier address can return");
 }
 
 /// Return a STUN request for this user whose message integrity is all zeros (RFC 8489 § 14.3, § 14.5).

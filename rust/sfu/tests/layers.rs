@@ -6,6 +6,8 @@ mod studio;
 use std::time::Duration;
 
 use palaver_sfu::LayerSelectionReason;
+use str0m::media::{Direction, MediaKind, Simulcast, SimulcastLayer};
+use str0m::rtp::RtpWrite;
 use studio::{Picture, Studio, layers};
 
 /// Bytes of a frame, the same for each layer.
@@ -124,4 +126,64 @@ fn the_resolution_of_an_encoding_counts_more_than_its_bytes() {
     }
     studio.go_on(3.0);
     assert_eq!(layers(&studio.go_on(1.0)), [0]);
+}
+
+/// The studio checks each datagram of the unit for a repeated nonce, in all tests. This test visits the states that could cause one.
+#[test]
+fn no_srtp_nonce_is_used_twice_across_renegotiations() {
+    let mut studio = Studio::settled([1_200, 4_000, 12_000]);
+    studio.line.loses = 25;
+    studio.watch_twice(); // str0m would take the SSRC of any section for its reports
+    // The viewer publishes, too, so that str0m sends RTCP with the key that the unit uses for its sender reports.
+    let own = studio.renegotiate(|changes| changes.add_media(MediaKind::Video, Direction::SendOnly, None, None, None));
+    type Step = fn(&mut Studio);
+    let steps: [(&str, Step); 14] = [
+        ("retransmissions", |_| {}),
+        ("a lower layer with fewer frames", |studio| studio.wish(0, 0)),
+        ("probes for a higher layer", |studio| studio.wish(2, 2)),
+        ("padded frames from other threads", |studio| {
+            studio.add_absent_subscribers(8);
+            studio.encodings.iter_mut().for_each(|encoding| encoding.first_packet_shorter_by = 9);
+            studio.has_help = true;
+        }),
+        ("an inactive section", |studio| {
+            let mid = studio.outlet().mid;
+            studio.sfu.subscribe(studio.source(), &[], studio.now);
+            studio.renegotiate(|changes| changes.set_direction(mid, Direction::Inactive));
+            studio.go_on(1.0);
+            studio.renegotiate(|changes| changes.set_direction(mid, Direction::RecvOnly));
+            studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
+        }),
+        ("an ICE restart by the viewer", |studio| drop(studio.renegotiate(|changes| changes.ice_restart(true)))),
+        ("an ICE restart by the unit", |studio| studio.answer_offer(&[], true)),
+        ("a section that the unit adds", |studio| studio.answer_offer(&[MediaKind::Video], false)),
+        ("a stopped and reused section", |studio| studio.replace_section(None)),
+        ("a refused offer", |studio| assert!(studio.sfu.answer(2, "v=0\r\n", studio.now).is_err())),
+        ("another layer", |studio| studio.wish(1, 2)),
+        ("a publisher that repeats its sequence numbers", |studio| studio.restart_encoder(1, 20)),
+        ("a section that asks for simulcast", |studio| {
+            let mut simulcast = Simulcast::new();
+            ["a", "b", "c"].into_iter().for_each(|rid| simulcast.add_recv_layer(SimulcastLayer::new(rid)));
+            studio.replace_section(Some(simulcast));
+        }),
+        ("an offer without a change", |studio| studio.answer_offer(&[], false)),
+    ];
+    let mut seq = 0;
+    for (name, step) in steps {
+        step(&mut studio);
+        studio.line.departures.clear();
+        for _ in 0..40 {
+            seq += 1;
+            let packet = RtpWrite::new(96.into(), seq.into(), seq as u32 * 9_000, studio.now, vec![0x10; 100]);
+            studio.viewer.rtc.direct_api().stream_tx_by_mid(own, None).unwrap().write_rtp(packet);
+            studio.go_on(0.1);
+        }
+        assert!(studio.line.departures.len() > 20, "no video after {name}");
+    }
+    let (viewer, _) = *studio.nonces.rtp.keys().next().unwrap();
+    let reports = studio.nonces.rtcp.iter().filter(|((to, _), _)| *to == viewer);
+    let (own_reports, by_str0m): (Vec<u8>, Vec<u8>) =
+        reports.map(|(_, (_, kind))| kind).partition(|&&kind| kind == 200);
+    assert!(own_reports.len() == 4 && !by_str0m.is_empty(), "{own_reports:?}, {by_str0m:?}");
+    assert!(studio.nonces.rtp.len() >= 7, "four sections, and retransmissions in at least three");
 }

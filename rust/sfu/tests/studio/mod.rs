@@ -1,17 +1,21 @@
 //! Test fixture: a camera with three simulcast layers, the unit, and a viewer on a simulated link, in virtual time.
 #![allow(clippy::unwrap_used, dead_code)]
 
+mod nonces;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
 use palaver_sfu::{Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, Outbox, Protocol, Section, Sfu};
 use str0m::bwe::Bitrate;
-use str0m::change::SdpAnswer;
+use str0m::change::{SdpAnswer, SdpApi, SdpOffer};
 use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Rid, Simulcast, SimulcastLayer};
 use str0m::net::Receive;
 use str0m::rtp::{Extension, RtpPacket, RtpWrite};
 use str0m::{Event as RtcEvent, Input, Output, Rtc};
+
+use self::nonces::Nonces;
 
 const STEP: Duration = Duration::from_millis(5);
 const PICTURE: Duration = Duration::from_millis(30);
@@ -103,6 +107,7 @@ pub(crate) struct Studio {
     pub(crate) events: Vec<Event>,
     /// Time at which the camera captures its next frame.
     pub(crate) next_frame: Instant,
+    pub(crate) nonces: Nonces,
 }
 
 /// Decoder of one section of the viewer.
@@ -256,6 +261,7 @@ impl Studio {
             screens: Default::default(),
             events: Vec::new(),
             next_frame: now,
+            nonces: Nonces::default(),
         };
         studio.go_on(1.0);
         studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
@@ -274,6 +280,41 @@ impl Studio {
     pub(crate) fn watch_twice(&mut self) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
         self.sfu.subscribe(self.source(), &[self.outlet(), beside], self.now);
+    }
+
+    /// Apply an offer of the viewer with the changes that `change` makes, and return the result of `change`.
+    pub(crate) fn renegotiate<T>(&mut self, change: impl FnOnce(&mut SdpApi<'_>) -> T) -> T {
+        let mut changes = self.viewer.rtc.sdp_api();
+        let result = change(&mut changes);
+        let (offer, pending) = changes.apply().unwrap();
+        let answer = self.sfu.answer(2, &offer.to_sdp_string(), self.now).unwrap();
+        self.viewer.rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
+        result
+    }
+
+    /// Make the viewer answer an offer of the unit.
+    pub(crate) fn answer_offer(&mut self, kinds: &[MediaKind], restarts_ice: bool) {
+        let offer = self.sfu.offer(2, kinds, restarts_ice, self.now).unwrap();
+        let answer = self.viewer.rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();
+        self.sfu.accept(2, &answer.to_sdp_string(), self.now).unwrap();
+    }
+
+    /// Stop the viewer's first section, and receive the camera in a new section, which may take the place of the stopped one in the SDP.
+    pub(crate) fn replace_section(&mut self, simulcast: Option<Simulcast>) {
+        let stopped = self.viewer.mids[0];
+        self.renegotiate(|changes| changes.stop_media(stopped));
+        self.viewer.mids[0] =
+            self.renegotiate(|changes| changes.add_media(MediaKind::Video, Direction::RecvOnly, None, None, simulcast));
+        self.screens[0] = Screen::default();
+        self.sfu.subscribe(self.source(), &[self.outlet()], self.now);
+    }
+
+    /// Make the camera continue a layer with a new SSRC, and repeat its last `repeated` sequence numbers with other frames.
+    pub(crate) fn restart_encoder(&mut self, layer: usize, repeated: u64) {
+        let mut api = self.camera.rtc.direct_api();
+        let (ssrc, rtx) = (api.new_ssrc(), api.new_ssrc());
+        api.reset_stream_tx(self.camera.mids[0], Some(RIDS[layer].into()), ssrc, Some(rtx)).unwrap();
+        self.encodings[layer].seq -= repeated;
     }
 
     /// Subscribe sections of peers that never connect to the camera, beside the viewer.
@@ -381,7 +422,10 @@ impl Studio {
             let batches = if self.has_help { self.sfu.split_for_threads(2, self.now) } else { Vec::new() };
             for mut batch in batches {
                 batch.run(self.now, &mut Outbox::default(), |outbox| {
-                    outbox.iter().for_each(|(_, bytes)| self.line.carry(bytes, self.now));
+                    for (route, bytes) in outbox.iter() {
+                        self.nonces.observe(route.to, bytes);
+                        self.line.carry(bytes, self.now);
+                    }
                     outbox.clear();
                 });
                 self.sfu.return_batch(batch, self.now);
@@ -389,6 +433,7 @@ impl Studio {
             self.sfu.wake(self.now);
             let outbox = std::mem::take(&mut self.sfu.outbox);
             for (route, bytes) in outbox.iter() {
+                self.nonces.observe(route.to, bytes);
                 if route.to == self.camera.at {
                     self.hear(Some(bytes), true);
                 } else {
