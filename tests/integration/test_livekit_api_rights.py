@@ -19,6 +19,7 @@ from livekit.protocol.models import TrackSource
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
 from harness.livekit.server_scenarios import next_event
 from harness.node import RunningNode, running_node
+from harness.operator import ADMIN_TOKEN
 from harness.raw_client import RawClient, connected_client, joined_client
 from harness.settings import KEY_ID
 from harness.web_app import serve_application
@@ -253,6 +254,30 @@ async def test_events_name_the_caller_and_also_reach_its_own_client(node: Runnin
             request.metadata = "2"
             await call_api(node, token, "UpdateRoomMetadata", request)
             assert (await next_event(mona, "roomUpdated"))["by"] == mona.peer
+
+
+@pytest.mark.parametrize("caller", ["present", "absent", "server"])
+async def test_webhook_events_name_the_caller(caller: str) -> None:
+    parts = {"doors": {"livekit": True}, "media": {"embedded": False}, "http": {"admin_token": ADMIN_TOKEN}}
+    async with running_node(**parts) as node, joined_client(node, "tara", "demo") as tara, AsyncExitStack() as stack:
+        token, by = node.token("mona", "demo", "moderator", roomCreate=True), {"identity": "mona"}
+        if caller == "present":
+            by["sid"] = (await stack.enter_async_context(joined_with(node, token, "demo"))).peer
+        elif caller == "server":
+            token = server_token(roomAdmin=True, roomCreate=True, room="demo")
+            by = {"identity": "operator", "sid": "operator"}
+        for method, request in (
+            ("UpdateRoomMetadata", api.UpdateRoomMetadataRequest(room="demo", metadata="m")),
+            ("UpdateParticipant", api.UpdateParticipantRequest(room="demo", identity="tara", name="T", permission={})),
+            ("RemoveParticipant", api.RoomParticipantIdentity(room="demo", identity="tara", revoke_token_ts=1)),
+        ):
+            assert (await call_api(node, token, method, request)).code == "ok"
+        await tara.closed()
+        assert {event["params"]["by"] for event in tara.events if "by" in event["params"]} == {by.get("sid", "hidden")}
+        assert node.node._parts.webhooks is not None
+        events = [*map(msgspec.json.decode, await node.node._parts.webhooks.events_of("demo", "", None, 100))]
+    changes = ("room_updated", "participant_updated", "tokens_revoked", "participant_left")
+    assert [event["by"] for event in events if event["event"] in changes] == [by] * len(changes)
 
 
 class EarlierRequest(msgspec.Struct):

@@ -12,8 +12,8 @@ from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.node import RunningNode, running_node, wait_until
-from palaver.doors.client import InProcessClient
 from palaver.doors import websocket
+from palaver.doors.client import InProcessClient
 from palaver.rtc.patterns import TestPicture, TestTone
 
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK

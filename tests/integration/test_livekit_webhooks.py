@@ -28,15 +28,18 @@ async def test_webhook_receivers_of_the_sdks_accept_all_events(sdk: str) -> None
             async with connected_client(node.url) as worker:  # its registry causes no webhooks
                 await worker.call("join", room="agents:bot", token=node.token("worker", agent=True, hidden=True))
                 await worker.call("leave")
+            await call("createRoom", {"name": "room", "metadata": "before"})
             async with joined_client(node, "alice", attributes={"lk.metadata": "{}", "hand": "up"}) as alice:
                 await alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
                 room, participant = ((await call("listRooms"))[0], await call("getParticipant", "room", "alice"))
                 await alice.call("updatePeer", name="Alice")  # LiveKit has no webhook for this
+                await call("updateRoomMetadata", "room", "after")
                 await alice.call("leave")
             events = [await call("receive", *await asyncio.wait_for(deliveries.get(), 10)) for _ in CALL_EVENTS]
     assert [(event["event"], event["room"]["name"]) for event in events] == [(name, "room") for name in CALL_EVENTS]
     assert {event["room"]["sid"] for event in events} == {room["sid"]}
     assert {event["room"]["creationTime"] for event in events} == {room["creationTime"]}
+    assert [event["room"]["metadata"] for event in events] == ["before"] * 3 + ["after"] * 3
     joined, published, left = events[1]["participant"], events[2]["track"], events[4]["participant"]
     for name in ("sid", "identity", "metadata", "attributes", "state"):
         assert joined[name] == participant[name]

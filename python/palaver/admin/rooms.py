@@ -197,7 +197,7 @@ class RoomsApi:
             check_withdrawal(actor, target, grants)
         result = self._administration.update_peer(room, target, call.body, actor)
         if grants is not None:
-            self._administration.set_grants(room, target, grants)
+            self._administration.set_grants(room, target, grants, actor)
         return result
 
     def open_room(self, call: OperationCall) -> RoomView:

@@ -15,6 +15,7 @@ from aiohttp.typedefs import Handler
 from palaver.admin.api import AdminApi
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
+from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
@@ -171,6 +172,9 @@ async def _read_request(operation: Operation, request: web.Request, client: str)
 
 
 async def _read_body(request: web.Request) -> bytes:
+    encoding = request.headers.get("Content-Encoding", "identity").lower()
+    if encoding not in ENCODINGS:
+        raise ProtocolError("codec_unsupported", ENCODING_RULE)
     data = bytearray()
     try:
         async with asyncio.timeout(BODY_TIMEOUT_SECONDS):
@@ -182,7 +186,7 @@ async def _read_body(request: web.Request) -> bytes:
         raise ProtocolError("timeout", "the body was not received in time") from None
     except (web.RequestPayloadError, ConnectionError):
         raise ProtocolError("invalid_params", "the body was incomplete", path="$") from None
-    return bytes(data)
+    return decompress(bytes(data), encoding, MAX_BODY_BYTES) if data else b""
 
 
 def _http_error(response: AdminResponse, headers: dict[str, str] | None = None) -> web.Response:

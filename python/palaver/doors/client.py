@@ -85,6 +85,7 @@ class BackgroundTasks:
         task = asyncio.create_task(self._run(work), name=self._name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: work.close())  # a task that is cancelled before its start never awaits `work`
         return task
 
     def cancel(self) -> None:

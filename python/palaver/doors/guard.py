@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import zlib
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -21,21 +20,21 @@ from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import record_refusal
+from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
 from palaver.signaling.admission import RequestBudget
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.tokens import UnknownKey
 
 SMALL_BODY_BYTES: Final = 16 * 1024
 """Size of a request body that counts against no byte rate limit, in bytes: the SDP offer of a browser. Requests without a token
 may have no more."""
+CHUNK_OVERHEAD_BYTES: Final = 2048
+"""Size that the headers of a body's chunks may have together, in bytes, beyond 1/32 of the body. Each chunk costs about 10 µs."""
 RETRY_SECONDS: Final = 5
 """Value of the header Retry-After if a node is full or a client exceeds a rate limit, in seconds."""
 CLOSE_SECONDS: Final = 1.0
 """Time that WebSockets have for their closing handshakes when the node closes, in seconds."""
-_WINDOW_BITS: Final = {"gzip": 16 + zlib.MAX_WBITS, "deflate": zlib.MAX_WBITS}
-"""Argument of zlib for each supported Content-Encoding."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
 
 
@@ -91,8 +90,7 @@ class EntranceGuard:
             self._tasks.discard(task)
             if admitted is not None and admitted.socket is not None:
                 admitted.socket.close()
-        # Messages may quote text of the client that is not valid UTF-8.
-        response = entrance.error_response(status, message.encode(errors="replace").decode())
+        response = entrance.error_response(status, message)
         if status in _RETRYABLE:
             response.headers["Retry-After"] = str(RETRY_SECONDS)
         return response
@@ -117,32 +115,9 @@ class EntranceGuard:
             raise HttpError(refusal.status, refusal.reason)
 
     async def _verify(self, entrance: Entrance, token: str, address: str) -> Claims:
-        """Return the claims of a token. Raise ProtocolError, and list the refusal for the operator."""
         if not token:
             raise HttpError(HTTPStatus.UNAUTHORIZED, "a token is missing: add the header Authorization: Bearer <token>")
-        token = token.encode(errors="replace").decode()
-        auth = self.plane.auth
-        verify = auth.verify_server if entrance.holder == "server" else self._verify_participant
-        try:
-            try:
-                return verify(token)
-            except UnknownKey as error:
-                if not error.may_be_published or (fetched := auth.refetch_keys()) is None:
-                    raise
-            await fetched
-            return verify(token)
-        except ProtocolError as error:
-            auth.tokens.count(error.reason, str(error))
-            claims = auth.known_claims(token)
-            identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
-            self.plane.refused_joins.record(address, error.reason, str(error), identity, room)
-            raise
-
-    def _verify_participant(self, token: str) -> Claims:
-        plane = self.plane
-        claims = plane.invitations.claims_of(token) or plane.verifier.verify(token)
-        plane.rulings.check_token(claims, plane.wall())
-        return claims
+        return await self.plane.auth.verify_at_door(token, address, is_server=entrance.holder == "server")
 
 
 @dataclass(eq=False, repr=False)
@@ -197,8 +172,8 @@ class AdmittedRequest:
         if self._claims is None:
             max_bytes = min(max_bytes, SMALL_BODY_BYTES)
         encoding = self.http.headers.get("Content-Encoding", "identity").lower()
-        if encoding != "identity" and encoding not in _WINDOW_BITS:
-            raise HttpError(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "the Content-Encoding must be gzip or deflate")
+        if encoding not in ENCODINGS:
+            raise HttpError(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, ENCODING_RULE)
         if (self.http.content_length or 0) > max_bytes:
             raise _too_large(max_bytes)
         seconds = self._guard.gateway.settings.handshake_seconds
@@ -217,14 +192,18 @@ class AdmittedRequest:
 
     async def _read_raw_body(self, max_bytes: int) -> bytes:
         content, body, received = self.http.content, bytearray(), 0
+        step = CHUNK_OVERHEAD_BYTES if self.http.content_length is None else max_bytes
         while not content.at_eof():
-            size = await self._connection.feed_parser()
+            size = await self._connection.feed_parser(step)
             self._charge_body(received, size)
             received += size
             body += content.read_nowait()
-            # The headers of chunks may take any number of bytes.
-            if len(body) > max_bytes or received > 2 * max_bytes:
+            if not content.is_eof() and self._connection.has_further_request:
+                raise web.RequestPayloadError
+            if len(body) > max_bytes:
                 raise _too_large(max_bytes)
+            if not content.is_eof() and received - len(body) > CHUNK_OVERHEAD_BYTES + len(body) // 32:
+                raise HttpError(HTTPStatus.BAD_REQUEST, "the chunks of the body are too small")
             await self.wait_for_turn()
         return bytes(body)
 
@@ -266,20 +245,6 @@ class AdmittedRequest:
     @property
     def _connection(self) -> DoorHttpConnection:
         return cast(DoorHttpConnection, self.http.protocol)
-
-
-def decompress(data: bytes, encoding: str, max_bytes: int) -> bytes:
-    """Decompress "gzip" or "deflate" data to at most `max_bytes`. Raise HttpError if the data is invalid or expands to more."""
-    decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
-    try:
-        result = decompressor.decompress(data, max_bytes + 1)
-    except zlib.error:
-        result = b""
-    if len(result) > max_bytes:
-        raise _too_large(max_bytes)
-    if not decompressor.eof or decompressor.unused_data:
-        raise HttpError(HTTPStatus.BAD_REQUEST, f"the data is not valid {encoding}")
-    return result
 
 
 def _head_of(request: web.Request) -> Request:

@@ -52,15 +52,21 @@ class DoorHttpConnection(web.RequestHandler):
         transport.pause_reading()
         transport.set_protocol(self._reader)
         self.connection_made(transport)
-        self.data_received(data[:end])
+        # aiohttp turns bytes that are not UTF-8 into lone surrogates, which raise errors wherever such text is encoded again.
+        self.data_received(data[:end].decode(errors="replace").encode())
 
-    async def feed_parser(self) -> int:
+    async def feed_parser(self, max_bytes: int) -> int:
         """Pass the next data from the socket to aiohttp's parser, and return its size. Raise ConnectionError."""
         if self._reader is None:
             raise ConnectionResetError("the connection has ended")
-        data = await self._reader.read()
+        data = await self._reader.read(max_bytes)
         self.data_received(data)
         return len(data)
+
+    @property
+    def has_further_request(self) -> bool:
+        """Whether the parser has found a second request, or an error, which aiohttp queues like a request."""
+        return bool(self._messages)
 
     def detach(self) -> tuple[asyncio.Transport, bytes]:
         """Take the paused socket away from aiohttp, and return it with the data that was not parsed. Raise ConnectionError."""
@@ -115,7 +121,7 @@ class _PacedReader(asyncio.BufferedProtocol):
         self._discarded = 0
         self._close_timer: asyncio.TimerHandle | None = None
 
-    async def read(self) -> bytes:
+    async def read(self, max_bytes: int) -> bytes:
         """Return the next data. Raise ConnectionError."""
         while not self.unread:
             if self._connection is None:
@@ -123,7 +129,7 @@ class _PacedReader(asyncio.BufferedProtocol):
             self._has_news.clear()
             self._transport.resume_reading()
             await self._has_news.wait()
-        data, self.unread = self.unread, b""
+        data, self.unread = self.unread[:max_bytes], self.unread[max_bytes:]
         return data
 
     def discard(self, seconds: float) -> None:

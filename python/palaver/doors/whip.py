@@ -328,7 +328,7 @@ class WhipAdapter:
         if len(credentials) != 2:
             return _refusal(400, "the fragment needs a=ice-ufrag and a=ice-pwd")
         version = request.http.headers.get("If-Match", "*").removeprefix("W/").strip('"')
-        body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version.encode(errors="replace").decode())
+        body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
         response = await self._execute(self._patch_operation, request, body)
         if response.status != HTTPStatus.OK:
             return _refusal_of(response)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
@@ -25,6 +26,10 @@ READ_BYTES = 16 * 1024
 """Maximum number of bytes read from a client at once, so that others get their turn. Large enough for a browser's SDP."""
 WRITE_BYTES = 128 * 1024
 """Approximate maximum size of one write, in bytes. Bounds the data in the transport's buffer, which cannot be shed."""
+HEAD_BYTES_PER_TURN = 256 * 1024
+"""Size of the request heads that are parsed in one turn of the event loop, in bytes: about 15 ms of work. Further heads wait."""
+MIN_HEAD_BYTES = 2048
+"""Size that a smaller request head counts as, in bytes, because every request has a fixed cost."""
 MAX_TICK_SECONDS = 0.25
 """Maximum interval between two checks of the deadlines, in seconds."""
 MAX_TICK_SECONDS_WHEN_BUSY = 0.02
@@ -176,6 +181,9 @@ class ConnectionTable:
         self._connected_before_drain: frozenset[str] = frozenset()
         """Addresses of the clients that were connected when the drain began."""
         self._half_open_per_address: dict[str, int] = {}
+        self._head_bytes = 0
+        """Size of the request heads that were parsed in this turn of the event loop."""
+        self._waiting_heads: deque[tuple[int, Callable[[], None]]] = deque()
         self._timer: asyncio.TimerHandle | None = None
         self._empty = asyncio.Event()
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
@@ -244,6 +252,24 @@ class ConnectionTable:
         self.counters.half_open = len(self.half_open)
         self.wheel.set(entry, self.clock() + settings.handshake_seconds)
         return True
+
+    def admit_head(self, size: int) -> bool:
+        """Return whether a request head of `size` bytes may be parsed in this turn of the event loop, and count it if so."""
+        if self._head_bytes >= HEAD_BYTES_PER_TURN:
+            return False
+        if not self._head_bytes:
+            self.loop.call_soon(self._answer_waiting_heads)
+        self._head_bytes += max(size, MIN_HEAD_BYTES)
+        return True
+
+    def defer_head(self, size: int, answer: Callable[[], None]) -> None:
+        """Call `answer` in a later turn, for a request head that `admit_head` has refused."""
+        self._waiting_heads.append((size, answer))
+
+    def _answer_waiting_heads(self) -> None:
+        self._head_bytes, waiting = 0, self._waiting_heads
+        while waiting and self.admit_head(waiting[0][0]):
+            waiting.popleft()[1]()
 
     def release_half_open(self, entry: TimerEntry, address: str) -> None:
         if entry in self.half_open:

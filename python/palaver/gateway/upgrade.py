@@ -6,6 +6,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
@@ -127,6 +128,16 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if end > MAX_HEAD_BYTES or (end < 0 and len(self._head) > MAX_HEAD_BYTES):
             self._refuse(head_too_large("the request head is too large"))
         elif end >= 0:
+            if self._table.admit_head(end):
+                self._answer_request(bytes(self._head[:end]), bytes(self._head[end + 4 :]))
+            else:
+                self._open_transport().pause_reading()
+                self._table.defer_head(end, partial(self._answer_deferred, end))
+
+    def _answer_deferred(self, end: int) -> None:
+        transport = self._open_transport()
+        if not transport.is_closing():
+            transport.resume_reading()
             self._answer_request(bytes(self._head[:end]), bytes(self._head[end + 4 :]))
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -92,7 +92,13 @@ class HttpConnection(web.RequestHandler):
 
     def __init__(self, acceptor: HttpAcceptor, server: web.Server) -> None:
         self._event_loop = asyncio.get_running_loop()
-        super().__init__(server, loop=self._event_loop, keepalive_timeout=KEEPALIVE_SECONDS, access_log=None)  # type: ignore[arg-type]  # None: no log
+        super().__init__(
+            server,
+            loop=self._event_loop,
+            keepalive_timeout=KEEPALIVE_SECONDS,
+            access_log=None,  # type: ignore[arg-type]  # None: no log
+            auto_decompress=False,  # aiohttp would also unpack the bodies of refused requests, to any size
+        )
         self._acceptor = acceptor
         self._accept_task: asyncio.Task[Any]
         self._deadline: asyncio.TimerHandle

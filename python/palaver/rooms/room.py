@@ -22,6 +22,7 @@ from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, Roo
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job, keep_messages
 from palaver.rooms.observer import (
+    API_CALLER,
     EXTERNAL_ACTOR,
     OPERATOR,
     EventDetails,
@@ -486,10 +487,14 @@ class Room:
                 changes,
                 details,
                 self.undelivered_events,
+                attributes=self.attributes,
             )
         )
 
     def _actor(self, peer: str) -> WebhookActor | None:
+        if peer.startswith(API_CALLER):
+            identity = peer.removeprefix(API_CALLER)
+            return WebhookActor(identity, self.peer_of.get(identity, ""))
         participant = self.participants.get(peer)
         if participant is not None:
             return WebhookActor(participant.identity, peer)

@@ -218,7 +218,9 @@ class RoomMedia:
         kind = events.ProducerPaused if producer.paused else events.ProducerResumed
         self._room.notify(kind(producer.id, producer.peer), to=self.viewers_of(producer), but=by)
         if self.commands is not None:
-            self.commands.pause_producer(self._room.id, producer.media_id, producer.paused)
+            # The media of an expired token stay blocked, also if a moderator resumes them.
+            is_blocked = self._room.participants[producer.peer].session.blocked_channels is not None
+            self.commands.pause_producer(self._room.id, producer.media_id, producer.paused or is_blocked)
         return True
 
     def replace_track(

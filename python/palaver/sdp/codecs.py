@@ -18,6 +18,8 @@ from palaver.sdp.text import ParsedMediaSection, values
 
 _STATIC_PAYLOAD_TYPES = {"0": "PCMU/8000", "8": "PCMA/8000", "9": "G722/8000"}
 """Static payload types, which need no a=rtpmap (RFC 3551 § 6), for the codecs that a media engine supports."""
+_MAX_PARAMETERS = 64
+"""Number of format parameters (a=fmtp) of one payload type that are read. No codec defines half as many."""
 _ECHOED_PARAMETERS = {
     "AV1": ("profile", "level-idx", "tier"),
     "H264": ("level-asymmetry-allowed", "packetization-mode", "profile-level-id"),
@@ -127,5 +129,5 @@ def _split_payload_types(attributes: Iterable[str]) -> list[tuple[str, str]]:
 
 
 def _parse_fmtp(parameters: str) -> dict[str, str]:
-    pairs = (parameter.partition("=") for parameter in parameters.split(";"))
+    pairs = (parameter.partition("=") for parameter in parameters.split(";", _MAX_PARAMETERS)[:_MAX_PARAMETERS])
     return {name.strip().lower(): value.strip() for name, _, value in pairs}

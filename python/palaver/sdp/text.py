@@ -8,11 +8,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 
 from msgspec import Struct
 
 MAX_SECTIONS = 64
 """Maximum number of media sections in one SDP. With aiortc, each incoming section needs a decoder thread."""
+LINES_PER_SECTION = 160
+"""Maximum number of lines in an SDP, for each media section that the SDP may have. A browser's video section has about 130 lines.
+The time for an SDP depends on its lines, which may be as short as four bytes."""
 DIRECTIONS = ("sendrecv", "sendonly", "recvonly", "inactive")
 
 PLAIN_SESSION = ("v=0", "o=- 0 0 IN IP4 0.0.0.0", "s=-", "t=0 0")
@@ -67,8 +71,12 @@ class ParsedSdp(Struct, frozen=True):
     media: tuple[ParsedMediaSection, ...]
 
     @staticmethod
+    @lru_cache(maxsize=2)  # a WHIP offer is parsed by the door and then by the media node
     def parse(sdp: str, max_sections: int = MAX_SECTIONS) -> ParsedSdp:
         """Parse an SDP with at most `max_sections` media sections. Raise SdpError."""
+        max_lines = max(MAX_SECTIONS, max_sections) * LINES_PER_SECTION
+        if sdp.count("\n") > max_lines:
+            raise SdpError(f"more than {max_lines} lines", max_lines + 1)
         lines = [line.rstrip() for line in sdp.translate(_NO_LINE_END).rstrip().split("\n")]
         if not lines[0].startswith("v=0"):
             raise SdpError("an SDP starts with v=0", 1)

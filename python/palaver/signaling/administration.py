@@ -170,7 +170,7 @@ class ModerationService:
             self.sessions.updates.report(room, target, actor.peer)
         return UpdatePeerResult(room.version, name, attributes)
 
-    def set_grants(self, room: Room, target: Participant, grants: JoinGrants) -> None:
+    def set_grants(self, room: Room, target: Participant, grants: JoinGrants, actor: Principal = OPERATOR) -> None:
         """Change grants of a participant until the application issues a newer token. None keeps a grant unchanged.
 
         The change also applies if the participant joins again: the room remembers it, and the client gets a renewed token.
@@ -183,7 +183,8 @@ class ModerationService:
         room.role_revocations.record_grants(token, grants, decision.made_at)
         session.decision, session.claims = decision, decision.claims
         room.set_grants(target, decision.claims.grants)
-        room.notify(events.YouRole(target.role, target.effective_grants, OPERATOR.peer), to=target.peer)
+        by = room.dispatcher.visible_actor(actor.peer)
+        room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
         self.send_token(session)
 
     def send_message(
@@ -446,8 +447,9 @@ class ModerationService:
 
 def _actor_in(room: Room | None, actor: Principal) -> WebhookActor:
     """Convert a principal to the `by` field of a webhook event. The peer id is omitted for actors outside the room."""
-    is_known = actor is OPERATOR or (room is not None and actor.peer in room.participants)
-    return WebhookActor(actor.identity, actor.peer if is_known else "")
+    peer = actor.peer if room is None else room.dispatcher.resolve_actor(actor.peer)
+    is_known = peer == OPERATOR.peer or (room is not None and peer in room.participants)
+    return WebhookActor(actor.identity, peer if is_known else "")
 
 
 def _check_may_change(room: Room, actor: Principal) -> None:

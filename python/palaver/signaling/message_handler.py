@@ -186,6 +186,8 @@ class SignalingMessageHandler:
         if session.state == "joined":
             lost_at = self.sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self.clock()
             max_seconds = GOING_AWAY_SECONDS if code == GOING_AWAY else math.inf
+            if code == GOING_AWAY and session.blocked_channels is not None:
+                max_seconds = 0  # an encoder or player whose token has expired cannot resume
             self.sessions.suspend(session, lost_at, max_seconds)
         else:
             self.sessions.end(session, "left")

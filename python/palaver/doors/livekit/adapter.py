@@ -15,7 +15,7 @@ from livekit.protocol.rtc import ConnectionSettings, JoinRequest, WrappedJoinReq
 
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.entrance import Entrance, HttpError
-from palaver.doors.guard import AdmittedRequest, decompress
+from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_worker import report_agent
 from palaver.doors.livekit.data_packets import DataPacketRouter
 from palaver.doors.livekit.parsing import parse_protobuf
@@ -23,6 +23,7 @@ from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.resume_state import MAX_ANNOUNCED, split_resume_state
 from palaver.doors.livekit.signal_socket import SignalSocket
 from palaver.doors.requests import bearer_of, claims_of
+from palaver.protocol.compression import decompress
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.auth import Auth, AuthResult, ValidateToken, ValidateTokenResult
 from palaver.signaling.plane import SignalingPlane
@@ -125,10 +126,10 @@ def read_join_request(query: Mapping[str, str]) -> tuple[JoinRequest, int]:
             auto_subscribe=query.get("auto_subscribe") != "0", adaptive_stream=query.get("adaptive_stream") == "1"
         )
         request = JoinRequest(
-            client_info=ClientInfo(browser=query.get("browser", "").encode(errors="replace").decode()),
+            client_info=ClientInfo(browser=query.get("browser", "")),
             connection_settings=settings,
             reconnect=query.get("reconnect") == "1",
-            participant_sid=query.get("sid", "").encode(errors="replace").decode(),
+            participant_sid=query.get("sid", ""),
         )
         return request, 0
     try:
@@ -140,7 +141,7 @@ def read_join_request(query: Mapping[str, str]) -> tuple[JoinRequest, int]:
         request, fields = parse_protobuf(JoinRequest, packed)
         if len(request.add_track_requests) > MAX_ANNOUNCED:
             raise ValueError(f"it can announce at most {MAX_ANNOUNCED} tracks")
-    except (ValueError, HttpError, ProtocolError) as error:
+    except (ValueError, ProtocolError) as error:
         raise HttpError(HTTPStatus.BAD_REQUEST, f"the parameter join_request is invalid: {error}") from None
     return request, fields
 

@@ -16,6 +16,8 @@ M = TypeVar("M", bound=Message)
 MAX_FIELDS: Final = 10_000
 """Maximum number of fields and list elements in one message, at all levels together. A field may take only two bytes, but a
 hundred times as much memory once parsed. The resume of a client that receives 1,000 tracks has about 4,000."""
+MAX_JSON_FIELDS: Final = 2_500
+"""Maximum number of fields and list elements in the JSON form of a message, which takes up to 20 µs each to parse."""
 _MAX_QUOTED_CHARACTERS: Final = 200
 _VARINT, _LENGTH_DELIMITED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}
@@ -34,14 +36,14 @@ def parse_protobuf(kind: type[M], data: bytes) -> tuple[M, int]:
 def parse_json(kind: type[M], data: bytes) -> tuple[M, int]:
     """Return a message from its JSON form, and its number of fields. Raise ProtocolError too_large or parse_error."""
     fields = _count_json_values(data)
-    if fields > MAX_FIELDS:
-        raise _too_many_fields()
+    if fields > MAX_JSON_FIELDS:
+        raise _too_many_fields(MAX_JSON_FIELDS)
     if json_nests_deeper(data, MAX_NESTING):
         raise ProtocolError("parse_error", f"the data is not JSON, or nests deeper than {MAX_NESTING} levels")
     try:
         return json_format.Parse(data, kind(), ignore_unknown_fields=True), fields
     except (json_format.ParseError, UnicodeError) as error:
-        cause = str(error)[:_MAX_QUOTED_CHARACTERS]
+        cause = str(error)[:_MAX_QUOTED_CHARACTERS].encode(errors="replace").decode()  # JSON can have lone surrogates
         raise ProtocolError("parse_error", f"the data is not a valid {kind.DESCRIPTOR.name}: {cause}") from None
 
 
@@ -78,7 +80,7 @@ def _count_fields(descriptor: Descriptor, data: bytes) -> int:
         else:
             raise DecodeError
         if count > MAX_FIELDS:
-            raise _too_many_fields()
+            raise _too_many_fields(MAX_FIELDS)
     return count
 
 
@@ -97,13 +99,14 @@ def _read_varint(data: bytes, position: int) -> tuple[int, int]:
 
 
 def _count_json_values(data: bytes) -> int:
-    """Return about the number of values in JSON text without parsing it, or some number above MAX_FIELDS if there are more."""
-    parts = data.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"', 4 * MAX_FIELDS + 1)
-    if len(parts) > 4 * MAX_FIELDS + 1:  # a field has at most two strings
-        return MAX_FIELDS + 1
+    """Return about the number of values in JSON text without parsing it. Counting ends somewhere above MAX_JSON_FIELDS."""
+    max_quotes = 4 * MAX_JSON_FIELDS  # a field has at most two strings
+    parts = data.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"', max_quotes + 1)
+    if len(parts) > max_quotes + 1:
+        return MAX_JSON_FIELDS + 1
     outside_strings = b"".join(parts[::2])
     return sum(map(outside_strings.count, (b",", b"{", b"[")))
 
 
-def _too_many_fields() -> ProtocolError:
-    return ProtocolError("too_large", f"a message can have at most {MAX_FIELDS} fields and list elements")
+def _too_many_fields(limit: int) -> ProtocolError:
+    return ProtocolError("too_large", f"a message can have at most {limit} fields and list elements")

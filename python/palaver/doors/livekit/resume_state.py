@@ -69,5 +69,5 @@ def split_resume_state(token: str) -> tuple[str, ResumeState | None]:
     try:
         packed = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
         return token, msgspec.msgpack.decode(packed, type=ResumeState)
-    except (ValueError, msgspec.DecodeError):
+    except (ValueError, msgspec.DecodeError, RecursionError):
         return token, None

@@ -136,5 +136,5 @@ def _log_call(request: AdmittedRequest, method: str, result: str) -> None:
 
 def _error_response(code: str, message: str) -> web.Response:
     # SDKs read the error only if the Content-Type has no parameters.
-    body = msgspec.json.encode({"code": code, "msg": message.encode(errors="replace").decode()})
+    body = msgspec.json.encode({"code": code, "msg": message})
     return web.Response(body=body, status=STATUS[code], content_type=JSON)

@@ -175,6 +175,25 @@ class AuthHandler:
         self.check_bans(claims, None)
         return claims
 
+    async def verify_at_door(self, token: str, address: str, *, is_server: bool) -> Claims:
+        """Return the claims of the token in a request of another protocol, before the node reads the rest of the request.
+
+        `is_server`: the token may lack an identity. Raise ProtocolError, and list the refusal for the operator. A valid token is
+        not counted here, because a join follows.
+        """
+        verify = self.verify_server if is_server else self._verify_participant
+        try:
+            while True:
+                try:
+                    return self._counting_refusals(verify, token)
+                except KeyRefreshPending as pending:
+                    await pending.fetched
+        except ProtocolError as error:
+            claims = self.known_claims(token)
+            identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
+            self.refused_joins.record(address, error.reason, str(error), identity, room)
+            raise
+
     # --- methods ---
 
     def auth(self, message: Message, params: Auth) -> AuthResult:
@@ -291,9 +310,21 @@ class AuthHandler:
 
         Raise ProtocolError, or KeyRefreshPending if the token's key is unknown and the issuers' key sets are being fetched again.
         """
+        claims = self._counting_refusals(self._verify_participant, token, caller)
+        self.tokens.count(ACCEPTED)
+        return claims
+
+    def _verify_participant(self, token: str) -> Claims:
+        claims = self.invitations.claims_of(token) or self.verifier.verify(token)
+        self.ban_store.check_token(claims, self.wall())
+        return claims
+
+    def _counting_refusals(
+        self, verify: Callable[[str], Claims], token: str, caller: ClientConnectionState | None = None
+    ) -> Claims:
+        """Return `verify(token)`. Count and log a refusal, or raise KeyRefreshPending instead if the key may be new."""
         try:
-            claims = self.invitations.claims_of(token) or self.verifier.verify(token)
-            self.ban_store.check_token(claims, self.wall())
+            return verify(token)
         except ProtocolError as error:
             if isinstance(error, UnknownKey) and error.may_be_published and (fetched := self.refetch_keys()):
                 raise KeyRefreshPending(fetched) from None
@@ -307,8 +338,6 @@ class AuthHandler:
                 log.warning(NODES_DIFFER, extra={"reason": str(error)})
                 raise ProtocolError(error.reason, NODES_DIFFER) from None
             raise
-        self.tokens.count(ACCEPTED)
-        return claims
 
     def _log_time_error(self, error: TokenTimeError) -> None:
         """Log that a token is expired or not yet valid.

@@ -1,0 +1,30 @@
+"""The doors get a bounded share of each turn of the event loop, however many requests wait."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from palaver.doors.turn_share import SHARE_SECONDS, TurnShare
+
+
+@pytest.mark.parametrize(("tasks", "requests"), [(1, 300), (300, 1), (40, 10)])
+async def test_no_turn_begins_requests_beyond_the_share_and_all_are_served(tasks: int, requests: int) -> None:
+    handled, per_turn = 0, []
+    share = TurnShare(clock=lambda: handled * SHARE_SECONDS * 0.3)
+
+    async def client() -> None:
+        nonlocal handled
+        for _ in range(requests):
+            await share.wait()
+            handled += 1
+
+    clients = asyncio.gather(*(client() for _ in range(tasks)))
+    while not clients.done():
+        before = handled
+        await asyncio.sleep(0)
+        per_turn.append(handled - before)
+    assert handled == tasks * requests
+    assert max(per_turn) == 4
+    assert len(per_turn) < handled, "waiting costs no further turns"
