@@ -33,7 +33,12 @@ MAX_END_SECONDS = 1.0
 MAX_BYTES_PER_SESSION = 200
 """Growth of the node for each session of the last fifth, by when its caches are full."""
 SESSIONS = (PARTICIPANT, LIVEKIT, WHIP, WHEP, WORKER)
-SMALL_CACHES = ("limits.remembered_callers=5000", "rooms.grace_ms=1000", "rooms.empty_seconds=0")
+SMALL_CACHES = (
+    "limits.remembered_callers=5000",
+    "gateway.max_connections=4000",
+    "rooms.grace_ms=2000",
+    "rooms.empty_seconds=0",
+)
 """Settings with which the node's bounded caches fill up, and abandoned sessions end, early in the run."""
 
 
