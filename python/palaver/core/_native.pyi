@@ -814,7 +814,10 @@ class ClusterDriver:
 
     All methods may be called from any thread and release the interpreter lock while waiting. They raise StoppedError
     before ``start`` and after the end; only ``drain``, ``fd``, ``beat``, ``address``, ``counters``, ``leave`` and ``close`` still
-    work after the end. A forked child has no thread, so the driver has ended there. Raise ArgumentError for an invalid setting.
+    work after the end. Raise ArgumentError for an invalid setting.
+
+    A started driver belongs to its process, and a forked child keeps none of its ports or locks in use. In the child,
+    ``node_id``, ``address`` and ``advertised`` can be read, ``close`` does nothing, and all else raises StoppedError.
     """
 
     def __new__(
@@ -1063,7 +1066,8 @@ class WriteAheadLog:
     succeed without the lost data. Opening writes and syncs the log once, so ``replay`` returns only what is on disk.
 
     After a fork, the log belongs to the process that appends first. The other process gets an error at its next sync and with
-    each later call, and so does a process whose file was deleted or truncated.
+    each later call, and so does a process whose file was deleted or truncated. A child that does not write holds no lock, so the
+    parent can close the log and open it again. If another thread was inside a call at the fork, the child gets BlockingIOError.
     """
 
     def __new__(
@@ -1110,6 +1114,9 @@ class StateStore:
     The directory is created if needed (mode 0700) and locked; its files are readable by their owner only. Raise OSError if the
     disk is full or fails, or another process uses the store (BlockingIOError), ArgumentError for an empty path, and DecodeError
     if the stored incarnation is damaged.
+
+    A forked child does not inherit the lock. Its first change takes the store over if the parent has closed it or has ended, and
+    raises BlockingIOError otherwise.
     """
 
     def __new__(cls, directory: str | PathLike[str]) -> StateStore: ...

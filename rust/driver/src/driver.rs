@@ -2,14 +2,15 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::os::fd::RawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
-use mio::{Poll, Waker};
+use mio::Poll;
+use palaver_fork::ParentOnly;
 use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, Identity, Member};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
 
@@ -20,6 +21,7 @@ use crate::event_queue::{DriverEvent, EventQueue};
 use crate::reactor::{Reactor, WAKER};
 use crate::settings::{Settings, StartError};
 use crate::sockets;
+use crate::waker::Waker;
 use crate::watchdog::LoopWatchdog;
 
 /// Maximum number of pending requests for the thread. Further callers block.
@@ -30,9 +32,15 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 /// Event queue, heartbeat count and counters, shared between the node's thread and its [`Driver`].
 #[derive(Debug)]
 pub(crate) struct SharedDriverState {
-    pub(crate) events: Arc<EventQueue>,
+    pub(crate) events: Arc<ParentOnly<EventQueue>>,
     pub(crate) heartbeats: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
+}
+
+impl AsRawFd for EventQueue {
+    fn as_raw_fd(&self) -> RawFd {
+        self.fd()
+    }
 }
 
 /// Error of a request to a node that has stopped. Nothing was changed.
@@ -86,14 +94,13 @@ pub struct Driver {
     thread: Mutex<Option<JoinHandle<()>>>,
     bound: SocketAddr,
     advertised: SocketAddr,
-    process: u32,
 }
 
 impl Driver {
     /// Bind the sockets, read the saved state and start the node. If any step fails, everything is released.
     pub fn start(settings: Settings) -> Result<Self, StartError> {
         settings.check()?;
-        let events = Arc::new(EventQueue::new(settings.queue).map_err(StartError::System)?);
+        let events = Arc::new(ParentOnly::open(|| EventQueue::new(settings.queue)).map_err(StartError::System)?);
         let (disk, restored) = match &settings.state_dir {
             None => (None, RestoredState::default()),
             Some(directory) => {
@@ -117,7 +124,7 @@ impl Driver {
         };
         let seed = u64::from_le_bytes(random()?);
         let engine = Engine::new(settings.config, identity, seed, clock::moment())?;
-        let poll = Poll::new().map_err(StartError::System)?;
+        let poll = ParentOnly::open(Poll::new).map_err(StartError::System)?;
         let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
         let shared = Arc::new(SharedDriverState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
@@ -134,20 +141,17 @@ impl Driver {
         };
         let thread = std::thread::Builder::new().name("palaver-gossip".to_owned());
         let thread = thread.spawn(run).map_err(StartError::System)?;
-        let process = std::process::id();
-        Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised, process })
+        Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised })
     }
 
-    /// Return whether this process is a fork of the one that started the node. The thread then belongs to the parent.
-    fn is_forked(&self) -> bool {
-        self.process != std::process::id()
+    /// Return whether this process is a fork of the one that started the node. The thread then belongs to the parent, and
+    /// this handle must be neither used nor dropped, because other threads may have held its locks at the fork.
+    pub fn is_forked(&self) -> bool {
+        self.shared.events.is_forked()
     }
 
     /// Run a closure on the node's thread, and wait for its result.
     fn call<R: Send + 'static>(&self, job: impl FnOnce(&mut Reactor) -> R + Send + 'static) -> Result<R, NodeStopped> {
-        if self.is_forked() {
-            return Err(NodeStopped);
-        }
         let (sender, receiver) = sync_channel(1);
         let job: Job = Box::new(move |reactor| {
             let _ = sender.send(job(reactor)); // the caller waits, so this cannot fail
@@ -242,15 +246,11 @@ impl Driver {
 
     /// Return whether the thread has ended. False while another caller waits for its end in `close`.
     fn has_exited(&self) -> bool {
-        self.is_forked()
-            || self.thread.try_lock().is_ok_and(|thread| thread.as_ref().is_none_or(JoinHandle::is_finished))
+        self.thread.try_lock().is_ok_and(|thread| thread.as_ref().is_none_or(JoinHandle::is_finished))
     }
 
     /// End the node without leaving the cluster, and wait until files and sockets are closed.
     pub fn close(&self) {
-        if self.is_forked() {
-            return;
-        }
         let _ = self.call(Reactor::end); // fails if the node has already ended
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner); // a second caller waits here for the end, too
         if let Some(thread) = thread.take() {

@@ -13,6 +13,7 @@ mod reactor;
 mod settings;
 mod sockets;
 mod streams;
+mod waker;
 mod watchdog;
 
 pub use counters::DriverCounters;

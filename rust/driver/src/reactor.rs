@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token};
+use palaver_fork::ParentOnly;
 use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output};
 use palaver_gossip::{Error, Vitals};
 
@@ -37,7 +38,7 @@ pub(crate) struct Reactor {
     pub(crate) sockets: BoundSockets,
     pub(crate) seeds: JoinProgress,
     pub(crate) streams: TcpStreams,
-    poll: Poll,
+    poll: ParentOnly<Poll>,
     disk: Option<MembershipStorage>,
     shared: Arc<SharedDriverState>,
     jobs: Receiver<Job>,
@@ -55,14 +56,14 @@ impl Reactor {
     pub(crate) fn new(
         engine: Engine,
         mut sockets: BoundSockets,
-        poll: Poll,
+        poll: ParentOnly<Poll>,
         disk: Option<MembershipStorage>,
         shared: Arc<SharedDriverState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
     ) -> io::Result<Self> {
-        poll.registry().register(&mut sockets.udp, UDP, Interest::READABLE)?;
-        poll.registry().register(&mut sockets.listener, LISTENER, Interest::READABLE)?;
+        poll.registry().register(&mut *sockets.udp, UDP, Interest::READABLE)?;
+        poll.registry().register(&mut *sockets.listener, LISTENER, Interest::READABLE)?;
         Ok(Self {
             engine,
             sockets,

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use mio::net::{TcpListener, UdpSocket};
+use palaver_fork::ParentOnly;
 use socket2::SockRef;
 
 use crate::settings::StartError;
@@ -16,8 +17,8 @@ const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// UDP socket and TCP listener on the same port.
 pub(crate) struct BoundSockets {
-    pub(crate) udp: UdpSocket,
-    pub(crate) listener: TcpListener,
+    pub(crate) udp: ParentOnly<UdpSocket>,
+    pub(crate) listener: ParentOnly<TcpListener>,
     pub(crate) address: SocketAddr,
 }
 
@@ -33,9 +34,9 @@ pub(crate) fn bind(address: SocketAddr) -> Result<BoundSockets, StartError> {
 }
 
 fn bind_once(address: SocketAddr) -> io::Result<BoundSockets> {
-    let listener = TcpListener::bind(address)?;
+    let listener = ParentOnly::open(|| TcpListener::bind(address))?;
     let bound = listener.local_addr()?;
-    let udp = UdpSocket::bind(bound)?;
-    let _ = SockRef::from(&udp).set_recv_buffer_size(RECEIVE_BUFFER); // up to the system's limit
+    let udp = ParentOnly::open(|| UdpSocket::bind(bound))?;
+    let _ = SockRef::from(&*udp).set_recv_buffer_size(RECEIVE_BUFFER); // up to the system's limit
     Ok(BoundSockets { udp, listener, address: bound })
 }

@@ -12,6 +12,7 @@ use std::os::fd::OwnedFd;
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
+use palaver_fork::ParentOnly;
 
 use crate::counters::DriverCounters;
 
@@ -42,7 +43,7 @@ pub(crate) struct TcpStreams {
 
 #[derive(Debug)]
 struct InboundStream {
-    socket: TcpStream,
+    socket: ParentOnly<TcpStream>,
     from: SocketAddr,
     bytes: Vec<u8>,
     opened_at: f64,
@@ -50,7 +51,7 @@ struct InboundStream {
 
 #[derive(Debug)]
 struct OutboundStream {
-    socket: TcpStream,
+    socket: ParentOnly<TcpStream>,
     bytes: Vec<u8>,
     written: usize,
     opened_at: f64,
@@ -86,14 +87,14 @@ impl TcpStreams {
         counters: &mut DriverCounters,
     ) -> bool {
         for _ in 0..MAX_ACCEPTS {
-            match listener.accept() {
+            match accept(listener) {
                 Ok((mut socket, from)) => {
                     if self.inbound.len() >= MAX_INBOUND {
                         self.evict_inbound();
                         counters.connections_dropped += 1;
                     }
                     let token = self.token();
-                    if registry.register(&mut socket, token, Interest::READABLE).is_ok() {
+                    if registry.register(&mut *socket, token, Interest::READABLE).is_ok() {
                         self.inbound.insert(token, InboundStream { socket, from, bytes: Vec::new(), opened_at: now });
                     }
                 }
@@ -138,8 +139,8 @@ impl TcpStreams {
         bytes.extend_from_slice(&(message.len() as u32).to_le_bytes());
         bytes.extend_from_slice(message);
         let token = self.token();
-        if let Ok(mut socket) = TcpStream::connect(to)
-            && registry.register(&mut socket, token, Interest::WRITABLE).is_ok()
+        if let Ok(mut socket) = ParentOnly::open(|| TcpStream::connect(to))
+            && registry.register(&mut *socket, token, Interest::WRITABLE).is_ok()
         {
             self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, opened_at: now });
         } else {
@@ -174,8 +175,8 @@ impl TcpStreams {
             return None;
         }
         let received = if is_link {
-            let _ = registry.deregister(&mut inbound.socket); // other connections are deregistered by closing them
-            ReceivedStream::Link(std::net::TcpStream::from(inbound.socket).into())
+            let _ = registry.deregister(&mut *inbound.socket); // other connections are deregistered by closing them
+            ReceivedStream::Link(std::net::TcpStream::from(inbound.socket.into_inner()).into())
         } else {
             counters.streams_received += 1;
             inbound.bytes.drain(..LENGTH);
@@ -191,6 +192,16 @@ impl TcpStreams {
         let expired = self.outbound.extract_if(|_, outbound| now - outbound.opened_at >= OUTBOUND_TIMEOUT);
         counters.streams_failed += expired.count() as u64;
     }
+}
+
+fn accept(listener: &TcpListener) -> io::Result<(ParentOnly<TcpStream>, SocketAddr)> {
+    let mut from = None;
+    let socket = ParentOnly::open(|| {
+        let (socket, address) = listener.accept()?;
+        from = Some(address);
+        io::Result::Ok(socket)
+    })?;
+    Ok((socket, from.expect("set with the socket")))
 }
 
 impl InboundStream {

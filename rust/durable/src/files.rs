@@ -7,8 +7,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use palaver_gossip::Error;
-use rustix::fs::{FlockOperation, OFlags, fcntl_setfl, flock};
+use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::Errno;
+
+use crate::file_lock::in_use;
 
 /// Error of a file operation.
 #[derive(Debug, Clone)]
@@ -51,6 +53,11 @@ impl From<Error> for StorageError {
 }
 
 impl StorageError {
+    /// Return the error of a forked child for a file that a thread of the parent was working on.
+    pub fn locked_at_fork(path: &Path) -> Self {
+        in_use(path, "another thread was using it when this process was forked").into()
+    }
+
     /// Convert a failed file operation or an unusable file to a `FileError`. Return `Err` for an invalid argument or invalid file content.
     pub fn into_file_error(self) -> Result<FileError, Error> {
         match self {
@@ -97,20 +104,6 @@ pub(crate) fn open(path: &Path) -> Result<File, FileError> {
         }
     }
     Ok(file)
-}
-
-/// Lock a file until the returned handle is closed, at the latest by the end of the process.
-pub(crate) fn lock(path: &Path) -> Result<File, FileError> {
-    let file = open(path)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(errno @ Errno::WOULDBLOCK) => Err(FileError {
-            errno: errno.raw_os_error(),
-            reason: "the file is already open elsewhere".to_owned(),
-            path: path.to_owned(),
-        }),
-        Err(errno) => with_path(path, Err(errno.into())),
-    }
 }
 
 /// Return the content of a file, or None if it does not exist.

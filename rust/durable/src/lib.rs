@@ -1,6 +1,7 @@
 //! Persistent files of a node, without Python: the write-ahead log and the saved state, with an fsync for each change.
 #![forbid(unsafe_code)]
 
+mod file_lock;
 mod files;
 mod log;
 mod shared_log;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use palaver_gossip::{Error, LogEndState, LogWriter, replay};
 
+use crate::file_lock::{FileLock, in_use};
 use crate::files::{self, FileError, StorageError, with_path};
 
 /// Policy for syncing changes to the disk.
@@ -46,7 +47,7 @@ pub struct Log {
     is_syncing: bool,
     /// Open file, or None after `close` or after a failure that makes the content uncertain.
     file: Option<Arc<File>>,
-    lock: Option<File>,
+    lock: Option<FileLock>,
     scratch: Vec<u8>,
 }
 
@@ -68,7 +69,7 @@ impl Log {
             return Err(Error::Path.into()); // "", "..", "/"
         }
         let path = &with_path(path, std::path::absolute(path))?; // stays valid if the process changes its directory
-        let lock = files::lock(&files::with_suffix(path, "lock"))?;
+        let lock = FileLock::acquire(&files::with_suffix(path, "lock"))?;
         let mut damage = LogDamage::default();
         let (writer, bytes) = match files::read(path)? {
             None => Self::empty(salt, first_seq),
@@ -145,6 +146,20 @@ impl Log {
         self.file.as_ref().ok_or_else(|| StorageError::Broken(self.path.clone()))
     }
 
+    /// Check that the log may be changed. A forked child may continue the log unless another process has changed or reopened it.
+    fn check_writable(&mut self) -> Result<(), StorageError> {
+        self.open_file()?;
+        let (Some(file), Some(lock)) = (&self.file, self.lock.as_mut().filter(|lock| lock.is_inherited())) else {
+            return Ok(());
+        };
+        let metadata = with_path(&self.path, file.metadata())?;
+        if metadata.len() != self.length || metadata.nlink() == 0 {
+            return Err(in_use(&self.path, "another writer has changed the file since this process was forked").into());
+        }
+        lock.claim()?; // while the parent has the log open, its lock keeps others out
+        Ok(())
+    }
+
     fn empty(salt: u64, first_seq: u64) -> (LogWriter, Vec<u8>) {
         let writer = LogWriter::new(salt, first_seq);
         (writer, writer.head().to_vec())
@@ -152,7 +167,7 @@ impl Log {
 
     /// Append all changes with one write. Return the sequence number of the last change in the log, even if `changes` is empty.
     pub fn append<C: AsRef<[u8]>>(&mut self, changes: &[C], kind: u8) -> Result<u64, StorageError> {
-        self.open_file()?;
+        self.check_writable()?;
         let mut writer = self.writer;
         let framed = self.frame(&mut writer, changes, kind);
         let result = framed.and_then(|()| self.write(writer));
@@ -258,7 +273,7 @@ impl Log {
 
     /// Replace the log with an empty one, durably. Call this after saving a snapshot that includes all logged changes.
     pub fn reset(&mut self, salt: u64) -> Result<(), StorageError> {
-        self.open_file()?;
+        self.check_writable()?;
         let (writer, bytes) = Self::empty(salt, self.writer.next_seq());
         let fresh = files::prepare(&self.path, &bytes)?; // until here, the log is unchanged
         // From here on, the old file may have no name, so nothing may be appended to it after a failure.

@@ -1,9 +1,12 @@
 //! Thread-safe log that is synced within its interval even if no further change follows.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
+
+use palaver_fork::ForkAwareMutex;
 
 use crate::files::StorageError;
 use crate::log::Log;
@@ -16,7 +19,8 @@ pub struct SharedLog {
 
 #[derive(Debug)]
 struct SyncedLogState {
-    state: Mutex<LogState>,
+    path: PathBuf,
+    state: ForkAwareMutex<LogState>,
     /// Held during a sync, and acquired before `state`. With two simultaneous syncs, one could miss the other's error.
     sync_lock: Mutex<()>,
     /// Id of the process that created this state. A forked child skips `sync_lock`, because the thread that held it may not exist there.
@@ -35,14 +39,13 @@ struct LogState {
 }
 
 impl SyncedLogState {
-    fn lock(&self) -> MutexGuard<'_, LogState> {
-        // A panic has already been reported to its caller, and the log counts only what has been written.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> Result<MutexGuard<'_, LogState>, StorageError> {
+        self.state.lock().map_err(|_| StorageError::locked_at_fork(&self.path))
     }
 
     /// Sync pending changes until the log is dropped. After a failure, the next append returns an error. Others can append during a sync.
-    fn run_sync_thread(&self) {
-        let mut state = self.lock();
+    fn run_sync_thread(&self) -> Result<(), StorageError> {
+        let mut state = self.lock()?;
         while !state.is_closing {
             let Some(due) = state.log.sync_due() else {
                 state.is_idle = true;
@@ -55,17 +58,18 @@ impl SyncedLogState {
             } else {
                 drop(state);
                 let _ = self.sync(); // the log records the error
-                state = self.lock();
+                state = self.lock()?;
             }
         }
+        Ok(())
     }
 
     /// Sync the log to disk. The log's lock is released during the fsync, so that others can append.
     fn sync(&self) -> Result<(), StorageError> {
         let _guard = self.lock_sync();
-        let Some(pending) = self.lock().log.pending_sync()? else { return Ok(()) };
+        let Some(pending) = self.lock()?.log.pending_sync()? else { return Ok(()) };
         let result = pending.file.sync_data();
-        self.lock().log.finish_sync(&pending, result)
+        self.lock()?.log.finish_sync(&pending, result)
     }
 
     fn lock_sync(&self) -> Option<MutexGuard<'_, ()>> {
@@ -77,14 +81,15 @@ impl SyncedLogState {
 impl SharedLog {
     /// Share a log between threads.
     pub fn new(log: Log) -> Self {
-        let state = Mutex::new(LogState { log, has_thread: false, is_idle: false, is_closing: false });
+        let path = log.path().to_owned();
+        let state = ForkAwareMutex::new(LogState { log, has_thread: false, is_idle: false, is_closing: false });
         let (sync_lock, process, wake_up) = (Mutex::new(()), std::process::id(), Condvar::new());
-        Self { shared: Arc::new(SyncedLogState { state, sync_lock, process, wake_up }) }
+        Self { shared: Arc::new(SyncedLogState { path, state, sync_lock, process, wake_up }) }
     }
 
     /// Run `action` with exclusive access to the log.
-    pub fn with<R>(&self, action: impl FnOnce(&mut Log) -> R) -> R {
-        let mut state = self.shared.lock();
+    pub fn with<R>(&self, action: impl FnOnce(&mut Log) -> Result<R, StorageError>) -> Result<R, StorageError> {
+        let mut state = self.shared.lock()?;
         let result = action(&mut state.log);
         if state.log.sync_due().is_some() {
             if !state.has_thread {
@@ -104,7 +109,7 @@ impl SharedLog {
     /// Close the log like [`Log::close`], after a running sync.
     pub fn close(&self) -> Result<(), StorageError> {
         let _guard = self.shared.lock_sync();
-        self.shared.lock().log.close()
+        self.shared.lock().map_or(Ok(()), |mut state| state.log.close()) // if locked at a fork, the log is the parent's
     }
 
     fn spawn(&self) -> io::Result<()> {
@@ -116,7 +121,7 @@ impl SharedLog {
 
 impl Drop for SharedLog {
     fn drop(&mut self) {
-        let mut state = self.shared.lock();
+        let Ok(mut state) = self.shared.lock() else { return };
         state.is_closing = true;
         let _ = state.log.close(); // no one is left to report an error to
         self.shared.wake_up.notify_one();
@@ -160,7 +165,7 @@ mod tests {
             log.with(|log| log.append(&[b"one"], 0)).unwrap();
             log.with(|log| log.append(&[b"the last of the burst"], 0)).unwrap();
             let give_up = Instant::now() + Duration::from_secs(60);
-            while !log.with(|log| log.is_synced()) {
+            while !log.with(|log| Ok(log.is_synced())).unwrap() {
                 assert!(Instant::now() < give_up, "burst {burst} was never synced");
                 thread::sleep(Duration::from_millis(1));
             }
@@ -172,9 +177,9 @@ mod tests {
         let scratch = Scratch::new("dropped");
         let log = scratch.log(Duration::from_secs(3_600));
         log.with(|log| log.append(&[b"one"], 0)).unwrap();
-        assert!(!log.with(|log| log.is_synced()));
+        assert!(!log.with(|log| Ok(log.is_synced())).unwrap());
         drop(log);
         let again = scratch.log(Duration::from_secs(3_600));
-        assert_eq!(again.with(|log| log.next_seq()), 2);
+        assert_eq!(again.with(|log| Ok(log.next_seq())).unwrap(), 2);
     }
 }

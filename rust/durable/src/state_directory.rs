@@ -1,11 +1,11 @@
 //! State directory of a node, with the membership snapshot and the highest reserved incarnation number.
 
-use std::fs::File;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use palaver_gossip::{Error, SavedState, ceiling_for, decode_ceiling, encode_ceiling};
 
+use crate::file_lock::{FileLock, in_use};
 use crate::files::{self, StorageError, with_path};
 
 /// Directory with the saved state, locked for this process.
@@ -13,7 +13,7 @@ use crate::files::{self, StorageError, with_path};
 pub struct StateDirectory {
     directory: PathBuf,
     ceiling: Option<u64>,
-    lock: Option<File>,
+    lock: Option<FileLock>,
 }
 
 impl StateDirectory {
@@ -24,10 +24,25 @@ impl StateDirectory {
         }
         let directory = with_path(&directory, std::path::absolute(&directory))?; // stays valid after a chdir
         with_path(&directory, std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory))?;
-        let lock = files::lock(&directory.join("lock"))?;
+        let lock = FileLock::acquire(&directory.join("lock"))?;
         let mut store = Self { directory, ceiling: None, lock: Some(lock) };
-        store.ceiling = files::read(&store.path("incarnation"))?.map(|file| decode_ceiling(&file)).transpose()?;
+        store.read_ceiling()?;
         Ok(store)
+    }
+
+    fn read_ceiling(&mut self) -> Result<(), StorageError> {
+        self.ceiling = files::read(&self.path("incarnation"))?.map(|file| decode_ceiling(&file)).transpose()?;
+        Ok(())
+    }
+
+    /// Take over the directory if this process has inherited it by a fork. Fails until the parent has closed the directory or ended.
+    /// Callers that may be forked call this before each change.
+    pub fn claim(&mut self) -> Result<(), StorageError> {
+        let Some(lock) = self.lock.as_mut().filter(|lock| lock.is_inherited()) else { return Ok(()) };
+        if !lock.claim()? {
+            return Err(in_use(&self.directory, "this process was forked, and another one still has it open").into());
+        }
+        self.read_ceiling().inspect_err(|_| self.close()) // the parent may have reserved more since the fork
     }
 
     fn check_open(&self) -> Result<(), StorageError> {

@@ -129,6 +129,28 @@ print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
     assert said == ["7"]
 
 
+def test_a_process_forked_off_during_an_append_gets_an_error_instead_of_hanging(run: Run) -> None:
+    said = run("""
+import os, signal
+log = WriteAheadLog(here / "log", policy="always")
+fails("busy")
+append = threading.Thread(target=log.append, args=[b"one"])
+append.start()
+while not (disk / "syncing").exists():
+    time.sleep(0.001)
+if os.fork() == 0:
+    signal.alarm(20)
+    print(tried(log.append, b"two"), tried(log.sync), tried(log.replay), tried(log.close), flush=True)
+    del log
+    os._exit(0)
+os.wait()
+works("busy")
+append.join()
+print(changes(log))
+""")
+    assert said == ["11 11 11 acknowledged", "['one']"]  # EWOULDBLOCK
+
+
 @pytest.mark.parametrize(
     ("call", "attempt", "file"),
     [("write", 'log.append(b"half of this is written")', "log"), ("fsync", "log.reset()", "log.new")],

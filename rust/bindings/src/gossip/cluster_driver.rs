@@ -1,9 +1,10 @@
 //! Python class that starts and controls a cluster node on a native thread.
 
 use std::os::fd::RawFd;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use palaver_driver::{Driver, NodeStopped, Settings};
+use palaver_fork::ForkAwareMutex;
 use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
 use palaver_gossip::{ClusterTag, Vitals};
 use pyo3::prelude::*;
@@ -25,13 +26,23 @@ use crate::names::{IdArgument, id_text};
 pub(crate) struct ClusterDriver {
     settings: Settings,
     /// Handle of the node's thread, set once by `start`. The lock is never held while waiting.
-    driver: Mutex<Option<Arc<Driver>>>,
+    driver: ForkAwareMutex<Option<Arc<Driver>>>,
 }
 
 impl ClusterDriver {
+    fn lock(&self) -> PyResult<MutexGuard<'_, Option<Arc<Driver>>>> {
+        self.driver.lock().map_err(|_| forked())
+    }
+
+    /// Return the driver, even in a forked child, where only its addresses may be read.
+    fn started(&self) -> PyResult<Arc<Driver>> {
+        self.lock()?.clone().ok_or_else(|| StoppedError::new_err("the node has not been started; nothing was changed"))
+    }
+
+    /// Return the driver. Raise StoppedError before the start and in a forked child.
     fn handle(&self) -> PyResult<Arc<Driver>> {
-        let driver = self.driver.lock().unwrap_or_else(PoisonError::into_inner);
-        driver.clone().ok_or_else(|| StoppedError::new_err("the node has not been started; nothing was changed"))
+        let driver = self.started()?;
+        if driver.is_forked() { Err(forked()) } else { Ok(driver) }
     }
 
     /// Send a request to the driver's thread, with the GIL released.
@@ -101,7 +112,7 @@ impl ClusterDriver {
             leave_after: leave_after.map_or(f64::INFINITY, |given| given.0),
         };
         settings.check()?;
-        Ok(Self { settings, driver: Mutex::new(None) })
+        Ok(Self { settings, driver: ForkAwareMutex::new(None) })
     }
 
     #[pyo3(signature = (bind, *, advertise = None, seeds = ListArgument(Vec::new())), text_signature = "($self, bind, *, advertise=None, seeds=())")]
@@ -119,7 +130,10 @@ impl ClusterDriver {
             ..self.settings.clone()
         };
         py.detach(|| {
-            let mut driver = self.driver.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut driver = self.lock()?;
+            if driver.as_deref().is_some_and(Driver::is_forked) {
+                return Err(forked().into());
+            }
             if driver.is_some() {
                 let message = "the node has been started before; nothing was changed";
                 return Err(ArgumentError::new_err(message).into());
@@ -136,12 +150,12 @@ impl ClusterDriver {
 
     #[getter]
     fn address(&self) -> CoreResult<String> {
-        Ok(self.handle()?.bound().to_string())
+        Ok(self.started()?.bound().to_string())
     }
 
     #[getter]
     fn advertised(&self) -> CoreResult<String> {
-        Ok(self.handle()?.advertised().to_string())
+        Ok(self.started()?.advertised().to_string())
     }
 
     #[getter]
@@ -287,7 +301,7 @@ impl ClusterDriver {
 
     fn __repr__(&self) -> String {
         let id = self.settings.keys.node_id().to_string();
-        match self.handle() {
+        match self.started() {
             Ok(driver) => format!("ClusterDriver({id:?}, address={:?})", driver.bound().to_string()),
             Err(_) => format!("ClusterDriver({id:?}, not started)"),
         }
@@ -296,12 +310,21 @@ impl ClusterDriver {
 
 impl Drop for ClusterDriver {
     fn drop(&mut self) {
-        let driver = self.driver.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        // Dropping the driver waits for its thread and the disk, which must not block other Python threads.
-        if let Some(driver) = driver {
+        let Some(driver) = self.driver.lock().ok().and_then(|mut driver| driver.take()) else { return };
+        if driver.is_forked() {
+            std::mem::forget(driver);
+        } else {
+            // Dropping the driver waits for its thread and the disk, which must not block other Python threads.
             Python::attach(|py| py.detach(|| drop(driver)));
         }
     }
+}
+
+fn forked() -> PyErr {
+    StoppedError::new_err(
+        "the node was started before a fork and belongs to the parent process: create another ClusterDriver in the child; \
+         nothing was changed",
+    )
 }
 
 pub(crate) fn engine_counters<'py>(py: Python<'py>, counters: &Counters) -> PyResult<Bound<'py, PyDict>> {

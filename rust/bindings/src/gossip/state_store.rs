@@ -1,6 +1,9 @@
 //! Python classes for saving and loading a node's membership snapshot and incarnation number.
 
-use palaver_durable::StateDirectory;
+use std::sync::MutexGuard;
+
+use palaver_durable::{StateDirectory, StorageError};
+use palaver_fork::ForkAwareMutex;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
 use pyo3::prelude::*;
@@ -10,15 +13,28 @@ use crate::convert::{IncarnationArgument, NumberArgument, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
-use crate::lock::GilAwareMutex;
 
 /// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct StateStore {
-    store: GilAwareMutex<StateDirectory>,
+    store: ForkAwareMutex<StateDirectory>,
     /// Path as given by the caller.
     #[pyo3(get)]
     directory: String,
+}
+
+impl StateStore {
+    /// Lock the store. The caller must have released the GIL.
+    fn lock(&self) -> Result<MutexGuard<'_, StateDirectory>, StorageError> {
+        self.store.lock().map_err(|_| StorageError::locked_at_fork(self.directory.as_ref()))
+    }
+
+    /// Lock the store for a change, which a forked child may make only after its parent has closed the store.
+    fn lock_for_writing(&self) -> Result<MutexGuard<'_, StateDirectory>, StorageError> {
+        let mut store = self.lock()?;
+        store.claim()?;
+        Ok(store)
+    }
 }
 
 #[pymethods]
@@ -27,7 +43,7 @@ impl StateStore {
     fn new(py: Python<'_>, directory: PathArgument) -> CoreResult<Self> {
         let given = directory.0.display().to_string();
         let store = py.detach(|| StateDirectory::open(directory.0))?;
-        Ok(Self { store: GilAwareMutex::new(store), directory: given })
+        Ok(Self { store: ForkAwareMutex::new(store), directory: given })
     }
 
     #[pyo3(signature = (table, *, seq = 0))]
@@ -38,13 +54,14 @@ impl StateStore {
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
         Ok(py.detach(|| {
+            drop(self.lock_for_writing()?); // first, because a forked child may never get the table's lock
             let snapshot = table.0.lock_detached().snapshot_bytes();
-            self.store.lock_detached().save(&SavedState { snapshot, seq })
+            self.lock_for_writing()?.save(&SavedState { snapshot, seq })
         })?)
     }
 
     fn load_state(&self, py: Python<'_>) -> CoreResult<Option<State>> {
-        let loaded = py.detach(|| self.store.lock_detached().load())?;
+        let loaded = py.detach(|| self.lock()?.load())?;
         Ok(loaded.map(|(SavedState { snapshot, seq }, is_previous)| State { snapshot, seq, is_previous }))
     }
 
@@ -52,18 +69,18 @@ impl StateStore {
     fn first_incarnation(&self, py: Python<'_>, unix_time: Option<NumberArgument>) -> CoreResult<u64> {
         let seconds = wall_clock(unix_time)? as u64; // the conversion saturates
         Ok(py.detach(|| {
-            let mut store = self.store.lock_detached();
+            let mut store = self.lock_for_writing()?;
             let first = gossip::first_incarnation(store.ceiling(), seconds)?;
             store.ensure_reserved(first).map(|()| first)
         })?)
     }
 
     fn cover_incarnation(&self, py: Python<'_>, incarnation: IncarnationArgument) -> CoreResult<()> {
-        Ok(py.detach(|| self.store.lock_detached().ensure_reserved(incarnation.0))?)
+        Ok(py.detach(|| self.lock_for_writing()?.ensure_reserved(incarnation.0))?)
     }
 
     fn close(&self, py: Python<'_>) {
-        self.store.lock(py).close();
+        let _ = py.detach(|| self.lock().map(|mut store| store.close())); // a child that cannot lock it holds nothing
     }
 
     fn __enter__<'py>(slf: Bound<'py, Self>) -> Bound<'py, Self> {

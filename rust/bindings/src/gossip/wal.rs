@@ -55,13 +55,13 @@ impl WriteAheadLog {
     }
 
     #[getter]
-    fn next_seq(&self, py: Python<'_>) -> u64 {
-        py.detach(|| self.log.with(|log| log.next_seq()))
+    fn next_seq(&self, py: Python<'_>) -> CoreResult<u64> {
+        Ok(py.detach(|| self.log.with(|log| Ok(log.next_seq())))?)
     }
 
     #[getter]
-    fn is_synced(&self, py: Python<'_>) -> bool {
-        py.detach(|| self.log.with(|log| log.is_synced()))
+    fn is_synced(&self, py: Python<'_>) -> CoreResult<bool> {
+        Ok(py.detach(|| self.log.with(|log| Ok(log.is_synced())))?)
     }
 
     #[pyo3(signature = (change, *, kind = 0))]
@@ -113,6 +113,7 @@ impl WriteAheadLog {
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
-        format!("WriteAheadLog({:?}, next_seq={})", self.path, self.next_seq(py))
+        let next_seq = self.next_seq(py).map(|seq| format!(", next_seq={seq}")).unwrap_or_default();
+        format!("WriteAheadLog({:?}{next_seq})", self.path)
     }
 }
