@@ -149,25 +149,48 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Headline
             skipped[f"{what} ÷ {baseline}"] = missing.get(row.rival, NOTHING_ARRIVED)
 
 
+class CoreBenchmark(NamedTuple):
+    """Headline figure that two benchmarks of `benches/test_core.py` measure."""
+
+    what: str
+    baseline: str
+    our_test: str
+    """Name of Palaver's benchmark, without `test_`."""
+    baseline_test: str
+    operations: int = 1
+    """Number of operations in one call of either benchmark."""
+
+
+CORE_BENCHMARKS: Final = (
+    CoreBenchmark("merge of gossip state, each of 10,000 members", "dict in Python",
+                  "palaver_merges_bytes", "naive_table_merges_a_dict", 10_000),
+    CoreBenchmark("deduplication of a new message, 65,536 remembered", "dict and deque in Python",
+                  "track_new_ids[palaver]", "track_new_ids[naive]", 1_000),
+    CoreBenchmark("selection of 3 gossip targets among 1,000", "random.sample of Python",
+                  "select_targets[palaver]", "select_targets[naive]", 1_000),
+    CoreBenchmark("Ed25519 verification of 100 bytes, unknown key", "OpenSSL through cryptography",
+                  "palaver_verifies_one", "cryptography_verifies_one"),
+    CoreBenchmark("signature check of a new token", "standard library of Python",
+                  "palaver_checks_a_token", "naive_python_checks_a_token"),
+)  # fmt: skip
+
+
 def measure_core(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
-    """Compare benchmarks of `benches/test_core.py` with those of plain Python beside them."""
-    figures = (
-        ("palaver_merges_bytes", "naive_table_merges_a_dict", 10_000),
-        ("palaver_checks_a_token", "naive_python_checks_a_token", 1),
-    )
+    """Compare benchmarks of `benches/test_core.py` with their baselines in the same file."""
     options = [
         # Processor time: on a busy machine the time on the clock is mostly that of others.
         *("--benchmark-timer=time.process_time", "--benchmark-min-rounds=1"),
         *(f"--benchmark-max-time={amount.python_seconds}", "-k"),
-        " or ".join(name for ours, naive, _ in figures for name in (ours, naive)),
+        f"({' or '.join(f'{row.our_test} or {row.baseline_test}' for row in CORE_BENCHMARKS)}) and not trusted",
     ]
-    pairs: tuple[list[CostPair], list[CostPair]] = ([], [])
+    pairs: dict[CoreBenchmark, list[CostPair]] = {row: [] for row in CORE_BENCHMARKS}
     for _ in rounds(amount.python_runs):
         found = {name.removeprefix("py/test_"): nanoseconds for name, nanoseconds in measure_python(*options)}
-        for (ours, naive, share), measured in zip(figures, pairs, strict=True):
-            measured.append(CostPair(found[ours] / share / 1e3, found[naive] / share / 1e3))
-    yield HeadlineFigure("merge of gossip state, each of 10,000 members", "dict in Python", pairs[0])
-    yield HeadlineFigure("signature check of a new token", "standard library of Python", pairs[1])
+        for row, measured in pairs.items():
+            ours, baseline = (found[test] / row.operations / 1e3 for test in (row.our_test, row.baseline_test))
+            measured.append(CostPair(ours, baseline))
+    for row, measured in pairs.items():
+        yield HeadlineFigure(row.what, row.baseline, measured)
 
 
 def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:

@@ -2,6 +2,7 @@
 
 import hmac
 import json
+import random
 import time
 from base64 import urlsafe_b64decode
 from collections import deque
@@ -11,7 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from palaver.core import GossipStrategy, KeyManager, MembershipTable, MessageCache, Node, NodeMetadata, WriteAheadLog
+from palaver.core import (
+    FanoutStrategy,
+    GossipStrategy,
+    KeyManager,
+    MembershipTable,
+    MessageCache,
+    Node,
+    NodeMetadata,
+    WriteAheadLog,
+)
 from palaver.core.types import Members
 from palaver.settings import AuthSettings
 from palaver.signaling.tokens import CACHED_TOKENS, TokenVerifier, mint
@@ -119,6 +129,28 @@ def test_look_up(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None
             cache.is_duplicate(msg_id)
 
     benchmark(look_up)
+
+
+@pytest.mark.benchmark(group="1,000 new ids tracked singly")
+@pytest.mark.parametrize("kind", [NaiveCache, MessageCache], ids=["naive", "palaver"])
+def test_track_new_ids(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None:
+    """Track ids in a full cache. They repeat only after both caches have forgotten them."""
+    cache, _ = caches(kind(65_536))
+    batches = cycle([[f"{batch:08}{n:08}".encode() for n in range(1000)] for batch in range(200)])
+    assert benchmark(lambda: sum(map(cache.track, next(batches)))) == 1000
+
+
+@pytest.mark.benchmark(group="1,000 selections of 3 targets among 1,000")
+@pytest.mark.parametrize("kind", ["naive", "palaver"])
+def test_select_targets(benchmark, kind: str) -> None:
+    select = FanoutStrategy(seed=1).select_targets if kind == "palaver" else random.Random(1).sample
+    peers = [f"n{n}" for n in range(1000)]
+
+    def select_often() -> None:
+        for _ in range(1000):
+            select(peers, 3)
+
+    benchmark(select_often)
 
 
 @pytest.mark.benchmark(group="1,000 new ids tracked at once")

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "benches" / "program.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)
-FIGURES = ("relay", "relay", "join", "fan-out", "merge", "signature", "media")
+FIGURES = ("relay", "relay", "join", "fan-out", "merge", "deduplication", "selection", "Ed25519", "signature", "media")
 
 
 def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) -> None:
