@@ -19,6 +19,7 @@ use crate::counters::DriverCounters;
 use crate::disk::{MembershipStorage, RestoredState};
 use crate::event_queue::{DriverEvent, EventQueue};
 use crate::reactor::{Reactor, WAKER};
+use crate::seeds::{Seed, SeedList};
 use crate::settings::{Settings, StartError};
 use crate::sockets;
 use crate::waker::Waker;
@@ -90,7 +91,7 @@ pub struct Reachability {
 pub struct Driver {
     shared: Arc<SharedDriverState>,
     jobs: SyncSender<Job>,
-    waker: Waker,
+    waker: Arc<Waker>,
     thread: Mutex<Option<JoinHandle<()>>>,
     bound: SocketAddr,
     advertised: SocketAddr,
@@ -125,11 +126,12 @@ impl Driver {
         let seed = u64::from_le_bytes(random()?);
         let engine = Engine::new(settings.config, identity, seed, clock::moment())?;
         let poll = ParentOnly::open(Poll::new).map_err(StartError::System)?;
-        let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
+        let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(StartError::System)?);
+        let seed_list = SeedList::new(settings.resolver, Arc::clone(&waker), bound, advertised);
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
         let shared = Arc::new(SharedDriverState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
-        let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog)
+        let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog, seed_list)
             .map_err(StartError::System)?;
         let (events, seeds) = (Arc::clone(&shared.events), settings.seeds);
         let run = move || {
@@ -197,8 +199,8 @@ impl Driver {
         self.call(|reactor| reactor.command(command))
     }
 
-    /// Replace the seed addresses, and join the cluster through the new ones.
-    pub fn join(&self, seeds: Vec<SocketAddr>) -> Result<(), NodeStopped> {
+    /// Replace the seeds, and join the cluster through the new ones.
+    pub fn join(&self, seeds: Vec<Seed>) -> Result<(), NodeStopped> {
         self.call(|reactor| reactor.join(seeds))
     }
 

@@ -1,7 +1,6 @@
 //! Event loop of the node's thread. It passes input and timers to the engine, and carries out the engine's output.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, PoisonError};
@@ -17,6 +16,7 @@ use crate::counters::DriverCounters;
 use crate::disk::MembershipStorage;
 use crate::driver::{Job, JoinProgress, SharedDriverState};
 use crate::event_queue::{DriverEvent, LinkSocket};
+use crate::seeds::{Seed, SeedList, UNRESOLVED};
 use crate::sockets::BoundSockets;
 use crate::streams::{ReceivedStream, TcpStreams};
 use crate::watchdog::{CHECK_INTERVAL, LoopWatchdog, WatchdogEvent};
@@ -38,6 +38,7 @@ pub(crate) struct Reactor {
     pub(crate) sockets: BoundSockets,
     pub(crate) seeds: JoinProgress,
     pub(crate) streams: TcpStreams,
+    seed_list: SeedList,
     poll: ParentOnly<Poll>,
     disk: Option<MembershipStorage>,
     shared: Arc<SharedDriverState>,
@@ -53,6 +54,7 @@ pub(crate) struct Reactor {
 }
 
 impl Reactor {
+    #[expect(clippy::too_many_arguments, reason = "the parts that the thread owns, each once")]
     pub(crate) fn new(
         engine: Engine,
         mut sockets: BoundSockets,
@@ -61,6 +63,7 @@ impl Reactor {
         shared: Arc<SharedDriverState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
+        seed_list: SeedList,
     ) -> io::Result<Self> {
         poll.registry().register(&mut *sockets.udp, UDP, Interest::READABLE)?;
         poll.registry().register(&mut *sockets.listener, LISTENER, Interest::READABLE)?;
@@ -68,6 +71,7 @@ impl Reactor {
             engine,
             sockets,
             seeds: JoinProgress::None,
+            seed_list,
             poll,
             streams: TcpStreams::new(FIRST_STREAM),
             disk,
@@ -84,7 +88,7 @@ impl Reactor {
     }
 
     /// Restore `records`, join through `seeds`, and run the event loop until the node stops. The last event gives the reason.
-    pub(crate) fn run(mut self, records: Vec<u8>, seeds: Vec<SocketAddr>) {
+    pub(crate) fn run(mut self, records: Vec<u8>, seeds: Vec<Seed>) {
         // The saved records may be of another version or another cluster. Other members have the current ones.
         if !records.is_empty()
             && let Err(error) = self.command(Command::Restore(records))
@@ -135,6 +139,7 @@ impl Reactor {
                 let registry = self.poll.registry();
                 has_connections = self.streams.accept(&self.sockets.listener, registry, now, &mut self.counters);
             }
+            self.refresh_seeds(now);
             self.check_watchdog(now);
             if now - self.last_tick >= TICK {
                 self.tick(now);
@@ -214,7 +219,7 @@ impl Reactor {
             output.clear();
             return;
         }
-        for transmission in output.datagrams.drain(..) {
+        for transmission in output.datagrams.drain(..).filter(|transmission| transmission.to != UNRESOLVED) {
             if self.sockets.udp.send_to(&transmission.bytes, transmission.to).is_err() {
                 self.counters.unsent += 1;
             }
@@ -232,6 +237,9 @@ impl Reactor {
                     self.ended = Some((acknowledged, reason.to_owned()));
                     continue;
                 }
+                // New addresses of a seed name make the engine join again, which is no news for the application.
+                Event::Joined | Event::Alone if self.seeds == JoinProgress::Joined => continue,
+                Event::Alone if self.seeds == JoinProgress::Silent => continue,
                 Event::Joined => self.seeds = JoinProgress::Joined,
                 Event::Alone if self.seeds == JoinProgress::Asking => self.seeds = JoinProgress::Silent,
                 _ => {}
@@ -240,9 +248,18 @@ impl Reactor {
         }
     }
 
-    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) {
+    pub(crate) fn join(&mut self, seeds: Vec<Seed>) {
         self.seeds = if seeds.is_empty() { JoinProgress::None } else { JoinProgress::Asking };
-        let _ = self.command(Command::Join(seeds)); // cannot fail
+        self.seed_list.replace(seeds);
+        let _ = self.command(Command::Join(self.seed_list.addresses(false))); // cannot fail
+    }
+
+    /// Resolve the host names among the seeds when that is due, and pass changed addresses to the engine.
+    fn refresh_seeds(&mut self, now: f64) {
+        let has_joined = self.seeds == JoinProgress::Joined;
+        if self.seed_list.poll(now, has_joined) {
+            let _ = self.command(Command::Join(self.seed_list.addresses(has_joined))); // cannot fail
+        }
     }
 
     /// Set the load that this node reports. The node also reports that it is draining while the application's event loop is blocked.

@@ -9,6 +9,8 @@ use palaver_durable::StorageError;
 use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 use palaver_gossip::{AdmissionTicket, Error, KeyManager, NodeMetadata};
 
+use crate::seeds::{Resolver, Seed};
+
 /// Identity, addresses and behaviour of a node.
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -28,8 +30,10 @@ pub struct Settings {
     pub bind: SocketAddr,
     /// Address for other nodes, if it differs from `bind`.
     pub advertise: Option<SocketAddr>,
-    /// Addresses of members to join through.
-    pub seeds: Vec<SocketAddr>,
+    /// Members to join through.
+    pub seeds: Vec<Seed>,
+    /// Resolver for the host names among the seeds.
+    pub resolver: Resolver,
     /// Maximum number of queued broadcasts for the application.
     pub queue: usize,
     /// Time in seconds without a heartbeat of the application after which the node reports that it is draining.

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use palaver_driver::Seed;
 use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 use palaver_gossip::{AdmissionTicket, Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
@@ -57,6 +58,27 @@ impl<'py> FromPyObject<'_, 'py> for Address {
 
 pub(crate) fn addresses(given: ListArgument<Address>) -> Vec<SocketAddr> {
     given.0.into_iter().map(|Address(address)| address).collect()
+}
+
+/// Seed argument, which may be a host name with a port.
+pub(crate) struct SeedArgument(Seed);
+
+impl<'py> FromPyObject<'_, 'py> for SeedArgument {
+    type Error = CoreException;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
+        let text = text(object)?;
+        let seed = text.parse().map_err(|_| {
+            ArgumentError::new_err(format!(
+                "a seed must be HOST:PORT, IP:PORT or [IPv6]:PORT, not {text:?}; nothing was changed"
+            ))
+        })?;
+        Ok(Self(seed))
+    }
+}
+
+pub(crate) fn seed_list(given: ListArgument<SeedArgument>) -> Vec<Seed> {
+    given.0.into_iter().map(|SeedArgument(seed)| seed).collect()
 }
 
 /// Apply a Python dict of engine settings to `config`, and validate the result.

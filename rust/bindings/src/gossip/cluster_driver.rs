@@ -3,7 +3,7 @@
 use std::os::fd::RawFd;
 use std::sync::{Arc, MutexGuard};
 
-use palaver_driver::{Driver, NodeStopped, Settings};
+use palaver_driver::{Driver, NodeStopped, Resolver, Settings};
 use palaver_fork::ForkAwareMutex;
 use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
 use palaver_gossip::{ClusterTag, Vitals};
@@ -13,7 +13,9 @@ use pyo3::types::{PyDict, PyString};
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, PathArgument, boolean};
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
-use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
+use crate::gossip::cluster_arguments::{
+    Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, seed_list,
+};
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
@@ -107,6 +109,7 @@ impl ClusterDriver {
             bind: loopback,
             advertise: None,
             seeds: Vec::new(),
+            resolver: Resolver::default(),
             queue,
             blocked_after: blocked_after.0,
             leave_after: leave_after.map_or(f64::INFINITY, |given| given.0),
@@ -121,12 +124,12 @@ impl ClusterDriver {
         py: Python<'_>,
         bind: Address,
         advertise: Option<Address>,
-        seeds: ListArgument<Address>,
+        seeds: ListArgument<SeedArgument>,
     ) -> CoreResult<()> {
         let settings = Settings {
             bind: bind.0,
             advertise: advertise.map(|given| given.0),
-            seeds: addresses(seeds),
+            seeds: seed_list(seeds),
             ..self.settings.clone()
         };
         py.detach(|| {
@@ -236,8 +239,8 @@ impl ClusterDriver {
         self.command(py, Command::SetMetadata { name: name.0.to_owned(), metadata: metadata.0.clone() })
     }
 
-    fn join(&self, py: Python<'_>, seeds: ListArgument<Address>) -> CoreResult<()> {
-        self.call(py, |driver| driver.join(addresses(seeds)))
+    fn join(&self, py: Python<'_>, seeds: ListArgument<SeedArgument>) -> CoreResult<()> {
+        self.call(py, |driver| driver.join(seed_list(seeds)))
     }
 
     #[pyo3(signature = (payload, *, urgent = false))]
