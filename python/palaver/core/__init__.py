@@ -15,6 +15,7 @@ except ModuleNotFoundError as error:
         name=error.name,
     ) from None
 
+from palaver.core import pickling  # noqa: F401 - registers the refusals
 from palaver.core.aliases import *
 from palaver.core.errors import *
 from palaver.core.events import *

@@ -26,6 +26,10 @@ threads
     Most classes may be used from several threads at once, with or without the interpreter lock. The exceptions belong to
     one event loop: the classes that ``palaver.native`` exports, other than LoadRun and RateLimit. Using these from two threads at
     once raises RuntimeError. Long operations release the interpreter lock: batches, signatures, packets, files, simulations.
+
+copies
+    Values can be pickled and copied: NodeMetadata, Node, NodeRecord, Beat, GossipEnvelope, GossipMessage, MembershipTable,
+    Merged, Opened, State, and all events and exceptions. The other classes raise TypeError with the reason.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -205,6 +209,9 @@ class MembershipTable:
 
     A member takes about 100 bytes, and 230 to 300 more with its signed record. ``max_members`` (1 to 2**32 - 1) limits the memory
     that strangers can fill. Set it to a few times the maximum size of the cluster.
+
+    ``copy`` returns an independent table with the same state. So does ``pickle``, except that the age of each tombstone starts
+    again at the latest ``now`` that the table has merged or updated with.
     """
 
     def __new__(cls, self_node_id: str | bytes, *, max_members: int = 1048576) -> MembershipTable: ...
@@ -280,6 +287,8 @@ class MembershipTable:
         The digest is the sum modulo 2**128 of a keyed BLAKE3 hash per member, updated with each change. Heartbeats are
         not included.
         """
+    def __copy__(self) -> MembershipTable: ...
+    def __deepcopy__(self, _memo: object, /) -> MembershipTable: ...
     def __len__(self) -> int: ...
     def __contains__(self, node_id: str | bytes, /) -> bool: ...
 
@@ -842,7 +851,11 @@ class ClusterDriver:
         """Load the state, bind ``IP:PORT`` for UDP and TCP, and contact ``seeds`` (the first 64).
 
         Port 0 selects a port that is free for both; see ``address``. ``advertise`` is the address for other nodes if it differs,
-        and is required when binding to all interfaces. Names must be resolved by the caller.
+        and is required when binding to all interfaces.
+
+        A seed is ``IP:PORT`` or ``HOST:PORT``. A name stands for all its addresses of the socket's family. Names are resolved
+        in the background: at once, as often as the node retries while no seed has answered, and then every 30 seconds. A name
+        without addresses is no error and leads to ``Alone``. A name whose lookup fails keeps its previous addresses.
 
         Raise ArgumentError for invalid addresses, for an address that others can reach without any admission rule, and for a
         second start. Raise OSError if the port is in use (EADDRINUSE), the disk fails, or another process uses ``state_dir``
@@ -896,7 +909,7 @@ class ClusterDriver:
     def set_metadata(self, name: str, metadata: NodeMetadata) -> None:
         """Change name and location, which spread by gossip. Raise ArgumentError for a name above 255 bytes."""
     def join(self, seeds: Sequence[str]) -> None:
-        """Contact these ``IP:PORT``, instead of the previous seeds, until one has answered."""
+        """Contact these seeds (see ``start``), instead of the previous ones, until one has answered."""
     def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
         """Send at most 850 bytes, signed, to every member once.
 

@@ -158,6 +158,13 @@ pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberE
     Ok((entries, names))
 }
 
+/// Convert a Python dict of members to table entries, and store the long names among the ids.
+pub(crate) fn kept_entries(py: Python<'_>, members: &DictItems<'_>) -> CoreResult<Vec<MemberEntry>> {
+    let (entries, names) = entries(members)?;
+    names.iter().try_for_each(|id| id.keep(py))?;
+    Ok(entries)
+}
+
 /// Items of a dict, copied before they are converted, because extracting a number can run Python code that changes the dict.
 pub(crate) struct DictItems<'py>(pub(crate) Vec<(Bound<'py, PyAny>, Bound<'py, PyAny>)>);
 

@@ -6,6 +6,7 @@
 mod arguments;
 mod convert;
 mod error;
+mod exit;
 mod gossip;
 mod integers;
 mod listed;
@@ -13,6 +14,7 @@ mod lock;
 #[cfg(feature = "media")]
 mod media;
 mod names;
+mod pickling;
 mod signaling;
 mod toolkit;
 #[cfg_attr(not(feature = "tools"), path = "without_tools.rs")]

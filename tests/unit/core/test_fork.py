@@ -13,7 +13,16 @@ from pathlib import Path
 
 import pytest
 
-from palaver.core import ClusterDriver, Joined, KeyManager, MembershipTable, NodeMetadata, StateStore, WriteAheadLog
+from palaver.core import (
+    ClusterDriver,
+    Joined,
+    KeyManager,
+    MembershipTable,
+    NodeMetadata,
+    StateStore,
+    WriteAheadLog,
+    sign_ban,
+)
 
 from .conftest import DEADLINE, Make
 
@@ -88,7 +97,7 @@ def test_every_method_of_a_driver_names_the_fork_in_a_child_and_the_parent_keeps
         "start": ("127.0.0.1:0",),
         "join": ([],),
         "broadcast": (b"",),
-        "ban": (b"",),
+        "ban": (sign_ban(seed.keys, "palaver", driver.node_id),),
         "set_metadata": ("", NodeMetadata()),
     } | dict.fromkeys(("member", "status", "rtt", "force_leave"), (driver.node_id,))
     names = {name for name in dir(driver) if not name.startswith("_")}

@@ -3,7 +3,7 @@
 use palaver_gossip as gossip;
 use palaver_gossip::{ClusterTag, Error, PacketHeader};
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyString, PyType};
 
 use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
 use crate::convert::TextArgument;
@@ -11,11 +11,16 @@ use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
+use crate::pickling::{Reduced, by_restore};
 
 /// Gossip packet, signed by its sender.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
-pub(crate) struct GossipEnvelope(pub(crate) gossip::GossipEnvelope);
+pub(crate) struct GossipEnvelope {
+    pub(crate) envelope: gossip::GossipEnvelope,
+    /// Name of the cluster, which is needed to decode a copy. The packet has only its hash.
+    pub(crate) cluster: String,
+}
 
 #[pymethods]
 impl GossipEnvelope {
@@ -33,7 +38,7 @@ impl GossipEnvelope {
         let header = PacketHeader { kind: r#type, cluster: ClusterTag::of(cluster.0), epoch, seq };
         let keys = keys.keys(py);
         let sealed = py.detach(|| gossip::GossipEnvelope::seal(&keys, header, &payload));
-        Ok(Self(sealed?))
+        Ok(Self { envelope: sealed?, cluster: cluster.0.to_owned() })
     }
 
     #[staticmethod]
@@ -48,55 +53,65 @@ impl GossipEnvelope {
         if verify && !py.detach(|| envelope.verify()) {
             return Err(Error::Signature.into());
         }
-        Ok(Self(envelope))
+        Ok(Self { envelope, cluster: cluster.0.to_owned() })
     }
 
     fn encode(&self) -> &[u8] {
-        self.0.as_bytes()
+        self.envelope.as_bytes()
     }
 
     fn verify(&self, py: Python<'_>) -> bool {
-        py.detach(|| self.0.verify())
+        py.detach(|| self.envelope.verify())
     }
 
     #[getter]
     fn r#type(&self) -> u8 {
-        self.0.header().kind
+        self.envelope.header().kind
     }
 
     #[getter]
     fn payload(&self) -> &[u8] {
-        self.0.payload()
+        self.envelope.payload()
     }
 
     #[getter]
     fn signature(&self) -> &[u8] {
-        self.0.signature()
+        self.envelope.signature()
     }
 
     #[getter]
     fn public_key(&self) -> &[u8] {
-        self.0.public_key()
+        self.envelope.public_key()
     }
 
     #[getter]
     fn sender_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.0.sender())
+        id_text(py, &self.envelope.sender())
     }
 
     #[getter]
     fn epoch(&self) -> u64 {
-        self.0.header().epoch
+        self.envelope.header().epoch
     }
 
     #[getter]
     fn seq(&self) -> u64 {
-        self.0.header().seq
+        self.envelope.header().seq
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.encode(), &self.cluster))
+    }
+
+    /// Decode without verifying, because the original may be unverified, too.
+    #[classmethod]
+    fn _restore(class: &Bound<'_, PyType>, data: BytesArgument, cluster: TextArgument<'_>) -> CoreResult<Self> {
+        Self::decode(class.py(), data, cluster, false)
     }
 
     fn __repr__(&self) -> String {
-        let (header, size) = (self.0.header(), self.0.payload().len());
-        let sender = self.0.sender().to_string();
+        let (header, size) = (self.envelope.header(), self.envelope.payload().len());
+        let sender = self.envelope.sender().to_string();
         format!(
             "GossipEnvelope(type={}, {size} bytes from {sender:?}, epoch={}, seq={})",
             header.kind, header.epoch, header.seq

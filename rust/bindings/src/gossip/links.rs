@@ -1,9 +1,9 @@
 //! Python classes for the handshake between two nodes and the encryption of their packets.
 
 use palaver_gossip as gossip;
-use palaver_gossip::{ClusterTag, Hello};
+use palaver_gossip::{ClusterTag, DecryptedPacket, Hello, NodeId};
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyString, PyType};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument};
 use crate::convert::{TextArgument, count_or, hasher, random};
@@ -12,6 +12,7 @@ use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, id_text};
+use crate::pickling::{Reduced, by_restore};
 
 /// Encrypted links to other nodes, established by exchanging signed greetings (handshake messages).
 #[pyclass(frozen, module = "palaver.core")]
@@ -92,7 +93,13 @@ impl PairwiseLinks {
 
     fn open(&self, py: Python<'_>, packet: BytesArgument) -> CoreResult<Option<Opened>> {
         let opened = py.detach(|| self.links.lock_detached().open(&packet));
-        Ok(opened?.map(Opened))
+        Ok(opened?.map(|DecryptedPacket { sender, header, payload }| Opened {
+            sender,
+            kind: header.kind,
+            epoch: header.epoch,
+            seq: header.seq,
+            payload,
+        }))
     }
 
     fn forget(&self, py: Python<'_>, peer_id: IdArgument) -> bool {
@@ -118,36 +125,58 @@ impl PairwiseLinks {
 
 /// Decrypted packet from the node `sender_id`, authenticated and not a replay.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct Opened(gossip::DecryptedPacket);
+pub(crate) struct Opened {
+    sender: NodeId,
+    kind: u8,
+    epoch: u64,
+    seq: u64,
+    payload: Vec<u8>,
+}
 
 #[pymethods]
 impl Opened {
     #[getter]
     fn sender_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.0.sender)
+        id_text(py, &self.sender)
     }
 
     #[getter]
     fn r#type(&self) -> u8 {
-        self.0.header.kind
+        self.kind
     }
 
     #[getter]
     fn payload(&self) -> &[u8] {
-        &self.0.payload
+        &self.payload
     }
 
     #[getter]
     fn epoch(&self) -> u64 {
-        self.0.header.epoch
+        self.epoch
     }
 
     #[getter]
     fn seq(&self) -> u64 {
-        self.0.header.seq
+        self.seq
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.sender_id(py), self.kind, self.epoch, self.seq, self.payload()))
+    }
+
+    #[classmethod]
+    fn _restore(
+        _class: &Bound<'_, PyType>,
+        sender: IdArgument,
+        kind: u8,
+        epoch: u64,
+        seq: u64,
+        payload: &[u8],
+    ) -> Self {
+        Self { sender: sender.0, kind, epoch, seq, payload: payload.to_vec() }
     }
 
     fn __repr__(&self) -> String {
-        format!("Opened(sender_id={:?}, {} bytes)", self.0.sender.to_string(), self.0.payload.len())
+        format!("Opened(sender_id={:?}, {} bytes)", self.sender.to_string(), self.payload.len())
     }
 }

@@ -1,9 +1,11 @@
 //! Python classes for a node's membership table and the result of merging gossip into the table.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use palaver_gossip as gossip;
-use palaver_gossip::{MemberEntry, Status};
+use palaver_gossip::{MemberEntry, Status, Time};
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::{PyDict, PyString, PyType};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
@@ -12,10 +14,25 @@ use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, NodeIdWithName, id_text};
+use crate::pickling::{Reduced, by_restore};
 
 /// One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct MembershipTable(pub(crate) GilAwareMutex<gossip::MembershipTable>);
+pub(crate) struct MembershipTable {
+    pub(crate) table: GilAwareMutex<gossip::MembershipTable>,
+    max_members: usize,
+    /// Latest time that a change was given, as the bits of its seconds. An unpickled table counts the age of its tombstones from then.
+    latest: AtomicU64,
+}
+
+impl MembershipTable {
+    /// Return the time of a change: the given one, or the current one.
+    fn time_of_change(&self, py: Python<'_>, given: Option<NumberArgument>) -> CoreResult<Time> {
+        let now = convert::now(py, given)?;
+        self.latest.fetch_max(now.seconds().to_bits(), Relaxed); // the bits of positive floats are ordered like their values
+        Ok(now)
+    }
+}
 
 #[pymethods]
 impl MembershipTable {
@@ -29,12 +46,12 @@ impl MembershipTable {
         self_node_id.keep(py)?;
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_members, "members")?;
         let table = gossip::MembershipTable::new(self_node_id.id, limit, convert::hasher())?;
-        Ok(Self(GilAwareMutex::new(table)))
+        Ok(Self { table: GilAwareMutex::new(table), max_members: limit, latest: AtomicU64::new(0) })
     }
 
     #[getter]
     fn self_node_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.0.lock(py).self_id())
+        id_text(py, &self.table.lock(py).self_id())
     }
 
     #[getter]
@@ -43,12 +60,12 @@ impl MembershipTable {
     }
 
     fn snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let rows: Vec<MemberEntry> = self.0.lock(py).iter().collect(); // copied first, because creating Python objects can run Python code
+        let rows: Vec<MemberEntry> = self.table.lock(py).iter().collect(); // copied first, because creating Python objects can run Python code
         convert::members(py, rows)
     }
 
     fn get<'py>(&self, py: Python<'py>, node_id: IdArgument) -> Option<(u64, Bound<'py, PyString>, f64)> {
-        let found = self.0.lock(py).get(&node_id.0);
+        let found = self.table.lock(py).get(&node_id.0);
         found.map(|entry| row(py, &entry))
     }
 
@@ -59,44 +76,44 @@ impl MembershipTable {
         incoming: DictItems<'py>,
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
-        let ((entries, names), now) = (convert::entries(&incoming)?, convert::now(py, now)?);
-        self.0.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
+        let ((entries, names), now) = (convert::entries(&incoming)?, self.time_of_change(py, now)?);
+        self.table.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
         names.iter().try_for_each(|id| id.keep(py))?;
-        let news = self.0.lock(py).merge(&entries, now)?;
+        let news = self.table.lock(py).merge(&entries, now)?;
         Ok(convert::members(py, news)?)
     }
 
     #[pyo3(signature = (data, *, now = None))]
     fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
-        let now = convert::now(py, now)?;
+        let now = self.time_of_change(py, now)?;
         let merged = py.detach(|| {
-            let unverified = self.0.lock_detached().parse_new_records(&data)?;
+            let unverified = self.table.lock_detached().parse_new_records(&data)?;
             let verified = unverified.verify()?; // slow, so the table is not locked
-            self.0.lock_detached().merge_verified(verified, now)
+            self.table.lock_detached().merge_verified(verified, now)
         });
         Ok(Merged(merged?))
     }
 
     fn snapshot_bytes(&self, py: Python<'_>) -> Vec<u8> {
-        py.detach(|| self.0.lock_detached().snapshot_bytes())
+        py.detach(|| self.table.lock_detached().snapshot_bytes())
     }
 
     fn difference(&self, py: Python<'_>, buckets: BorrowedBytesArgument<'_>) -> CoreResult<Vec<u8>> {
         let theirs = gossip::read_buckets(&buckets)?;
-        Ok(py.detach(|| self.0.lock_detached().difference(&theirs)))
+        Ok(py.detach(|| self.table.lock_detached().difference(&theirs)))
     }
 
     #[getter]
     fn buckets(&self, py: Python<'_>) -> Vec<u8> {
-        gossip::write_buckets(&self.0.lock(py).buckets())
+        gossip::write_buckets(&self.table.lock(py).buckets())
     }
 
     fn beat(&self, py: Python<'_>, node_id: IdArgument) -> Option<SignedVitals> {
-        self.0.lock(py).vitals(&node_id.0).cloned().map(SignedVitals)
+        self.table.lock(py).vitals(&node_id.0).cloned().map(SignedVitals)
     }
 
     fn record(&self, py: Python<'_>, node_id: IdArgument) -> Option<NodeRecord> {
-        self.0.lock(py).record(&node_id.0).map(NodeRecord)
+        self.table.lock(py).record(&node_id.0).map(NodeRecord)
     }
 
     #[pyo3(
@@ -112,11 +129,11 @@ impl MembershipTable {
         last_heartbeat: Option<NumberArgument>,
         now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
-        let (now, heartbeat) = (convert::now(py, now)?, last_heartbeat.map(seconds).transpose()?);
+        let (now, heartbeat) = (self.time_of_change(py, now)?, last_heartbeat.map(seconds).transpose()?);
         let incarnation = incarnation.map(|given| given.0);
-        self.0.lock(py).check_capacity_for(&node_id.id)?;
+        self.table.lock(py).check_capacity_for(&node_id.id)?;
         node_id.keep(py)?;
-        let updated = self.0.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now);
+        let updated = self.table.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now);
         Ok(updated?)
     }
 
@@ -128,25 +145,68 @@ impl MembershipTable {
         now: Option<NumberArgument>,
     ) -> PyResult<Vec<Bound<'py, PyString>>> {
         let (age, now) = (seconds(age)?, convert::now(py, now)?);
-        let expired = self.0.lock(py).expire(age, now);
+        let expired = self.table.lock(py).expire(age, now);
         Ok(expired.iter().map(|id| id_text(py, id)).collect())
     }
 
     #[getter]
     fn root(&self, py: Python<'_>) -> [u8; 16] {
-        self.0.lock(py).root().to_le_bytes()
+        self.table.lock(py).root().to_le_bytes()
+    }
+
+    fn __copy__(&self, py: Python<'_>) -> Self {
+        let table = GilAwareMutex::new(self.table.lock(py).clone());
+        Self { table, max_members: self.max_members, latest: AtomicU64::new(self.latest.load(Relaxed)) }
+    }
+
+    #[pyo3(signature = (_memo, /))]
+    fn __deepcopy__(&self, py: Python<'_>, _memo: &Bound<'_, PyAny>) -> Self {
+        self.__copy__(py)
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        let (rows, signed) = py.detach(|| {
+            let table = self.table.lock_detached();
+            let mut signed = Vec::new();
+            for entry in table.iter() {
+                signed.extend(table.record(&entry.id).iter().flat_map(gossip::NodeRecord::framed));
+                signed.extend(table.vitals(&entry.id).into_iter().flat_map(gossip::SignedVitals::framed));
+            }
+            (table.iter().collect::<Vec<_>>(), signed)
+        });
+        let latest = f64::from_bits(self.latest.load(Relaxed));
+        by_restore::<Self>(py, (convert::members(py, rows)?, signed, self.max_members, latest))
+    }
+
+    /// Create a table from its members, of which the first is the own node, and from their signed records and load reports.
+    #[classmethod]
+    fn _restore(
+        class: &Bound<'_, PyType>,
+        members: DictItems<'_>,
+        signed: &[u8],
+        max_members: usize,
+        latest: NumberArgument,
+    ) -> CoreResult<Self> {
+        let (entries, latest) = (convert::kept_entries(class.py(), &members)?, seconds(latest)?);
+        let own = entries.first().ok_or(gossip::Error::Decode("a table must contain its own node"))?;
+        let mut table = gossip::MembershipTable::new(own.id, max_members, convert::hasher())?;
+        // A merge would refute the own node's departure.
+        table.update(own.id, Some(own.precedence.incarnation()), own.precedence.status(), Some(Time::ZERO), latest)?;
+        table.merge(&entries, latest)?;
+        class.py().detach(|| table.merge_bytes(signed, Time::ZERO))?; // at time zero, load reports count as no heartbeat
+        Ok(Self { table: GilAwareMutex::new(table), max_members, latest: AtomicU64::new(latest.seconds().to_bits()) })
     }
 
     fn __len__(&self, py: Python<'_>) -> usize {
-        self.0.lock(py).len()
+        self.table.lock(py).len()
     }
 
     fn __contains__(&self, py: Python<'_>, node_id: IdArgument) -> bool {
-        self.0.lock(py).get(&node_id.0).is_some()
+        self.table.lock(py).get(&node_id.0).is_some()
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
-        let table = self.0.lock(py);
+        let table = self.table.lock(py);
         let alive = table.iter().filter(|entry| entry.precedence.status() == Status::Alive).count();
         format!(
             "MembershipTable({:?}, {} members, {alive} alive, root {:08x})",
@@ -176,6 +236,22 @@ impl Merged {
     #[getter]
     fn equivocations(&self) -> Vec<(NodeRecord, NodeRecord)> {
         self.0.equivocations.iter().map(|(one, other)| (NodeRecord(one.clone()), NodeRecord(other.clone()))).collect()
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.news(), self.changed(py)?, self.equivocations()))
+    }
+
+    #[classmethod]
+    fn _restore(
+        class: &Bound<'_, PyType>,
+        news: &[u8],
+        changed: DictItems<'_>,
+        equivocations: Vec<(Py<NodeRecord>, Py<NodeRecord>)>,
+    ) -> CoreResult<Self> {
+        let changed = convert::kept_entries(class.py(), &changed)?;
+        let equivocations = equivocations.iter().map(|(one, other)| (one.get().0.clone(), other.get().0.clone()));
+        Ok(Self(gossip::MergeResult { news: news.to_vec(), changed, equivocations: equivocations.collect() }))
     }
 
     fn __repr__(&self) -> String {

@@ -5,6 +5,7 @@ use pyo3::prelude::*;
 
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
+use crate::pickling::{Reduced, by_constructor};
 
 /// Region and availability zone of a node. Immutable, compared and hashed by value.
 #[pyclass(frozen, eq, hash, module = "palaver.core")]
@@ -27,6 +28,10 @@ impl NodeMetadata {
     #[getter]
     fn zone(&self) -> &str {
         self.0.zone()
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_constructor::<Self>(py, (self.region(), self.zone()))
     }
 
     pub(crate) fn __repr__(&self) -> String {

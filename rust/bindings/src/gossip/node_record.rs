@@ -2,7 +2,7 @@
 
 use palaver_gossip as gossip;
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyString, PyType};
 
 use crate::arguments::NativeObjectArgument;
 use crate::convert::{IncarnationArgument, StatusArgument, TextArgument, status_text};
@@ -11,6 +11,7 @@ use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::names::id_text;
+use crate::pickling::{Reduced, by_restore};
 
 /// Signed statement of a node about its address, name and location.
 #[pyclass(frozen, eq, module = "palaver.core")]
@@ -84,6 +85,16 @@ impl NodeRecord {
 
     fn encode(&self) -> Vec<u8> {
         self.0.framed()
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.0.as_bytes(),))
+    }
+
+    #[classmethod]
+    fn _restore(_class: &Bound<'_, PyType>, body: &[u8]) -> CoreResult<Self> {
+        let record = gossip::NodeRecord::decode(body)?;
+        if record.verify() { Ok(Self(record)) } else { Err(gossip::Error::Signature.into()) }
     }
 
     fn __repr__(&self) -> String {

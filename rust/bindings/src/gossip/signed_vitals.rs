@@ -1,16 +1,17 @@
 //! Python class `Beat`, the signed load report of a node.
 
 use palaver_gossip as gossip;
-use palaver_gossip::Vitals;
+use palaver_gossip::{Error, MembershipTable, NodeId, Time, Vitals};
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyString, PyType};
 
 use crate::arguments::{NativeObjectArgument, boolean};
-use crate::convert::IncarnationArgument;
+use crate::convert::{IncarnationArgument, hasher};
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
+use crate::pickling::{Reduced, by_restore};
 
 /// Signed load report of a node.
 #[pyclass(name = "Beat", frozen, eq, module = "palaver.core")]
@@ -66,6 +67,19 @@ impl SignedVitals {
 
     fn encode(&self) -> Vec<u8> {
         self.0.framed()
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.encode(),))
+    }
+
+    /// Decode a load report by merging it into a table, which also verifies the signature.
+    #[classmethod]
+    fn _restore(_class: &Bound<'_, PyType>, record: &[u8]) -> CoreResult<Self> {
+        let mut table = MembershipTable::new(NodeId::from_bytes([0; 16]), 2, hasher())?;
+        table.merge_bytes(record, Time::ZERO)?;
+        let report = table.iter().find_map(|entry| table.vitals(&entry.id));
+        Ok(Self(report.ok_or(Error::Decode("this must be a load report"))?.clone()))
     }
 
     fn __repr__(&self) -> String {

@@ -7,12 +7,14 @@ use palaver_fork::ForkAwareMutex;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
 use pyo3::prelude::*;
+use pyo3::types::PyType;
 
 use crate::arguments::{NativeObjectArgument, PathArgument};
 use crate::convert::{IncarnationArgument, NumberArgument, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
+use crate::pickling::{Reduced, by_restore};
 
 /// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
@@ -55,7 +57,7 @@ impl StateStore {
     ) -> CoreResult<()> {
         Ok(py.detach(|| {
             drop(self.lock_for_writing()?); // first, because a forked child may never get the table's lock
-            let snapshot = table.0.lock_detached().snapshot_bytes();
+            let snapshot = table.table.lock_detached().snapshot_bytes();
             self.lock_for_writing()?.save(&SavedState { snapshot, seq })
         })?)
     }
@@ -106,6 +108,15 @@ pub(crate) struct State {
 
 #[pymethods]
 impl State {
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (&self.snapshot, self.seq, self.is_previous))
+    }
+
+    #[classmethod]
+    fn _restore(_class: &Bound<'_, PyType>, snapshot: &[u8], seq: u64, is_previous: bool) -> Self {
+        Self { snapshot: snapshot.to_vec(), seq, is_previous }
+    }
+
     fn __repr__(&self) -> String {
         format!("State({} bytes, seq={})", self.snapshot.len(), self.seq)
     }

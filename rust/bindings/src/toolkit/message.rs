@@ -3,7 +3,7 @@
 use palaver_gossip::{ClusterTag, Error};
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::{PyDict, PyString, PyType};
 
 use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
 use crate::convert::{self, DictItems, TextArgument};
@@ -12,11 +12,15 @@ use crate::gossip::envelope::GossipEnvelope;
 use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
+use crate::pickling::{Reduced, by_restore};
 
 /// Signed snapshot of one node's membership table, in a GossipEnvelope.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
-pub(crate) struct GossipMessage(toolkit::GossipMessage);
+pub(crate) struct GossipMessage {
+    message: toolkit::GossipMessage,
+    cluster: String,
+}
 
 #[pymethods]
 impl GossipMessage {
@@ -30,12 +34,11 @@ impl GossipMessage {
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<Self> {
-        let (entries, names) = convert::entries(&membership_snapshot)?;
-        names.iter().try_for_each(|id| id.keep(py))?;
+        let entries = convert::kept_entries(py, &membership_snapshot)?;
         let tag = ClusterTag::of(cluster.0);
         let keys = keys.keys(py);
         let message = py.detach(|| toolkit::GossipMessage::sign(&keys, &entries, tag, epoch, seq));
-        Ok(Self(message?))
+        Ok(Self { message: message?, cluster: cluster.0.to_owned() })
     }
 
     #[staticmethod]
@@ -50,35 +53,51 @@ impl GossipMessage {
         if verify && !py.detach(|| message.envelope().verify()) {
             return Err(Error::Signature.into());
         }
-        Ok(Self(message))
+        Ok(Self { message, cluster: cluster.0.to_owned() })
     }
 
     fn encode(&self) -> &[u8] {
-        self.0.envelope().as_bytes()
+        self.message.envelope().as_bytes()
     }
 
     #[getter]
     fn sender_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.0.envelope().sender())
+        id_text(py, &self.message.envelope().sender())
     }
 
     #[getter]
     fn membership_snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        convert::members(py, self.0.snapshot().iter().copied())
+        convert::members(py, self.message.snapshot().iter().copied())
     }
 
     #[getter]
     fn signature(&self) -> &[u8] {
-        self.0.envelope().signature()
+        self.message.envelope().signature()
     }
 
     #[getter]
     fn envelope(&self) -> GossipEnvelope {
-        GossipEnvelope(self.0.envelope().clone())
+        GossipEnvelope { envelope: self.message.envelope().clone(), cluster: self.cluster.clone() }
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        by_restore::<Self>(py, (self.encode(), &self.cluster, self.membership_snapshot(py)?))
+    }
+
+    /// Decode without verifying, because the original may be unverified, too. `members` has the long names, which the packet lacks.
+    #[classmethod]
+    fn _restore(
+        class: &Bound<'_, PyType>,
+        data: BytesArgument,
+        cluster: TextArgument<'_>,
+        members: DictItems<'_>,
+    ) -> CoreResult<Self> {
+        convert::kept_entries(class.py(), &members)?;
+        Self::decode(class.py(), data, cluster, false)
     }
 
     fn __repr__(&self) -> String {
-        let (sender, members) = (self.0.envelope().sender().to_string(), self.0.snapshot().len());
+        let (sender, members) = (self.message.envelope().sender().to_string(), self.message.snapshot().len());
         format!("GossipMessage(from {sender:?}, {members} members)")
     }
 }

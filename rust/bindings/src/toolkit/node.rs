@@ -10,6 +10,7 @@ use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
 use crate::lock::GilAwareMutex;
 use crate::names::{NodeIdWithName, id_text};
+use crate::pickling::{Reduced, by_constructor};
 
 /// Id, incarnation, status, location and last heartbeat of one cluster member.
 #[pyclass(frozen, module = "palaver.core")]
@@ -70,6 +71,12 @@ impl Node {
         let mut last = self.last_heartbeat.lock(py);
         *last = last.max(now);
         Ok(last.seconds())
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
+        let fields =
+            (self.node_id(py), self.incarnation(), self.status(py), self.last_heartbeat(py), self.metadata.clone());
+        by_constructor::<Self>(py, fields)
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {

@@ -10,6 +10,7 @@ use pyo3::types::{PyDict, PyString};
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, boolean, optional_boolean};
 use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
+use crate::exit;
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
 use crate::gossip::cluster_driver::engine_counters;
 use crate::gossip::events;
@@ -234,7 +235,7 @@ impl ProductionNode {
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {
         let table = py.detach(|| self.local.lock_detached().format_membership());
-        py.import("builtins")?.getattr("print")?.call1((table,))?;
+        exit::call(&py.import("builtins")?.getattr("print")?, (table,))?;
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use pyo3::types::PyList;
 use crate::arguments::NativeObjectArgument;
 use crate::convert::{count, seed_or_random, with_rule};
 use crate::error::CoreResult;
+use crate::exit;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::numbers;
@@ -121,5 +122,5 @@ fn to_list<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
         return Ok(list.clone());
     }
     let items = nodes.try_iter().map_err(|error| with_rule(error, "nodes must be an iterable", nodes))?;
-    PyList::new(nodes.py(), items.collect::<PyResult<Vec<_>>>()?)
+    PyList::new(nodes.py(), exit::items(items).collect::<PyResult<Vec<_>>>()?)
 }

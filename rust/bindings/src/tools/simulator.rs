@@ -1,6 +1,8 @@
 //! Python functions that list and run the fault scenarios of the cluster simulator.
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 
 use palaver_sim::{Options, Report, Rival, Scenario, run};
 use pyo3::prelude::*;
@@ -8,7 +10,10 @@ use pyo3::types::PyDict;
 
 use crate::convert::{NumberArgument, TextArgument, wrong_type};
 use crate::error::{ArgumentError, CoreException, CoreResult};
-use crate::integers;
+use crate::{exit, integers};
+
+/// Stack size of the simulation's thread in bytes, like that of a main thread.
+const STACK_BYTES: usize = 8 << 20;
 
 macro_rules! scenarios {
     ($($name:literal),+) => {
@@ -65,25 +70,35 @@ pub(crate) fn simulate<'py>(
         _ => return Err(refused("rules are one of palaver, memberlist, swim")),
     };
     let options = Options { rival, sample_every: Some(sample_every), ..Options::default() };
-    let mut raised = None;
-    let report = py.detach(|| {
-        let mut report_progress = |share: f64| {
-            if raised.is_some() {
-                return false;
-            }
-            let result = Python::attach(|py| {
-                py.check_signals()?;
-                progress.as_ref().map_or(Ok(()), |callable| callable.call1(py, (share,)).map(|_| ()))
+    let report = with_progress(py, progress, |report_progress| run(&read, seed, options, report_progress))?;
+    Ok(figures(py, &read, rules, &report?)?)
+}
+
+/// Run `work` on another thread, while this one handles signals and passes each share of the progress to `progress`. An exception ends the
+/// work.
+///
+/// A callback that attaches to Python would be simpler, but attaching panics or crashes in a daemon thread while the interpreter ends.
+fn with_progress<R: Send>(
+    py: Python<'_>,
+    progress: Option<Py<PyAny>>,
+    work: impl FnOnce(&mut dyn FnMut(f64) -> bool) -> R + Send,
+) -> PyResult<R> {
+    thread::scope(|scope| {
+        let (sender, mut shares) = sync_channel(0);
+        let worker = thread::Builder::new().name("palaver-sim".to_owned()).stack_size(STACK_BYTES);
+        let worker = worker.spawn_scoped(scope, move || work(&mut |share| sender.send(share).is_ok()))?;
+        let mut result = Ok(());
+        while result.is_ok() {
+            let shares = &mut shares;
+            let Ok(share) = py.detach(move || shares.recv()) else { break };
+            result = py.check_signals().and_then(|()| {
+                progress.as_ref().map_or(Ok(()), |callable| exit::call(callable.bind(py), (share,)).map(drop))
             });
-            raised = result.err();
-            raised.is_none()
-        };
-        run(&read, seed, options, &mut report_progress)
-    });
-    match raised {
-        Some(error) => Err(error.into()),
-        None => Ok(figures(py, &read, rules, &report?)?),
-    }
+        }
+        drop(shares);
+        let outcome = py.detach(|| worker.join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        result.map(|()| outcome)
+    })
 }
 
 fn refused(reason: impl std::fmt::Display) -> CoreException {

@@ -1,0 +1,42 @@
+"""Native classes that refuse `pickle` and `copy`, each with the reason. Classes that are values define `__reduce__`."""
+
+from __future__ import annotations
+
+import copyreg
+from typing import Final, NoReturn
+
+from palaver.core import _native
+
+REASONS: Final[dict[type, str]] = {
+    _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
+    **dict.fromkeys(
+        (_native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode),
+        "a copy would spread secret keys and repeat nonces",
+    ),
+    **dict.fromkeys((_native.ClusterDriver, _native.LoadRun), "it owns a thread and sockets"),
+    **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
+    **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
+    **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),
+    **dict.fromkeys(
+        (_native.BroadcastBuffer, _native.FailureDetector, _native.GossipBackoff),
+        "it tracks the traffic of one running node; create a new one",
+    ),
+    **dict.fromkeys(
+        (
+            _native.ClientProxy, _native.ClientTrafficLink, _native.EventLogTail, _native.FastPath,
+            _native.FastPathContext, _native.FrameParser, _native.HeartbeatReplyCache, _native.HeartbeatReplyContext,
+            _native.Histogram, _native.OfferAnswer, _native.Outbox, _native.Outboxes, _native.RateLimit,
+            _native.RelayReplicationQueue, _native.RequestTracker, _native.RoomEventListener,
+        ),
+        "it belongs to the message path of a running node",
+    ),
+}  # fmt: skip
+
+
+def refuse(instance: object) -> NoReturn:
+    """Raise TypeError with the reason why `instance` cannot be copied."""
+    raise TypeError(f"cannot pickle or copy a {type(instance).__name__}: {REASONS[type(instance)]}")
+
+
+for _class in REASONS:
+    copyreg.pickle(_class, refuse)
