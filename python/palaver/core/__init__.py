@@ -17,6 +17,7 @@ except ModuleNotFoundError as error:
 
 from palaver.core import pickling  # noqa: F401 - registers the refusals
 from palaver.core.aliases import *
+from palaver.core.async_cluster import AsyncCluster
 from palaver.core.errors import *
 from palaver.core.events import *
 from palaver.core.types import *
@@ -31,6 +32,11 @@ __all__ = [
     "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "Suspected", "Unblocked",
     "ViewChanged", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket", "simulate",
     "simulation_scenarios",
+]  # fmt: skip
+
+__all__ += [
+    "AsyncCluster", "MessageReceived", "MessagesUnconfirmed", "ReplyReceived", "RequestError", "RequestFailed",
+    "RequestReceived", "Tags", "Writable",
 ]  # fmt: skip
 
 # New code imports the message path from palaver.native.

@@ -811,8 +811,9 @@ class ClusterDriver:
 
     ``state_dir`` (created with mode 0700, and locked) stores the highest incarnation and the membership, so that a restarted node
     can contact the members that it knew. ``settings`` are those of ``EngineConfig`` in rust/gossip/src/engine/config.rs by name,
-    in seconds (a millisecond to ten years) or counts. ``queue`` (1 to 65,536) is the number of broadcasts that wait for Python;
-    changes of the view are never lost (docs/internals/gossip.md, "The driver, from Python").
+    in seconds (a millisecond to ten years) or counts. ``queue`` (1 to 65,536) is the number of messages of each kind that
+    wait for Python, of which each counts once more for every 2 KiB. Beyond that, their senders wait. Changes of the view are
+    never lost (docs/internals/gossip.md, "The driver, from Python"). ``tags`` are the first argument of ``set_tags``.
 
     ``blocked_after`` and ``leave_after`` supervise an event loop that calls ``beat`` every second. After these numbers
     of seconds without a call, the node announces that it is draining, and finally leaves (None: never). The first must
@@ -846,6 +847,7 @@ class ClusterDriver:
         blocked_after: float = 3.0,
         leave_after: float | None = 30.0,
         takes_links: bool = True,
+        tags: dict[str, str] | None = None,
     ) -> ClusterDriver: ...
     def start(self, bind: str, *, advertise: str | None = None, seeds: Sequence[str] = ()) -> None:
         """Load the state, bind ``IP:PORT`` for UDP and TCP, and contact ``seeds`` (the first 64).
@@ -878,8 +880,14 @@ class ClusterDriver:
         The first one is 2**16 × the Unix time of the start, or more if the stored one was greater. Each refutation adds
         one.
         """
-    def drain(self) -> list[Event]:
-        """Return the queued events in order, without waiting."""
+    def drain(self, *, hold: bool = False) -> list[Event]:
+        """Return the queued events in order, without waiting.
+
+        With ``hold``, each ``BroadcastReceived``, ``BroadcastsLost`` and ``MessageReceived`` keeps its room in the queue until
+        ``release``. A program with a queue of its own can thus see all other events at once, and still slow senders down.
+        """
+    def release(self) -> None:
+        """Free the room of the oldest event that ``drain`` has held."""
     def beat(self) -> None:
         """Tell the driver's watchdog that the event loop is running. Call every second; the first call starts the watchdog."""
     def members(self) -> list[Member]:
@@ -895,7 +903,7 @@ class ClusterDriver:
         """Return the counters for metrics, which keep their final values after the end.
 
         Engine: ``received, refused, throttled, bad_signatures, sent, sent_bytes, streams, stream_bytes, probes,
-        probes_failed, accusations, refutations, syncs, records``. Driver: ``received_bytes, unsent, streams_received,
+        probes_failed, accusations, refutations, syncs, records, batches``. Driver: ``received_bytes, unsent, streams_received,
         streams_failed, connections_dropped, broadcasts_lost, log_bytes_lost``, the number of open ``connections``, and the
         thread's CPU time ``cpu_seconds``.
         """
@@ -911,12 +919,41 @@ class ClusterDriver:
     def join(self, seeds: Sequence[str]) -> None:
         """Contact these seeds (see ``start``), instead of the previous ones, until one has answered."""
     def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
-        """Send at most 850 bytes, signed, to every member once.
+        """Send at most 64 KiB to every member of the view, without waiting.
 
-        ``urgent`` is for revocations and bans: only refutations are sent earlier.
+        Each member gets the broadcast once and in order, or ``BroadcastsLost`` in its place. Broadcasts from before ``Joined``
+        wait for it. ``urgent`` broadcasts have their own order and room, so that ordinary ones do not delay them.
 
-        Raise ArgumentError for a longer payload, and CapacityError if the queue is so full that
-        accepted broadcasts would be dropped.
+        Raise CapacityError while 4 MiB wait for their receivers; ``Writable`` follows. Raise ArgumentError for a longer
+        payload, and for more than 850 bytes while a member of release 0.2 is in the view.
+        """
+    def send(self, node_id: str | bytes, payload: bytes) -> None:
+        """Send at most 64 KiB to one member, which gets ``MessageReceived`` once and in order.
+
+        ``MessagesUnconfirmed`` follows if the member dies, leaves or restarts first. Raise CapacityError while 1 MiB waits for
+        the member, or 4 MiB for all; ``Writable`` follows. Raise ArgumentError for this node itself, and for a member that is
+        unknown, dead, has left or runs release 0.2.
+        """
+    def request(self, node_id: str | bytes, payload: bytes, *, timeout: float = 5.0) -> int:
+        """Send a request of at most 64 KiB to one member, and return its id. Raise what ``send`` raises.
+
+        The member gets ``RequestReceived`` at most once. ``ReplyReceived`` or ``RequestFailed`` follows here.
+        """
+    def reply(self, node_id: str | bytes, request_id: int, payload: bytes) -> None:
+        """Answer a ``RequestReceived`` with at most 64 KiB. Raise what ``send`` raises."""
+    def refuse(self, node_id: str | bytes, request_id: int, text: str) -> None:
+        """Make a ``RequestReceived`` fail at its origin, with a reason. Raise what ``send`` raises."""
+    def flush(self, timeout: float = 5.0) -> list[str]:
+        """Wait at most ``timeout`` seconds until all broadcasts and messages so far are in the queues of their receivers.
+
+        Return the ids of the members that have not acknowledged one, sorted. These include members that were lost or skipped
+        since the last flush, and members of release 0.2. Raise TimeoutError if broadcasts still wait for ``Joined``.
+        """
+    def set_tags(self, tags: dict[str, str]) -> None:
+        """Replace this node's tags, which other members see in ``Member.tags`` after a ``ViewChanged``.
+
+        At most five changes a second are published, the last one always. Raise ArgumentError if a name does not have 1 to 255
+        bytes, or if names and values exceed 16 KiB, with three more bytes for each pair.
         """
     def set_admission(
         self,
@@ -946,15 +983,17 @@ class ClusterDriver:
     def force_leave(self, node_id: str | bytes) -> None:
         """Declare an unreachable member dead now. A member that still answers is unaffected."""
     def leave(self, timeout: float = 5.0) -> bool:
-        """Leave the cluster.
+        """Flush for at most three seconds, and leave the cluster.
 
-        Wait at most ``timeout`` seconds for acknowledgements, and return whether the node has stopped. With 0, return
-        immediately. ``Stopped`` follows in any case, at the latest after the engine's ``leave_timeout``.
+        Wait at most ``timeout`` seconds; with 0, return immediately. Return whether the node has stopped, and all remaining
+        members have acknowledged its messages. ``Stopped`` follows in any case, at the latest after the engine's
+        ``leave_timeout``.
         """
     def close(self) -> None:
-        """Stop the node without leaving the cluster, and wait until its files and sockets are closed. Idempotent."""
+        """Stop the node without flushing or leaving, and wait until its files and sockets are closed. Idempotent."""
     def __enter__(self) -> ClusterDriver: ...
-    def __exit__(self, _kind: object, _error: object, _traceback: object, /) -> None: ...
+    def __exit__(self, _kind: object, _error: object, _traceback: object, /) -> None:
+        """Flush for at most a second, and close."""
 
 @final
 class ProductionNode:

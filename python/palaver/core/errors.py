@@ -39,6 +39,19 @@ class MessageSizeError(FrameError):
     """A message exceeds its maximum size."""
 
 
+class RequestError(PalaverError):
+    """A request to another member has no reply. `why` is "unreachable", "restarted" or "refused"."""
+
+    def __init__(self, why: str, text: str = "") -> None:
+        super().__init__(why, text)
+        self.why = why
+        self.text = text
+        """Reason that the other member has given for a refusal."""
+
+    def __str__(self) -> str:
+        return f"the request has failed: {self.why}" + (f" ({self.text})" if self.text else "")
+
+
 class SignatureError(CoreError):
     """A signature is not that of the claimed signer."""
 

@@ -6,7 +6,9 @@ The native core creates them by name, with the fields in the order of this modul
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Literal
 
 from palaver.core.types import Status
 
@@ -45,18 +47,76 @@ class Suspected:
 
 @dataclass(frozen=True, slots=True)
 class BroadcastReceived:
-    """A member has sent a broadcast with a valid signature. Each broadcast is reported once, while the cache remembers its id."""
+    """A member has sent a broadcast. Those of one origin with the same urgency arrive once and in order."""
 
     origin: str
     urgent: bool
     payload: bytes
+    number: int | None = field(default=None, compare=False)
+    """Position among the origin's broadcasts with the same urgency, from 0 at each start of the origin. None for an origin of
+    release 0.2, whose broadcasts have no order."""
 
 
 @dataclass(frozen=True, slots=True)
 class BroadcastsLost:
-    """Broadcasts were dropped because Python did not read the queue in time. Their content must be fetched in another way."""
+    """Broadcasts will not arrive, and their content must be fetched in another way. The event has their place in the order."""
 
     count: int
+    origin: str | None = None
+    """Member that has sent the broadcasts. None for members of release 0.2, whose broadcasts a full queue has dropped."""
+    first: int | None = None
+    """``BroadcastReceived.number`` of the first lost broadcast."""
+    urgent: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class MessageReceived:
+    """A member has sent a message to this member alone. The messages of one origin arrive once and in order."""
+
+    origin: str
+    payload: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class MessagesUnconfirmed:
+    """A member has died, left or restarted before it acknowledged the latest ``count`` messages that were sent to it alone."""
+
+    node_id: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class RequestReceived:
+    """A member has sent a request. Answer it with ``ClusterDriver.reply`` or ``ClusterDriver.refuse``."""
+
+    origin: str
+    request_id: int
+    payload: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ReplyReceived:
+    """A member has replied to a request of this member."""
+
+    origin: str
+    request_id: int
+    payload: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class RequestFailed:
+    """A request of this member gets no reply. The other member may have received the request."""
+
+    node_id: str
+    request_id: int
+    why: Literal["timeout", "unreachable", "restarted", "refused"]
+    text: str = ""
+    """Reason that the other member has given for a refusal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Writable:
+    """There is room again after a broadcast, message, request or reply was refused with CapacityError."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +219,12 @@ Event = (
     | Suspected
     | BroadcastReceived
     | BroadcastsLost
+    | MessageReceived
+    | MessagesUnconfirmed
+    | RequestReceived
+    | ReplyReceived
+    | RequestFailed
+    | Writable
     | PartitionSuspected
     | PartitionEnded
     | Paused
@@ -174,6 +240,33 @@ Event = (
     | Stopped
 )
 """Any event of a cluster node."""
+
+
+class Tags(Mapping[str, str]):
+    """Tags of a member: an immutable mapping that equals a dict with the same items, and can be hashed and pickled."""
+
+    __slots__ = ("_pairs",)
+
+    def __init__(self, pairs: Mapping[str, str] | None = None) -> None:
+        self._pairs = dict(pairs or {})
+
+    def __getitem__(self, name: str) -> str:
+        return self._pairs[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._pairs)
+
+    def __len__(self) -> int:
+        return len(self._pairs)
+
+    def __hash__(self) -> int:
+        return hash(frozenset(self._pairs.items()))
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return Tags, (self._pairs,)
+
+    def __repr__(self) -> str:
+        return f"Tags({self._pairs!r})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +294,8 @@ class Member:
     """Smoothed round-trip time to the member's zone, in seconds; None without a measurement."""
     takes_links: bool = True
     """Whether the member has announced that it accepts links (TCP connections for messages about rooms)."""
+    tags: Tags = field(default_factory=Tags)
+    """Tags that the member has published. While new tags above 255 bytes are being fetched, these are the previous ones."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,7 +54,7 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:
             message = "a member does not answer this node" if suspect else "a member answers this node again"
             yield logging.DEBUG, "suspected" if suspect else "trusted", message, {"member": node}
         case events.BroadcastsLost(count=count):
-            message = "broadcasts were lost, because the event loop was too slow"
+            message = "broadcasts were lost, because this node was too slow or unreachable"
             yield logging.WARNING, "broadcastsLost", message, {"count": count}
         case events.PartitionSuspected(unreachable=unreachable, members=members):
             message = "a partition is suspected: no member is declared dead"

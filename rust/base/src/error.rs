@@ -29,6 +29,10 @@ pub enum Error {
     Pairs { what: &'static str, expected: usize, got: usize },
     Version,
     Decode(&'static str),
+    Backlog,
+    NoMember,
+    EarlierRelease,
+    TagName,
     NoLink,
     StaleHello,
     Signature,
@@ -72,7 +76,7 @@ impl fmt::Display for Error {
             Self::NodeIdLength(got) => write!(f, "a binary node id must have 16 bytes, not {got}"),
             Self::Status => write!(f, "a status must be one of alive, suspect, unreachable, dead, left, banned"),
             Self::OwnStatus => write!(f, "a node's own status must be alive or left"),
-            Self::Stopped => write!(f, "the node has left or is banned"),
+            Self::Stopped => write!(f, "the node has left, is leaving, has stopped or is banned"),
             Self::NoAuthority => write!(f, "at least one authority is required"),
             Self::AuthoritiesAlone => {
                 write!(f, "authorities cannot be combined with allowed keys or administrators")
@@ -102,6 +106,10 @@ impl fmt::Display for Error {
             }
             Self::Version => write!(f, "the peer supports none of this node's protocol versions"),
             Self::Decode(rule) => write!(f, "malformed bytes: {rule}"),
+            Self::Backlog => write!(f, "earlier messages still wait for their receivers: try again after the event Writable"),
+            Self::NoMember => write!(f, "the receiver is this node itself, is unknown, is dead or has left"),
+            Self::EarlierRelease => write!(f, "the receiver runs release 0.2 or earlier, which only receives broadcasts"),
+            Self::TagName => write!(f, "the name of a tag must have 1 to 255 bytes"),
             Self::NoLink => write!(f, "no link with this node has been established: exchange handshake messages first"),
             Self::StaleHello => write!(f, "the handshake message is this node's own, or not newer than the stored one"),
             Self::Signature => write!(f, "a signature is invalid"),

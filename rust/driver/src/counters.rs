@@ -19,7 +19,7 @@ pub struct DriverCounters {
     pub connections_dropped: u64,
     /// Number of open TCP connections of the gossip port, incoming and outgoing.
     pub connections: u64,
-    /// Broadcasts dropped, because the application did not drain the event queue in time.
+    /// Broadcasts of other members that were reported to the application as lost.
     pub broadcasts_lost: u64,
     /// Bytes of membership records that were not written, because the disk was too slow or failed.
     pub log_bytes_lost: u64,

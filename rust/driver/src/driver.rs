@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -22,6 +22,7 @@ use crate::reactor::{Reactor, WAKER};
 use crate::seeds::{Seed, SeedList};
 use crate::settings::{Settings, StartError};
 use crate::sockets;
+use crate::submissions::Submissions;
 use crate::waker::Waker;
 use crate::watchdog::LoopWatchdog;
 
@@ -34,6 +35,9 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 #[derive(Debug)]
 pub(crate) struct SharedDriverState {
     pub(crate) events: Arc<ParentOnly<EventQueue>>,
+    pub(crate) submissions: Submissions,
+    /// Whether the node has left although a member had not acknowledged a message.
+    pub(crate) has_left_unflushed: AtomicBool,
     pub(crate) heartbeats: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
 }
@@ -86,6 +90,15 @@ pub struct Reachability {
     pub seeds: JoinProgress,
 }
 
+/// Outcome of a flush.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FlushResult {
+    /// Members that have not acknowledged a message.
+    pub unconfirmed: Vec<NodeId>,
+    /// Whether broadcasts still wait for the first join.
+    pub awaits_join: bool,
+}
+
 /// Cluster node that runs on its own thread. Dropping it ends the node without leaving the cluster.
 #[derive(Debug)]
 pub struct Driver {
@@ -95,6 +108,8 @@ pub struct Driver {
     thread: Mutex<Option<JoinHandle<()>>>,
     bound: SocketAddr,
     advertised: SocketAddr,
+    /// Id of the next request. It begins at random, so that a late reply to an earlier process matches no request.
+    next_request: AtomicU64,
 }
 
 impl Driver {
@@ -125,25 +140,28 @@ impl Driver {
         };
         let seed = u64::from_le_bytes(random()?);
         let engine = Engine::new(settings.config, identity, seed, clock::moment())?;
+        engine.check_tags(&settings.tags)?;
+        let next_request = AtomicU64::new(u64::from_le_bytes(random()?) >> 1);
         let poll = ParentOnly::open(Poll::new).map_err(StartError::System)?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(StartError::System)?);
         let seed_list = SeedList::new(settings.resolver, Arc::clone(&waker), bound, advertised);
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
-        let shared = Arc::new(SharedDriverState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
+        let shared = Arc::new(SharedDriverState { events, submissions: Submissions::new(&engine), has_left_unflushed: AtomicBool::new(false), heartbeats: AtomicU64::new(0), counters: Mutex::default() });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog, seed_list)
             .map_err(StartError::System)?;
-        let (events, seeds) = (Arc::clone(&shared.events), settings.seeds);
+        let (state, seeds, tags) = (Arc::clone(&shared), settings.seeds, settings.tags);
         let run = move || {
-            let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, seeds)));
+            let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, tags, seeds)));
             if result.is_err() {
                 let reason = "the node's thread panicked: see the standard error".to_owned();
-                events.push(DriverEvent::Stopped { acknowledged: 0, reason });
+                state.submissions.close();
+                state.events.push(DriverEvent::Stopped { acknowledged: 0, reason });
             }
         };
         let thread = std::thread::Builder::new().name("palaver-gossip".to_owned());
         let thread = thread.spawn(run).map_err(StartError::System)?;
-        Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised })
+        Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised, next_request })
     }
 
     /// Return whether this process is a fork of the one that started the node. The thread then belongs to the parent, and
@@ -179,8 +197,47 @@ impl Driver {
     }
 
     /// Remove and return all queued events, without waiting for new ones.
-    pub fn drain(&self) -> Vec<DriverEvent> {
-        self.shared.events.drain()
+    ///
+    /// With `hold`, broadcasts, gaps and direct messages keep their room in the queue until [`Self::release`].
+    pub fn drain(&self, hold: bool) -> Vec<DriverEvent> {
+        let (events, has_new_room) = self.shared.events.drain(hold);
+        self.wake_if(has_new_room);
+        events
+    }
+
+    /// Free the room of the oldest message that [`Self::drain`] has held.
+    pub fn release(&self) {
+        self.wake_if(self.shared.events.release());
+    }
+
+    fn wake_if(&self, is_needed: bool) {
+        if is_needed {
+            let _ = self.waker.wake(); // without the waker, the thread continues at its next tick
+        }
+    }
+
+    /// Queue a broadcast, without waiting for the node's thread. Fails if it is too long, its lane has no room, or the node has stopped.
+    pub fn broadcast(&self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
+        self.wake_if(self.shared.submissions.push(urgent, payload)?);
+        Ok(())
+    }
+
+    /// Send a request to a member, and return its id.
+    pub fn request(&self, to: NodeId, payload: Vec<u8>, timeout: f64) -> Result<Result<u64, Error>, NodeStopped> {
+        let id = self.next_request.fetch_add(1, Relaxed);
+        Ok(self.command(Command::Request { to, id, payload, timeout })?.map(|()| id))
+    }
+
+    /// Wait at most `timeout` seconds until all messages so far are acknowledged.
+    pub fn flush(&self, timeout: f64) -> Result<FlushResult, NodeStopped> {
+        let (sender, receiver) = sync_channel(1);
+        self.call(move |reactor| reactor.flush(timeout, sender))?;
+        receiver.recv().map_err(|_| NodeStopped)
+    }
+
+    /// Return whether the node has left although a member had not acknowledged a message.
+    pub fn has_left_unflushed(&self) -> bool {
+        self.shared.has_left_unflushed.load(Relaxed)
     }
 
     /// Signal to the watchdog that the application's event loop is running.
@@ -229,7 +286,7 @@ impl Driver {
         self.call(move |reactor| reactor.streams.takes_links = take)
     }
 
-    /// Start to leave the cluster. [`DriverEvent::Stopped`] follows.
+    /// Start to flush and leave the cluster. [`DriverEvent::Stopped`] follows.
     pub fn leave(&self) -> Result<(), NodeStopped> {
         self.call(|reactor| reactor.leave("left"))
     }

@@ -1,8 +1,9 @@
 //! Bounded queue of events from the node's thread to the application.
 //!
-//! Membership changes are merged, so that at most one batch is queued, with one change per member. Suspicions are merged likewise. At the
-//! limit of broadcasts, an urgent broadcast displaces an ordinary one, and others are dropped and counted. The latest [`MAX_LINKS`]
-//! incoming links and [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
+//! Membership changes are merged, so that at most one batch is queued, with one change per member. Suspicions are merged likewise. Messages
+//! are never dropped: the engine delivers only as many as [`EventQueue::room`] allows. Only gossiped broadcasts of release 0.2 cannot wait.
+//! In a full lane, they are dropped and counted. The latest [`MAX_LINKS`] incoming links and
+//! [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -12,10 +13,10 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::NodeId;
-use palaver_gossip::engine::{Event, MemberChange};
+use palaver_gossip::engine::{Event, Lane, MemberChange, message_weight};
 use rustix::event::{EventfdFlags, eventfd};
 
-/// Maximum number of queued events other than membership changes, suspicions, broadcasts and links.
+/// Maximum number of queued events other than membership changes, suspicions, messages and links.
 const MAX_OTHER_EVENTS: usize = 256;
 /// Maximum number of queued incoming links, each of which holds a file descriptor. A node whose link is dropped tries again.
 const MAX_LINKS: usize = 64;
@@ -35,7 +36,7 @@ impl PartialEq for LinkSocket {
 pub enum DriverEvent {
     /// Event of the engine.
     Engine(Event),
-    /// Number of broadcasts dropped, because the application was too slow.
+    /// Number of gossiped broadcasts that were dropped, because the application was too slow.
     BroadcastsLost(u64),
     /// The application's event loop has sent no heartbeat for this many seconds. The node now reports that it is draining.
     Blocked(f64),
@@ -71,8 +72,12 @@ struct EventQueueState {
     entries: VecDeque<QueueEntry>,
     changes: BTreeMap<NodeId, MemberChange>,
     suspicions: BTreeMap<NodeId, bool>,
-    broadcasts: usize,
-    max_broadcasts: usize,
+    /// Weight of the messages of each lane that are queued or held.
+    weights: [usize; 4],
+    max_weight: usize,
+    /// Lane and weight of the drained messages that the application has not released yet, oldest first.
+    held: VecDeque<(Lane, usize)>,
+    has_writable: bool,
     lost: u64,
     total_lost: u64,
 }
@@ -81,17 +86,18 @@ struct EventQueueState {
 enum QueueEntry {
     Changes,
     Suspicions,
-    Broadcast(Event),
+    Message(Event),
+    Writable,
     Link(DriverEvent),
     Other(DriverEvent),
     End(DriverEvent),
 }
 
 impl EventQueue {
-    /// Create a queue for at most `max_broadcasts` broadcasts.
-    pub(crate) fn new(max_broadcasts: usize) -> io::Result<Self> {
+    /// Create a queue with room for messages of `max_weight` in each lane.
+    pub(crate) fn new(max_weight: usize) -> io::Result<Self> {
         let signal = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        Ok(Self { queued: Mutex::new(EventQueueState { max_broadcasts, ..EventQueueState::default() }), signal })
+        Ok(Self { queued: Mutex::new(EventQueueState { max_weight, ..EventQueueState::default() }), signal })
     }
 
     /// Return the file descriptor that is readable while events are queued. It is closed with the queue.
@@ -108,26 +114,79 @@ impl EventQueue {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queue an event, and wake the application if the queue was empty.
+    /// Return the room for further messages in each lane.
+    pub(crate) fn room(&self) -> [usize; 4] {
+        let queued = self.lock();
+        queued.weights.map(|weight| queued.max_weight.saturating_sub(weight))
+    }
+
     pub(crate) fn push(&self, event: DriverEvent) {
+        self.push_all([event]);
+    }
+
+    /// Queue events, and wake the application if the queue was empty.
+    pub(crate) fn push_all(&self, events: impl IntoIterator<Item = DriverEvent>) {
         let mut queued = self.lock();
         let was_empty = queued.entries.is_empty();
-        queued.put(event);
+        events.into_iter().for_each(|event| queued.put(event));
         if was_empty && !queued.entries.is_empty() {
             // Fails only when the counter is full, and then it is readable anyway.
             let _ = rustix::io::write(&self.signal, &1_u64.to_ne_bytes());
         }
     }
 
-    pub(crate) fn drain(&self) -> Vec<DriverEvent> {
+    /// Remove all events. With `hold`, broadcasts, gaps and direct messages keep their room until [`Self::release`].
+    ///
+    /// Also return whether a full lane has room again, so that the node's thread must be woken.
+    pub(crate) fn drain(&self, hold: bool) -> (Vec<DriverEvent>, bool) {
         let mut queued = self.lock();
         let _ = rustix::io::read(&self.signal, &mut [0; 8]); // fails if the queue is empty
-        queued.take()
+        let (events, mut has_new_room) = (queued.take(), false);
+        for (lane, weight) in events.iter().filter_map(place_of) {
+            if hold && lane != Lane::Request {
+                queued.held.push_back((lane, weight));
+            } else {
+                has_new_room |= queued.free(lane, weight);
+            }
+        }
+        (events, has_new_room)
+    }
+
+    /// Free the room of the oldest held message. Return whether a full lane has room again.
+    pub(crate) fn release(&self) -> bool {
+        let mut queued = self.lock();
+        queued.held.pop_front().is_some_and(|(lane, weight)| queued.free(lane, weight))
     }
 }
 
+/// Return the lane and the weight of an event that takes room in a lane.
+fn place_of(event: &DriverEvent) -> Option<(Lane, usize)> {
+    let event = match event {
+        DriverEvent::Engine(event) => event,
+        DriverEvent::BroadcastsLost(_) => return Some((Lane::Ordinary, 0)),
+        _ => return None,
+    };
+    let (lane, size) = match event {
+        Event::Broadcast { urgent, payload, .. } => (Lane::of_broadcast(*urgent), payload.len()),
+        Event::BroadcastsLost { urgent, .. } => (Lane::of_broadcast(*urgent), 0),
+        Event::Message { payload, .. } => (Lane::Direct, payload.len()),
+        Event::Request { payload, .. } | Event::Reply { payload, .. } => (Lane::Request, payload.len()),
+        Event::RequestFailed { .. } => (Lane::Request, 0),
+        _ => return None,
+    };
+    Some((lane, message_weight(size)))
+}
+
 impl EventQueueState {
+    /// Free room in a lane. Return whether the lane was full and is not any more.
+    fn free(&mut self, lane: Lane, weight: usize) -> bool {
+        let before = self.weights[lane as usize];
+        self.weights[lane as usize] -= weight;
+        before >= self.max_weight && before - weight < self.max_weight
+    }
+
     fn put(&mut self, event: DriverEvent) {
+        let place = place_of(&event);
         match event {
             DriverEvent::Engine(Event::View(changes)) => {
                 if self.changes.is_empty() {
@@ -146,7 +205,12 @@ impl EventQueueState {
                 }
                 self.suspicions.insert(node, suspect);
             }
-            DriverEvent::Engine(event @ Event::Broadcast { urgent, .. }) => self.put_broadcast(urgent, event),
+            DriverEvent::Engine(event) if place.is_some() => self.put_message(event, place),
+            DriverEvent::Engine(Event::Writable) => {
+                if !std::mem::replace(&mut self.has_writable, true) {
+                    self.entries.push_back(QueueEntry::Writable);
+                }
+            }
             link @ DriverEvent::LinkOffered { .. } => self.put_latest(QueueEntry::Link(link), MAX_LINKS),
             end @ DriverEvent::Stopped { .. } => self.entries.push_back(QueueEntry::End(end)),
             rest => self.put_latest(QueueEntry::Other(rest), MAX_OTHER_EVENTS),
@@ -156,35 +220,30 @@ impl EventQueueState {
     /// Append an entry. If `max` entries of the same variant are queued already, drop the oldest of them.
     fn put_latest(&mut self, entry: QueueEntry, max: usize) {
         let is_alike = |other: &QueueEntry| discriminant(other) == discriminant(&entry);
-        if self.entries.iter().filter(|other| is_alike(other)).count() == max {
-            self.remove(is_alike);
+        if self.entries.iter().filter(|other| is_alike(other)).count() == max
+            && let Some(oldest) = self.entries.iter().position(is_alike)
+        {
+            self.entries.remove(oldest);
         }
         self.entries.push_back(entry);
     }
 
-    fn put_broadcast(&mut self, urgent: bool, event: Event) {
-        if self.broadcasts < self.max_broadcasts {
-            self.broadcasts += 1;
-        } else {
-            self.lost += 1;
-            self.total_lost += 1;
-            let is_ordinary =
-                |entry: &_| matches!(entry, QueueEntry::Broadcast(Event::Broadcast { urgent: false, .. }));
-            if !urgent || !self.remove(is_ordinary) {
+    fn put_message(&mut self, event: Event, place: Option<(Lane, usize)>) {
+        let Some((lane, weight)) = place else { return };
+        match event {
+            Event::Broadcast { number: None, .. } if self.weights[lane as usize] >= self.max_weight => {
+                (self.lost, self.total_lost) = (self.lost + 1, self.total_lost + 1);
                 return;
             }
+            Event::BroadcastsLost { count, .. } => self.total_lost = self.total_lost.saturating_add(count),
+            _ => {}
         }
-        self.entries.push_back(QueueEntry::Broadcast(event));
-    }
-
-    /// Remove the first matching entry. Return whether there was one.
-    fn remove(&mut self, is_match: impl Fn(&QueueEntry) -> bool) -> bool {
-        let at = self.entries.iter().position(is_match);
-        at.and_then(|at| self.entries.remove(at)).is_some()
+        self.weights[lane as usize] += weight;
+        self.entries.push_back(QueueEntry::Message(event));
     }
 
     fn take(&mut self) -> Vec<DriverEvent> {
-        self.broadcasts = 0;
+        self.has_writable = false;
         let mut events = Vec::with_capacity(self.entries.len());
         let lost = take(&mut self.lost);
         if lost > 0 {
@@ -206,7 +265,8 @@ impl EventQueueState {
                         events.push(DriverEvent::Engine(Event::Suspected { node, suspect }));
                     }
                 }
-                QueueEntry::Broadcast(event) => events.push(DriverEvent::Engine(event)),
+                QueueEntry::Message(event) => events.push(DriverEvent::Engine(event)),
+                QueueEntry::Writable => events.push(DriverEvent::Engine(Event::Writable)),
                 QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => events.push(event),
             }
         }
@@ -229,7 +289,7 @@ mod tests {
     }
 
     fn broadcast(number: u8, urgent: bool) -> DriverEvent {
-        DriverEvent::Engine(Event::Broadcast { origin: id(1), urgent, payload: vec![number] })
+        DriverEvent::Engine(Event::Broadcast { origin: id(1), urgent, payload: vec![number], number: None })
     }
 
     fn payloads(events: &[DriverEvent]) -> Vec<u8> {
@@ -252,9 +312,9 @@ mod tests {
         queue.push(DriverEvent::Engine(Event::Joined));
         queue.push(DriverEvent::Engine(Event::Alone));
         assert!(readable(&queue));
-        assert_eq!(queue.drain(), [DriverEvent::Engine(Event::Joined), DriverEvent::Engine(Event::Alone)]);
+        assert_eq!(queue.drain(false).0, [DriverEvent::Engine(Event::Joined), DriverEvent::Engine(Event::Alone)]);
         assert!(!readable(&queue));
-        assert_eq!(queue.drain(), []);
+        assert_eq!(queue.drain(false).0, []);
     }
 
     #[test]
@@ -270,28 +330,34 @@ mod tests {
             MemberChange { node: id(1), before: None, after: Some(Dead), incarnation: 4 },
             MemberChange { node: id(2), before: Some(Alive), after: Some(Unreachable), incarnation: 1 },
         ];
-        assert_eq!(queue.drain(), [DriverEvent::Engine(Event::View(changes)), DriverEvent::Engine(Event::Joined)]);
+        assert_eq!(queue.drain(false).0, [DriverEvent::Engine(Event::View(changes)), DriverEvent::Engine(Event::Joined)]);
         queue.push(view(1, Some(Dead), Some(Alive), 5));
-        assert_eq!(queue.drain(), [view(1, Some(Dead), Some(Alive), 5)]);
+        assert_eq!(queue.drain(false).0, [view(1, Some(Dead), Some(Alive), 5)]);
     }
 
     #[test]
-    fn urgent_broadcasts_displace_ordinary_ones_and_the_lost_are_counted() {
+    fn gossiped_broadcasts_beyond_the_room_of_their_lane_are_counted_as_lost() {
         let queue = EventQueue::new(3).unwrap();
         for number in 0..5 {
             queue.push(broadcast(number, false)); // 3 and 4 are dropped
         }
-        queue.push(broadcast(9, true)); // 0 is dropped
-        let events = queue.drain();
-        assert_eq!(events[0], DriverEvent::BroadcastsLost(3));
-        assert_eq!(payloads(&events), [1, 2, 9]);
-        for number in 0..5 {
-            queue.push(broadcast(number, true)); // 3 and 4 are dropped, because all others are urgent, too
-        }
-        let events = queue.drain();
+        queue.push(broadcast(9, true));
+        let (events, has_new_room) = queue.drain(false);
         assert_eq!(events[0], DriverEvent::BroadcastsLost(2));
-        assert_eq!(payloads(&events), [0, 1, 2]);
-        assert_eq!(queue.total_lost(), 5);
+        assert_eq!((payloads(&events), has_new_room, queue.total_lost()), (vec![0, 1, 2, 9], true, 2));
+    }
+
+    #[test]
+    fn held_messages_keep_their_room_until_they_are_released_in_order() {
+        let queue = EventQueue::new(3).unwrap();
+        let message = |size| DriverEvent::Engine(Event::Message { origin: id(1), payload: vec![0; size] });
+        let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new() });
+        queue.push_all([broadcast(1, true), message(4_096), message(0), request]);
+        assert_eq!(queue.room(), [3, 2, 0, 2]);
+        assert_eq!(queue.drain(true).0.len(), 4);
+        assert_eq!(queue.room(), [3, 2, 0, 3]);
+        let released = [(); 4].map(|()| (queue.release(), queue.room()));
+        assert_eq!(released, [(false, [3, 3, 0, 3]), (true, [3, 3, 2, 3]), (false, [3; 4]), (false, [3; 4])]);
     }
 
     #[test]
@@ -305,7 +371,7 @@ mod tests {
             queue.push(DriverEvent::Engine(Event::Paused(f64::from(round))));
         }
         queue.push(DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() });
-        let events = queue.drain();
+        let events = queue.drain(false).0;
         assert_eq!(events.len(), 1 + 1 + 5 + 8 + MAX_OTHER_EVENTS + 1);
         assert!(events.contains(&DriverEvent::Engine(Event::Paused(9_999.0))));
         assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() }));
@@ -326,7 +392,7 @@ mod tests {
         };
         assert_eq!(others.iter().position(is_closed), Some(0));
         assert_eq!(others.iter().filter(|end| is_closed(end)).count(), 1);
-        assert_eq!(queue.drain().len(), MAX_LINKS);
+        assert_eq!(queue.drain(false).0.len(), MAX_LINKS);
         assert!(others.iter().all(is_closed)); // they were closed, not returned by `drain`
     }
 }

@@ -14,11 +14,12 @@ mod seeds;
 mod settings;
 mod sockets;
 mod streams;
+mod submissions;
 mod waker;
 mod watchdog;
 
 pub use counters::DriverCounters;
-pub use driver::{Driver, JoinProgress, NodeStopped, Reachability};
+pub use driver::{Driver, FlushResult, JoinProgress, NodeStopped, Reachability};
 pub use event_queue::{DriverEvent, LinkSocket};
 pub use seeds::{InvalidSeed, Resolver, Seed};
 pub use settings::{Settings, StartError};

@@ -1,20 +1,21 @@
 //! Event loop of the node's thread. It passes input and timers to the engine, and carries out the engine's output.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, SyncSender};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token};
 use palaver_fork::ParentOnly;
-use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output};
+use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output, Tags};
 use palaver_gossip::{Error, Vitals};
 
 use crate::clock::{moment, monotonic, thread_cpu};
 use crate::counters::DriverCounters;
 use crate::disk::MembershipStorage;
-use crate::driver::{Job, JoinProgress, SharedDriverState};
+use crate::driver::{FlushResult, Job, JoinProgress, SharedDriverState};
 use crate::event_queue::{DriverEvent, LinkSocket};
 use crate::seeds::{Seed, SeedList, UNRESOLVED};
 use crate::sockets::BoundSockets;
@@ -27,6 +28,8 @@ pub(crate) const WAKER: Token = Token(2);
 const FIRST_STREAM: usize = 16;
 /// Maximum number of datagrams read before timers and requests get their turn.
 const MAX_DATAGRAMS: usize = 256;
+/// Maximum number of the application's broadcasts that are taken before datagrams and timers get their turn.
+const MAX_BROADCASTS: usize = 2_048;
 /// Maximum size of a UDP payload in bytes, so that none is truncated.
 const DATAGRAM: usize = 64 << 10;
 /// Maximum time between iterations of the loop in seconds, for connection timeouts, the watchdog and metrics.
@@ -51,6 +54,9 @@ pub(crate) struct Reactor {
     /// Outcome of a stopped node: the number of members that acknowledged its departure, and why it stopped. None while the node runs.
     ended: Option<(usize, String)>,
     last_tick: f64,
+    /// Callers that wait for a flush, by its id.
+    flushes: HashMap<u64, SyncSender<FlushResult>>,
+    next_flush: u64,
 }
 
 impl Reactor {
@@ -84,20 +90,24 @@ impl Reactor {
             leave_reason: None,
             ended: None,
             last_tick: f64::NEG_INFINITY,
+            flushes: HashMap::new(),
+            next_flush: 0,
         })
     }
 
     /// Restore `records`, join through `seeds`, and run the event loop until the node stops. The last event gives the reason.
-    pub(crate) fn run(mut self, records: Vec<u8>, seeds: Vec<Seed>) {
+    pub(crate) fn run(mut self, records: Vec<u8>, tags: Tags, seeds: Vec<Seed>) {
         // The saved records may be of another version or another cluster. Other members have the current ones.
         if !records.is_empty()
             && let Err(error) = self.command(Command::Restore(records))
         {
             self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
+        let _ = self.command(Command::SetTags(tags)); // checked before the start
         self.join(seeds);
         let (acknowledged, reason) =
             self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
+        self.shared.submissions.close();
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
@@ -113,7 +123,8 @@ impl Reactor {
             if let Some(ended) = self.ended.take() {
                 return Ok(ended);
             }
-            let wait = if has_datagrams { 0.0 } else { self.next_timeout() };
+            let has_broadcasts = self.exchange_room();
+            let wait = if has_datagrams || has_broadcasts { 0.0 } else { self.next_timeout() };
             if let Err(error) = self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait)))
                 && error.kind() != io::ErrorKind::Interrupted
             {
@@ -130,6 +141,7 @@ impl Reactor {
             if has_datagrams {
                 has_datagrams = self.receive(&mut scratch);
             }
+            self.take_broadcasts(MAX_BROADCASTS);
             self.run_timers();
             while let Ok(job) = self.jobs.try_recv() {
                 job(self);
@@ -145,6 +157,44 @@ impl Reactor {
                 self.tick(now);
             }
         }
+    }
+
+    /// Pass at most `count` of the application's broadcasts in each lane to the engine.
+    fn take_broadcasts(&mut self, count: usize) {
+        for urgent in [true, false] {
+            let payloads = self.shared.submissions.take(urgent, count);
+            if !payloads.is_empty() {
+                let _ = self.command(Command::TakeBroadcasts { urgent, payloads }); // their size has been checked
+            }
+        }
+    }
+
+    /// Tell the engine and the application how many messages the other one can take. Return whether broadcasts wait for the engine.
+    fn exchange_room(&mut self) -> bool {
+        // The application wakes this thread only after its queue was full, so the engine must not stay without room for another reason.
+        loop {
+            let (room, known) = (self.shared.events.room(), self.engine.queue_room());
+            if room == known || self.engine.has_stopped() {
+                break;
+            }
+            let _ = self.command(Command::SetQueueRoom(room)); // cannot fail
+            if self.engine.queue_room() == room {
+                break;
+            }
+        }
+        let (is_writable, has_broadcasts) = self.shared.submissions.publish(&self.engine);
+        if is_writable {
+            self.shared.events.push(DriverEvent::Engine(Event::Writable));
+        }
+        has_broadcasts
+    }
+
+    /// Begin a flush of all messages so far, and send its result to `result`.
+    pub(crate) fn flush(&mut self, timeout: f64, result: SyncSender<FlushResult>) {
+        self.take_broadcasts(usize::MAX);
+        self.next_flush += 1;
+        self.flushes.insert(self.next_flush, result);
+        let _ = self.command(Command::Flush { id: self.next_flush, timeout }); // cannot fail
     }
 
     /// Return the time until the next timer in seconds.
@@ -230,9 +280,17 @@ impl Reactor {
                 self.streams.send(message.to, &message.bytes, registry, now, &mut self.counters);
             }
         }
+        let mut events = Vec::with_capacity(output.events.len());
         for event in output.events.drain(..) {
             match event {
-                Event::Stopped { acknowledged, banned } => {
+                Event::Flushed { id, unconfirmed, awaits_join } => {
+                    if let Some(result) = self.flushes.remove(&id) {
+                        let _ = result.send(FlushResult { unconfirmed, awaits_join }); // the caller waits, so this cannot fail
+                    }
+                    continue;
+                }
+                Event::Stopped { acknowledged, banned, is_flushed } => {
+                    self.shared.has_left_unflushed.store(!is_flushed && !banned, Relaxed);
                     let reason = if banned { "banned" } else { self.leave_reason.unwrap_or("left") };
                     self.ended = Some((acknowledged, reason.to_owned()));
                     continue;
@@ -244,7 +302,10 @@ impl Reactor {
                 Event::Alone if self.seeds == JoinProgress::Asking => self.seeds = JoinProgress::Silent,
                 _ => {}
             }
-            self.shared.events.push(DriverEvent::Engine(event));
+            events.push(DriverEvent::Engine(event));
+        }
+        if !events.is_empty() {
+            self.shared.events.push_all(events);
         }
     }
 
@@ -271,6 +332,8 @@ impl Reactor {
 
     pub(crate) fn leave(&mut self, reason: &'static str) {
         self.leave_reason.get_or_insert(reason);
+        self.shared.submissions.close();
+        self.take_broadcasts(usize::MAX);
         let _ = self.command(Command::Leave); // cannot fail
     }
 

@@ -263,6 +263,7 @@ mod tests {
             advertise: None,
             seeds: parse(seeds),
             resolver,
+            tags: palaver_gossip::engine::Tags::default(),
             queue: 16,
             blocked_after: f64::INFINITY,
             leave_after: f64::INFINITY,
@@ -275,7 +276,7 @@ mod tests {
         let (mut poll, mut ready) = (Poll::new().unwrap(), Events::with_capacity(1));
         poll.registry().register(&mut SourceFd(&driver.fd()), Token(0), Interest::READABLE).unwrap();
         let deadline = crate::clock::monotonic() + 60.0;
-        while !driver.drain().contains(&event) {
+        while !driver.drain(false).contains(&event) {
             assert!(crate::clock::monotonic() < deadline, "{event:?} has not come");
             poll.poll(&mut ready, Some(Duration::from_secs(1))).unwrap();
         }

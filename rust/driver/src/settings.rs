@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use palaver_durable::StorageError;
-use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig, Tags};
 use palaver_gossip::{AdmissionTicket, Error, KeyManager, NodeMetadata};
 
 use crate::seeds::{Resolver, Seed};
@@ -34,7 +34,9 @@ pub struct Settings {
     pub seeds: Vec<Seed>,
     /// Resolver for the host names among the seeds.
     pub resolver: Resolver,
-    /// Maximum number of queued broadcasts for the application.
+    /// Tags that the node starts with.
+    pub tags: Tags,
+    /// Room for messages in each lane of the application's queue, in units of [`palaver_gossip::engine::message_weight`].
     pub queue: usize,
     /// Time in seconds without a heartbeat of the application after which the node reports that it is draining.
     pub blocked_after: f64,
@@ -110,7 +112,7 @@ impl Settings {
         Self::check_exposure(&self.config.admission, self.bind)
     }
 
-    /// Maximum value of `queue`. A full queue of maximum-size broadcasts then takes 55 MiB.
+    /// Maximum value of `queue`. A full lane of large messages then takes 128 MiB.
     pub const MAX_QUEUE: usize = 1 << 16;
 
     pub(crate) fn check_exposure(admission: &AdmissionPolicy, bind: SocketAddr) -> Result<(), StartError> {

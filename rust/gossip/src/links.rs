@@ -2,8 +2,8 @@
 //!
 //! A packet is the authenticated header of an envelope (algorithm 2), the encrypted payload, and a 16-byte tag. Each direction has its own
 //! key, derived from the shared secret and both handshake messages, so a key is valid only until one of the two nodes restarts (a new
-//! epoch). The nonce is the sequence number, from one counter for all peers, so it never repeats within an epoch, even if a link is dropped
-//! and established again.
+//! epoch). The nonce is the sequence number. Each link counts its own packets, so that traffic to other peers does not move its replay
+//! window. A new link begins at the total number of sealed packets, so no nonce repeats if a link is dropped and established again.
 //!
 //! The X25519 keys are random for each epoch and stay in memory only: stealing a node's identity key does not reveal earlier traffic.
 //! docs/internals/pairwise-links.md describes the threat model.
@@ -36,6 +36,7 @@ pub struct DecryptedPacket {
 struct LinkCryptoState {
     hello: Hello,
     send_key: PacketKey,
+    next_seq: u64,
     receive_key: PacketKey,
     received: Option<ReplayWindow>,
     /// Number of packets from this peer that have failed authentication.
@@ -48,6 +49,7 @@ pub struct PairwiseLinks {
     secret: Zeroizing<[u8; 32]>,
     hello: Hello,
     cluster: ClusterTag,
+    /// Number of packets sealed for all peers. No link has used a sequence number from here on.
     next_seq: u64,
     max_peers: usize,
     links: HashMap<NodeId, RestartAwareLinks<LinkCryptoState>, IdHashBuilder>,
@@ -141,7 +143,7 @@ impl PairwiseLinks {
         let (send_key, receive_key) = (key(&self.hello, theirs), key(theirs, &self.hello));
         let before = self.dropped.take(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
-        let link = LinkCryptoState { hello: theirs.clone(), send_key, receive_key, received, forged };
+        let link = LinkCryptoState { hello: theirs.clone(), send_key, next_seq: self.next_seq, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
             None => RestartAwareLinks::of(link),
@@ -162,16 +164,16 @@ impl PairwiseLinks {
     /// Encrypt in place. `packet[start..]` must hold [`PairwiseLinks::HEAD`] free bytes and then the payload; the tag is appended.
     pub fn seal_in_place(&mut self, peer: &NodeId, kind: u8, packet: &mut Vec<u8>, start: usize) -> Result<(), Error> {
         Error::check_size("payload", packet.len() - start - HEAD, GossipEnvelope::MAX_PAYLOAD)?;
-        let link = self.links.get(peer).ok_or(Error::NoLink)?.selected();
+        let link = self.links.get_mut(peer).ok_or(Error::NoLink)?.selected_mut();
         let Some(following) = self.next_seq.checked_add(1) else {
             return Err(Error::Full { what: "numbering of packets", limit: usize::MAX });
         };
-        let header = PacketHeader { kind, cluster: self.cluster, epoch: self.hello.epoch(), seq: self.next_seq };
+        let header = PacketHeader { kind, cluster: self.cluster, epoch: self.hello.epoch(), seq: link.next_seq };
         let head = header.head(PAIRWISE, &self.hello.node_id());
         packet[start..start + HEAD].copy_from_slice(&head);
-        let tag = link.send_key.seal(self.next_seq, &head, &mut packet[start + HEAD..]);
+        let tag = link.send_key.seal(link.next_seq, &head, &mut packet[start + HEAD..]);
         packet.extend_from_slice(&tag);
-        self.next_seq = following;
+        (link.next_seq, self.next_seq) = (link.next_seq + 1, following);
         Ok(())
     }
 

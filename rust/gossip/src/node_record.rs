@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (UTF-8 text, [`KeyExchangeParams`] or [`AdmissionTicket`]); ascending tags; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], the node's tags); ascending; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::hash128;
@@ -25,6 +25,34 @@ const TAG_ADDRESS: u8 = 4;
 const TAG_HANDSHAKE: u8 = 5;
 const TAG_ADMISSION: u8 = 6;
 const TAG_LINKS: u8 = 7;
+const TAG_TAGS: u8 = 8;
+const TAG_TAGS_HASH: u8 = 9;
+
+/// Form in which a node record has the tags of its node. See [`crate::engine::Tags`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum TagsField {
+    #[default]
+    None,
+    /// Encoded tags of at most 255 bytes.
+    Inline(Vec<u8>),
+    /// BLAKE3 hash of encoded tags that are too large for the record.
+    Hash([u8; 32]),
+}
+
+impl TagsField {
+    fn encoded(&self) -> Option<(u8, &[u8])> {
+        match self {
+            Self::None => None,
+            Self::Inline(tags) => Some((TAG_TAGS, tags)),
+            Self::Hash(hash) => Some((TAG_TAGS_HASH, hash)),
+        }
+    }
+
+    /// Return the number of bytes that the field adds to a record.
+    pub(crate) fn encoded_size(&self) -> usize {
+        self.encoded().map_or(0, |(_, value)| 2 + value.len())
+    }
+}
 
 /// Fields of a node record from which peers derive link keys without a handshake round trip. They change with every restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +109,7 @@ pub struct NodeRecord {
     metadata: NodeMetadata,
     handshake_info: Option<KeyExchangeParams>,
     admission: Option<AdmissionTicket>,
+    pub(crate) tags: TagsField,
 }
 
 /// Sort key of a node's records: the greatest one is current.
@@ -106,7 +135,7 @@ impl NodeRecord {
         address: &str,
         metadata: &NodeMetadata,
     ) -> Result<Self, Error> {
-        Self::sign_full(keys, precedence, issued_at, name, address, metadata, None, None)
+        Self::sign_full(keys, precedence, issued_at, name, address, metadata, None, None, &TagsField::None)
     }
 
     /// Sign the record of a running node, including its handshake fields (epoch, X25519 key) and admission ticket.
@@ -120,6 +149,7 @@ impl NodeRecord {
         metadata: &NodeMetadata,
         handshake_info: Option<&KeyExchangeParams>,
         admission: Option<&AdmissionTicket>,
+        tags: &TagsField,
     ) -> Result<Self, Error> {
         if !matches!(precedence.status(), Status::Alive | Status::Left) {
             return Err(Error::OwnStatus);
@@ -155,6 +185,10 @@ impl NodeRecord {
         if handshake_info.is_some_and(|info| info.takes_links) {
             bytes.extend_from_slice(&[TAG_LINKS, 0]);
         }
+        if let Some((tag, value)) = tags.encoded() {
+            bytes.extend_from_slice(&[tag, value.len() as u8]);
+            bytes.extend_from_slice(value);
+        }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
     }
 
@@ -177,6 +211,7 @@ impl NodeRecord {
             metadata: NodeMetadata::default(),
             handshake_info: None,
             admission: None,
+            tags: TagsField::None,
         };
         record.read_fields(&bytes[FIXED..bytes.len() - SIGNATURE])?;
         Ok(record)
@@ -203,6 +238,9 @@ impl NodeRecord {
                     self.admission = Some(AdmissionTicket::from_bytes(value).or(Err(malformed))?);
                 }
                 TAG_LINKS => self.handshake_info.iter_mut().for_each(|info| info.takes_links = true),
+                // Release 0.2 accepts any value here, and all members must accept the same records.
+                TAG_TAGS => self.tags = TagsField::Inline(value.to_vec()),
+                TAG_TAGS_HASH => self.tags = value.try_into().map_or(TagsField::None, TagsField::Hash),
                 _ => {} // a field of a later version, which is kept in the encoded record
             }
             (last, rest) = (*tag, tail);
@@ -350,7 +388,7 @@ mod tests {
         let takes_links = |takes_links| {
             let handshake_info = KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
-            let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
+            let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None, &TagsField::None).unwrap();
             (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)
         };
         assert_eq!((takes_links(false), takes_links(true)), ((157, false), (159, true)));

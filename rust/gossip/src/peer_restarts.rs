@@ -41,8 +41,8 @@ impl<L> RestartAwareLinks<L> {
     }
 
     /// Return the link to use for outgoing packets.
-    pub(crate) fn selected(&self) -> &L {
-        self.earlier.as_deref().filter(|_| self.sends_to_earlier).unwrap_or(&self.latest)
+    pub(crate) fn selected_mut(&mut self) -> &mut L {
+        self.earlier.as_deref_mut().filter(|_| self.sends_to_earlier).unwrap_or(&mut self.latest)
     }
 
     /// Return the link to the peer's latest or previous process for which `matches` holds.
@@ -62,13 +62,13 @@ mod tests {
     #[test]
     fn the_previous_epoch_is_kept_until_a_packet_of_the_new_one_is_decrypted() {
         let mut epochs = RestartAwareLinks::of(1).add_later(2);
-        assert_eq!((*epochs.selected(), epochs.latest), (2, 2));
-        assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected() == 1);
+        assert_eq!((*epochs.selected_mut(), epochs.latest), (2, 2));
+        assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected_mut() == 1);
         epochs.confirm(|epoch| *epoch == 1);
-        assert!(epochs.find_mut(|epoch| *epoch == 1).is_some() && *epochs.selected() == 1);
+        assert!(epochs.find_mut(|epoch| *epoch == 1).is_some() && *epochs.selected_mut() == 1);
         epochs.confirm(|epoch| *epoch == 2);
         assert!(epochs.find_mut(|epoch| *epoch == 1).is_none() && !epochs.select(|epoch| *epoch == 1));
-        assert_eq!(*epochs.selected(), 2);
+        assert_eq!(*epochs.selected_mut(), 2);
     }
 
     #[test]

@@ -33,6 +33,9 @@ pub const KIND_BAN: u8 = 0x06;
 /// Record type of a signed application broadcast.
 pub const KIND_BROADCAST: u8 = 0x07;
 
+/// Record type of a signed batch of broadcasts.
+pub const KIND_BATCH: u8 = 0x08;
+
 const HEAD: usize = 3;
 const STATUS: usize = 24;
 

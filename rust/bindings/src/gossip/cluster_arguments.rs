@@ -1,9 +1,10 @@
 //! Arguments of cluster nodes: keys, addresses, and settings by name.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use palaver_driver::Seed;
-use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig, Tags};
 use palaver_gossip::{AdmissionTicket, Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
@@ -112,4 +113,13 @@ where
             with_rule(error, &format!("{name} must be {kind}"), value)
         }
     })
+}
+
+/// Convert a dict of texts to tags.
+pub(crate) fn tags(given: Option<DictItems<'_>>) -> CoreResult<Tags> {
+    let mut pairs = BTreeMap::new();
+    for (name, value) in given.map(|given| given.0).unwrap_or_default() {
+        pairs.insert(name.extract::<TextArgument<'_>>()?.0.to_owned(), value.extract::<TextArgument<'_>>()?.0.to_owned());
+    }
+    Ok(Tags::new(&pairs)?)
 }

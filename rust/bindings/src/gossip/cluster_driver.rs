@@ -7,6 +7,7 @@ use palaver_driver::{Driver, NodeStopped, Resolver, Settings};
 use palaver_fork::ForkAwareMutex;
 use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
 use palaver_gossip::{ClusterTag, Vitals};
+use pyo3::exceptions::PyTimeoutError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
@@ -14,7 +15,7 @@ use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgumen
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::cluster_arguments::{
-    Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, seed_list,
+    Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, seed_list, tags as tags_of,
 };
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
@@ -22,6 +23,9 @@ use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::ListArgument;
 use crate::names::{IdArgument, id_text};
+
+/// Longest time that the end of a `with` block waits for acknowledgements, in seconds.
+const EXIT_FLUSH_SECONDS: f64 = 1.0;
 
 /// Cluster node on a native thread, which never runs Python code.
 #[pyclass(frozen, module = "palaver.core")]
@@ -75,8 +79,8 @@ impl ClusterDriver {
     #[new]
     #[pyo3(signature = (keys, *, cluster = TextArgument("palaver"), name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, queue = 4096,
-                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true),
-           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True)")]
+                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None),
+           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
@@ -94,6 +98,7 @@ impl ClusterDriver {
         blocked_after: NumberArgument,
         leave_after: Option<NumberArgument>,
         #[pyo3(from_py_with = boolean)] takes_links: bool,
+        tags: Option<DictItems<'_>>,
     ) -> CoreResult<Self> {
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
         configure(&mut config, settings)?;
@@ -110,6 +115,7 @@ impl ClusterDriver {
             advertise: None,
             seeds: Vec::new(),
             resolver: Resolver::default(),
+            tags: tags_of(tags)?,
             queue,
             blocked_after: blocked_after.0,
             leave_after: leave_after.map_or(f64::INFINITY, |given| given.0),
@@ -171,9 +177,15 @@ impl ClusterDriver {
         self.query(py, Engine::incarnation)
     }
 
-    fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
+    #[pyo3(signature = (*, hold = false))]
+    fn drain<'py>(&self, py: Python<'py>, #[pyo3(from_py_with = boolean)] hold: bool) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let driver = self.handle()?;
-        Ok(events::events(py, py.detach(|| driver.drain()))?)
+        Ok(events::events(py, py.detach(|| driver.drain(hold)))?)
+    }
+
+    fn release(&self) -> CoreResult<()> {
+        self.handle()?.release();
+        Ok(())
     }
 
     fn beat(&self) -> CoreResult<()> {
@@ -244,13 +256,52 @@ impl ClusterDriver {
     }
 
     #[pyo3(signature = (payload, *, urgent = false))]
-    fn broadcast(
+    fn broadcast(&self, payload: BorrowedBytesArgument<'_>, #[pyo3(from_py_with = boolean)] urgent: bool) -> CoreResult<()> {
+        Ok(self.handle()?.broadcast(urgent, &payload)?)
+    }
+
+    fn send(&self, py: Python<'_>, node_id: IdArgument, payload: BytesArgument) -> CoreResult<()> {
+        self.command(py, Command::Send { to: node_id.0, payload: payload.to_vec() })
+    }
+
+    #[pyo3(signature = (node_id, payload, *, timeout = NumberArgument(5.0)), text_signature = "($self, node_id, payload, *, timeout=5.0)")]
+    fn request(&self, py: Python<'_>, node_id: IdArgument, payload: BytesArgument, timeout: NumberArgument) -> CoreResult<u64> {
+        let timeout = seconds(timeout)?.seconds();
+        Ok(self.call(py, |driver| driver.request(node_id.0, payload.to_vec(), timeout))??)
+    }
+
+    fn reply(
         &self,
         py: Python<'_>,
+        node_id: IdArgument,
+        #[pyo3(from_py_with = integers::request_id)] request_id: u64,
         payload: BytesArgument,
-        #[pyo3(from_py_with = boolean)] urgent: bool,
     ) -> CoreResult<()> {
-        self.command(py, Command::Broadcast { urgent, payload: payload.to_vec() })
+        self.command(py, Command::Reply { to: node_id.0, id: request_id, payload: payload.to_vec(), is_refusal: false })
+    }
+
+    fn refuse(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        #[pyo3(from_py_with = integers::request_id)] request_id: u64,
+        text: TextArgument<'_>,
+    ) -> CoreResult<()> {
+        self.command(py, Command::Reply { to: node_id.0, id: request_id, payload: text.0.into(), is_refusal: true })
+    }
+
+    #[pyo3(signature = (timeout = NumberArgument(5.0)), text_signature = "($self, timeout=5.0)")]
+    fn flush<'py>(&self, py: Python<'py>, timeout: NumberArgument) -> CoreResult<Vec<Bound<'py, PyString>>> {
+        let timeout = seconds(timeout)?.seconds();
+        let result = self.call(py, |driver| driver.flush(timeout))?;
+        if result.awaits_join {
+            return Err(PyTimeoutError::new_err("no seed has answered yet, so the broadcasts still wait").into());
+        }
+        Ok(result.unconfirmed.iter().map(|id| id_text(py, id)).collect())
+    }
+
+    fn set_tags(&self, py: Python<'_>, tags: DictItems<'_>) -> CoreResult<()> {
+        self.command(py, Command::SetTags(tags_of(Some(tags))?))
     }
 
     #[pyo3(signature = (*, authorities = None, allowed_keys = None, administrators = None, ticket = None))]
@@ -285,7 +336,7 @@ impl ClusterDriver {
     fn leave(&self, py: Python<'_>, timeout: NumberArgument) -> CoreResult<bool> {
         let timeout = seconds(timeout)?.seconds();
         let driver = self.handle()?;
-        Ok(py.detach(|| driver.leave().is_err() || driver.wait(timeout)))
+        Ok(py.detach(|| (driver.leave().is_err() || driver.wait(timeout)) && !driver.has_left_unflushed()))
     }
 
     fn close(&self, py: Python<'_>) {
@@ -299,6 +350,7 @@ impl ClusterDriver {
     }
 
     fn __exit__(&self, py: Python<'_>, _kind: Py<PyAny>, _error: Py<PyAny>, _traceback: Py<PyAny>) {
+        let _ = self.call(py, |driver| driver.flush(EXIT_FLUSH_SECONDS)); // fails if the node is not running
         self.close(py);
     }
 
@@ -334,7 +386,7 @@ pub(crate) fn engine_counters<'py>(py: Python<'py>, counters: &Counters) -> PyRe
     let dict = PyDict::new(py);
     set_fields! { dict, counters:
         received, refused, throttled, bad_signatures, sent, sent_bytes, streams, stream_bytes, probes, probes_failed,
-        accusations, refutations, syncs, records
+        accusations, refutations, syncs, records, batches
     }
     Ok(dict)
 }

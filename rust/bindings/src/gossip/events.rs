@@ -3,17 +3,21 @@
 use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
-use palaver_gossip::engine::{Event, Member, MemberChange};
+use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure};
 use palaver_gossip::{NodeId, Status};
 use pyo3::call::PyCallArgs;
+use pyo3::exceptions::PyAssertionError;
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyDict, PyTuple};
 
 use crate::convert::status_text;
 use crate::names::id_text;
 
 fn new_object<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResult<Bound<'py, PyAny>> {
-    py.import("palaver.core.events")?.getattr(class)?.call1(args)
+    static CLASSES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
+    let classes = CLASSES.get_or_try_init(py, || py.import("palaver.core.events").map(Bound::unbind))?;
+    classes.bind(py).getattr(class)?.call1(args)
 }
 
 fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
@@ -49,9 +53,28 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "ViewChanged", (PyTuple::new(py, changes)?,))
         }
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
-        Event::Broadcast { origin, urgent, payload } => {
-            new_object(py, "BroadcastReceived", (id_text(py, &origin), urgent, payload))
+        Event::Broadcast { origin, urgent, payload, number } => {
+            static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new(); // the only event that comes by the hundred thousand
+            CLASS.import(py, "palaver.core.events", "BroadcastReceived")?.call1((id_text(py, &origin), urgent, payload, number))
         }
+        Event::BroadcastsLost { origin, urgent, first, count } => {
+            new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent))
+        }
+        Event::Message { origin, payload } => new_object(py, "MessageReceived", (id_text(py, &origin), payload)),
+        Event::MessagesUnconfirmed { node, count } => new_object(py, "MessagesUnconfirmed", (id_text(py, &node), count)),
+        Event::Request { origin, id, payload } => new_object(py, "RequestReceived", (id_text(py, &origin), id, payload)),
+        Event::Reply { origin, id, payload } => new_object(py, "ReplyReceived", (id_text(py, &origin), id, payload)),
+        Event::RequestFailed { node, id, failure } => {
+            let (why, text) = match &failure {
+                RequestFailure::Timeout => ("timeout", "".into()),
+                RequestFailure::Unreachable => ("unreachable", "".into()),
+                RequestFailure::Restarted => ("restarted", "".into()),
+                RequestFailure::Refused(text) => ("refused", String::from_utf8_lossy(text)),
+            };
+            new_object(py, "RequestFailed", (id_text(py, &node), id, why, text))
+        }
+        Event::Writable => new_object(py, "Writable", ()),
+        Event::Flushed { .. } => Err(PyAssertionError::new_err("the result of a flush is for its caller, and is no event")),
         Event::PartitionSuspected { unreachable, members } => {
             new_object(py, "PartitionSuspected", (unreachable, members))
         }
@@ -62,7 +85,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         Event::Refused { node, reason } => new_object(py, "Refused", (id_text(py, &node), reason)),
         Event::Joined => new_object(py, "Joined", ()),
         Event::Alone => new_object(py, "Alone", ()),
-        Event::Stopped { acknowledged, banned } => {
+        Event::Stopped { acknowledged, banned, .. } => {
             new_object(py, "Stopped", (acknowledged, if banned { "banned" } else { "left" }))
         }
     }
@@ -83,6 +106,9 @@ pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'p
     let contact = (member.last_heartbeat.seconds(), member.round_trip, member.takes_links);
     let fields = identity.into_pyobject(py)?.into_any();
     let fields = fields.add(location)?.add(activity)?.add(contact)?;
+    let tags = PyDict::new(py);
+    member.tags.iter().try_for_each(|(name, value)| tags.set_item(name, value))?;
+    let fields = fields.add((new_object(py, "Tags", (tags,))?,))?;
     new_object(py, "Member", fields.cast_into::<PyTuple>()?)
 }
 

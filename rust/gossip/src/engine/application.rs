@@ -1,6 +1,7 @@
-//! Broadcasts of the application, and the gossip of the node's own load.
+//! Gossiped broadcasts, which are the only ones that members of release 0.2 know, and the gossip of the node's own load.
 //!
-//! A broadcast is a record whose body is signed by its origin:
+//! While such a member is in the view, an origin gossips a copy of each broadcast in its log. Copies are numbered from 2^63, and members
+//! with logs forward them without delivering them. A gossiped broadcast is a record whose body is signed by its origin:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -24,6 +25,8 @@ use crate::{
 const HEAD: usize = 25;
 const CONTEXT: &[u8] = b"palaver broadcast v1\0";
 
+const FIRST_COPY: u64 = 1 << 63;
+
 /// Minimum interval between gossiped load reports, in seconds. In between, only pings and acks carry the load.
 const VITALS_INTERVAL: f64 = 5.0;
 
@@ -44,15 +47,16 @@ impl BroadcastTracker {
 }
 
 impl Engine {
-    /// Sign an application payload and queue it for gossip to all members. Fails if the payload is too long or the gossip buffer is full.
-    pub(super) fn broadcast(&mut self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
-        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_BROADCAST)?;
-        if self.buffer.is_full() {
-            return Err(Error::Full { what: "gossip buffer", limit: self.config.buffer_capacity });
+    /// Sign a broadcast and queue it for gossip, unless it is too long. A flush reports the members that depend on gossip as unconfirmed.
+    pub(super) fn gossip_broadcast(&mut self, urgent: bool, payload: &[u8]) {
+        self.outgoing.missed.extend(&self.outgoing.earlier_members);
+        if payload.len() > EngineConfig::MAX_GOSSIPED {
+            return;
         }
+        let seq = self.broadcasts.next_seq + if self.has_logs() { FIRST_COPY } else { 0 };
         let mut content = Vec::with_capacity(HEAD + payload.len());
         content.extend_from_slice(&self.identity.incarnation.to_le_bytes());
-        content.extend_from_slice(&self.broadcasts.next_seq.to_le_bytes());
+        content.extend_from_slice(&seq.to_le_bytes());
         content.extend_from_slice(&self.clock.unix_millis.to_le_bytes());
         let priority = Priority::of_broadcast(urgent);
         content.push(priority as u8);
@@ -62,12 +66,11 @@ impl Engine {
         let id = message_id(&body);
         self.broadcasts.seen.track(id);
         self.queue(subject(id), priority, &record::framed(record::KIND_BROADCAST, body.as_bytes()), NO_LIMIT);
-        Ok(())
     }
 
     pub(super) fn handle_broadcast(&mut self, part: &RawTlvRecord<'_>) -> Result<(), Error> {
         let bytes = part.body();
-        if !(MIN_BYTES + HEAD..=MIN_BYTES + HEAD + EngineConfig::MAX_BROADCAST).contains(&bytes.len()) {
+        if !(MIN_BYTES + HEAD..=MIN_BYTES + HEAD + EngineConfig::MAX_GOSSIPED).contains(&bytes.len()) {
             return Err(Error::Decode("a broadcast must have 121 to 971 bytes"));
         }
         let body = SignedBody::unchecked(CONTEXT, bytes);
@@ -90,7 +93,9 @@ impl Engine {
             return Ok(());
         }
         let urgent = content[24] == Priority::Gone as u8;
-        self.output.events.push(Event::Broadcast { origin, urgent, payload: content[HEAD..].to_vec() });
+        if seq < FIRST_COPY || !self.has_logs() {
+            self.output.events.push(Event::Broadcast { origin, urgent, payload: content[HEAD..].to_vec(), number: None });
+        }
         self.queue(subject(id), Priority::of_broadcast(urgent), part.whole, NO_LIMIT);
         Ok(())
     }

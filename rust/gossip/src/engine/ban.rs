@@ -87,7 +87,7 @@ impl Engine {
         if is_own {
             self.report_view();
             self.leaving.has_stopped = true;
-            self.output.events.push(Event::Stopped { acknowledged: 0, banned: true });
+            self.output.events.push(Event::Stopped { acknowledged: 0, banned: true, is_flushed: false });
         } else if let Some(contact) = contact.filter(|_| is_observer) {
             self.send_ban(&contact, usize::MAX);
         }

@@ -69,7 +69,7 @@ pub struct EngineConfig {
     pub packet_bytes: usize,
     /// Maximum number of updates in the gossip queue.
     pub buffer_capacity: usize,
-    /// Number of recent broadcasts whose ids are remembered for duplicate detection.
+    /// Number of recent gossiped broadcasts whose ids are remembered for duplicate detection.
     pub cache_capacity: usize,
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
@@ -80,10 +80,12 @@ pub struct EngineConfig {
 impl EngineConfig {
     /// Maximum number of seed addresses through which a node tries to join the cluster.
     pub const MAX_SEEDS: usize = 64;
-    /// Maximum size of a broadcast in bytes, so that it fits into a datagram.
-    pub const MAX_BROADCAST: usize = 850;
-    /// Lowest and highest supported version of the protocol.
-    pub const VERSIONS: (u8, u8) = (1, 1);
+    /// Maximum size of a broadcast, message, request or reply, in bytes.
+    pub const MAX_MESSAGE: usize = 64 << 10;
+    /// Maximum size of a broadcast that members of release 0.2 can receive, in bytes. It must fit into one datagram.
+    pub const MAX_GOSSIPED: usize = 850;
+    /// Lowest and highest supported version of the protocol. Version 2 has logs of messages, and tags.
+    pub const VERSIONS: (u8, u8) = (1, 2);
 
     /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {
@@ -258,7 +260,7 @@ pub struct SafetyRuleSwitches {
     pub heal: bool,
     /// Start an anti-entropy exchange when a peer's membership hash differs.
     pub anti_entropy: bool,
-    /// Deliver each broadcast once.
+    /// Deliver each gossiped broadcast once.
     pub deduplicate: bool,
     /// Reject old records of removed members, which would otherwise reappear.
     pub tombstones: bool,

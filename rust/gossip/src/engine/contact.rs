@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::membership::StoredRecord;
+use crate::node_record::TagsField;
 use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, VersionedStatus};
 
 /// Verified and parsed record of a member: its address, keys, protocol versions and admission ticket.
@@ -20,6 +21,7 @@ pub(super) struct VerifiedNodeRecord {
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
+    pub(super) tags: TagsField,
     pub(super) stored: Arc<StoredRecord>,
 }
 
@@ -37,6 +39,7 @@ impl VerifiedNodeRecord {
             versions: handshake_info.map_or((1, 1), |info| info.versions),
             zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
+            tags: record.tags.clone(),
             stored: Arc::new(StoredRecord::of(record)),
         }
     }

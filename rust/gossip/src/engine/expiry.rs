@@ -89,6 +89,9 @@ impl Engine {
         self.vitals.remove(id);
         self.flaps.forget(id);
         self.broadcasts.replay_guard.forget(id);
+        self.update_cursors(id);
+        self.update_tags(id);
+        self.incoming.forget(id);
         self.links.forget(id);
         if self.tombstones.len() < self.config.max_members {
             let (removed_at, since) = (self.clock.unix_millis, self.clock.now);

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::contact::VerifiedNodeRecord;
+use crate::node_record::TagsField;
 use crate::{AdmissionTicket, Error, KeyExchangeParams, KeyManager, NodeMetadata, NodeRecord, VersionedStatus};
 
 /// Identity and secrets of a node. The caller generates all secrets.
@@ -33,11 +34,12 @@ impl Identity {
         precedence: VersionedStatus,
         issued_at: u64,
         handshake_info: &KeyExchangeParams,
+        tags: &TagsField,
     ) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let Self { keys, name, metadata, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
         let record =
-            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, metadata, Some(handshake_info), ticket)?;
+            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, metadata, Some(handshake_info), ticket, tags)?;
         Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

@@ -6,7 +6,7 @@
 //! | certificate | a quorum of members has signed accusations of the subject's current incarnation |
 //! | status dead | there is a certificate for that incarnation |
 //! | ban | signed by an administrator; never expires |
-//! | vitals, broadcast | signed by their origin, which is a member |
+//! | vitals, broadcast, batch | signed by their origin, which is a member |
 //!
 //! Accepted new records are merged, logged and gossiped on. A node never accepts a report about itself, but refutes it.
 
@@ -46,6 +46,7 @@ impl Engine {
             record::KIND_BAN => self.handle_ban(Ban::decode(part.body(), self.cluster)?)?,
             record::KIND_VITALS => self.handle_vitals(part)?,
             record::KIND_BROADCAST => self.handle_broadcast(part)?,
+            record::KIND_BATCH => self.handle_forwarded(part.body(), true)?,
             record::KIND_ACCUSATION if self.is_other_protocol() => {
                 self.handle_simulated_accusation(Accusation::decode(part.body())?);
             }
@@ -272,5 +273,7 @@ impl Engine {
         self.buffer.set_members(self.size().max(min_members));
         self.record_view_change(id, before); // before `record_flap` hides the member
         self.record_flap(id, before, status);
+        self.update_cursors(id);
+        self.update_tags(id);
     }
 }

@@ -45,17 +45,64 @@ pub enum Command {
     Join(Vec<SocketAddr>),
     /// Restore membership records saved before a restart, from [`super::Engine::snapshot`] or the log. Must precede `Join`.
     Restore(Vec<u8>),
-    /// Leave the cluster. [`super::Event::Stopped`] follows when enough members have acknowledged that.
+    /// Flush, and then leave the cluster. [`super::Event::Stopped`] follows when enough members have acknowledged that.
     Leave,
-    /// Broadcast a payload of at most [`super::EngineConfig::MAX_BROADCAST`] bytes to all members, which deliver it once each as long as
-    /// their caches remember it. Fails while the gossip buffer is full. Members that are unreachable or join later do not receive it, so
-    /// the application must repeat what is still relevant then.
+    /// Broadcast a payload of at most [`super::Engine::max_broadcast`] bytes. Each member of the view gets it once and in order, or
+    /// [`super::Event::BroadcastsLost`] in its place. Fails without [`super::Engine::room`]; [`super::Event::Writable`] then follows.
     Broadcast {
-        /// Whether the broadcast is gossiped with the priority of deaths and bans, as revocations need.
+        /// Whether the broadcast uses the urgent lane, which a backlog of ordinary broadcasts does not delay.
         urgent: bool,
         /// Payload.
         payload: Vec<u8>,
     },
+    /// Broadcast payloads that the caller has accepted according to an earlier [`super::Engine::room`], even if the room has shrunk.
+    TakeBroadcasts {
+        /// Whether the broadcasts use the urgent lane.
+        urgent: bool,
+        /// Payloads of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
+        payloads: Vec<Vec<u8>>,
+    },
+    /// Report [`super::Event::Flushed`] once all messages so far are acknowledged.
+    Flush {
+        /// Number for the event.
+        id: u64,
+        /// Longest time to wait, in seconds.
+        timeout: f64,
+    },
+    /// Send a message to one member, which gets it once and in order. Otherwise, [`super::Event::MessagesUnconfirmed`] follows.
+    Send {
+        /// Receiver.
+        to: NodeId,
+        /// Payload of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
+        payload: Vec<u8>,
+    },
+    /// Send a request to one member. [`super::Event::Reply`] or [`super::Event::RequestFailed`] follows.
+    Request {
+        /// Receiver.
+        to: NodeId,
+        /// Number that no other request of this node has, also before a restart.
+        id: u64,
+        /// Payload of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
+        payload: Vec<u8>,
+        /// Longest time to wait for the reply, in seconds.
+        timeout: f64,
+    },
+    /// Answer a [`super::Event::Request`].
+    Reply {
+        /// Origin of the request.
+        to: NodeId,
+        /// Id of the request.
+        id: u64,
+        /// Payload of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
+        payload: Vec<u8>,
+        /// Whether the request fails, with the payload as the reason.
+        is_refusal: bool,
+    },
+    /// Set how much the application's queue can still take in each [`super::Lane`], in units of [`super::message_weight`]. Without room,
+    /// messages wait, and their origins slow down. The last batch may exceed the room. Unlimited at first.
+    SetQueueRoom([usize; 4]),
+    /// Replace this node's tags.
+    SetTags(super::Tags),
     /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     SetVitals(Vitals),
     /// Change the node's name and location.

@@ -36,6 +36,9 @@ impl Engine {
         self.seeds.occupants.clear();
         self.seeds.attempts = 0;
         self.seeds.is_joining = !self.seeds.configured.is_empty() || !self.seeds.remembered.is_empty();
+        if !self.seeds.is_joining && !self.outgoing.logs.is_empty() {
+            self.finish_join();
+        }
         self.contact_seeds();
     }
 

@@ -7,7 +7,10 @@ use crate::{Error, NodeId, Status, Time, record};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct LeaveProgress {
-    since: Option<Time>,
+    /// Time of the command to leave. The node first flushes its messages.
+    begun_at: Option<Time>,
+    is_announced: bool,
+    is_flushed: bool,
     /// Members that have been sent the leave message, but have not acknowledged it.
     unacknowledged: Vec<NodeId>,
     acknowledged: usize,
@@ -22,31 +25,46 @@ const RETRY_INTERVAL: f64 = 0.25;
 /// them further.
 const MIN_FINAL_SENDS: u8 = 4;
 
+/// Share of the timeout of a departure that the flush may take.
+const FLUSH_SHARE: f64 = 0.6;
+
 impl LeaveProgress {
+    /// Return whether the node has announced its departure.
     pub(super) fn is_leaving(&self) -> bool {
-        self.since.is_some()
+        self.is_announced
+    }
+
+    /// Return whether the node flushes for its departure or has announced it, and takes no more messages.
+    pub(super) fn has_begun(&self) -> bool {
+        self.begun_at.is_some()
     }
 }
 
 impl Engine {
-    /// Announce the departure to enough members, then stop.
+    /// Flush, announce the departure to enough members, and stop.
     pub(super) fn leave(&mut self) {
-        if self.leaving.is_leaving() {
-            return;
+        if !self.leaving.has_begun() {
+            self.leaving.begun_at = Some(self.clock.now);
+            self.flush(None, FLUSH_SHARE * self.config.leave_timeout);
         }
+    }
+
+    /// Announce the departure after its flush has ended. `is_flushed`: all messages are acknowledged.
+    pub(super) fn announce_departure(&mut self, is_flushed: bool) {
+        self.send_acknowledgements();
         if self.publish_record(self.incarnation(), Status::Left).is_err() {
             // Only the very last incarnation cannot leave, and it is never used. Peers would detect a failure.
             self.leaving.has_stopped = true;
             return;
         }
-        self.leaving.since = Some(self.clock.now);
+        (self.leaving.is_announced, self.leaving.is_flushed) = (true, is_flushed);
         let members: Vec<NodeId> = self.peers.ids().iter().filter(|id| self.is_reachable(id)).copied().collect();
         self.leaving.unacknowledged = self.target_rng.sample(&members, self.config.leave_acknowledgements);
         self.repeat_leave();
     }
 
     pub(super) fn repeat_leave(&mut self) {
-        let Some(since) = self.leaving.since else { return };
+        let Some(since) = self.leaving.begun_at else { return };
         if self.is_departure_complete() || self.clock.now.since(since) >= self.config.leave_timeout {
             self.stop();
             return;
@@ -60,7 +78,7 @@ impl Engine {
 
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
     fn is_departure_complete(&self) -> bool {
-        let kinds = [record::KIND_BROADCAST, record::KIND_BAN];
+        let kinds = [record::KIND_BROADCAST, record::KIND_BATCH, record::KIND_BAN];
         let has_sent_broadcasts =
             self.peers.ids().is_empty() || !self.buffer.has_pending_sends(&kinds, MIN_FINAL_SENDS);
         self.leaving.unacknowledged.is_empty() && has_sent_broadcasts
@@ -68,10 +86,11 @@ impl Engine {
 
     fn stop(&mut self) {
         if !self.leaving.has_stopped {
+            self.send_acknowledgements();
             self.gossip_now();
             self.leaving.has_stopped = true;
-            let acknowledged = self.leaving.acknowledged;
-            self.output.events.push(Event::Stopped { acknowledged, banned: false });
+            let LeaveProgress { acknowledged, is_flushed, .. } = self.leaving;
+            self.output.events.push(Event::Stopped { acknowledged, banned: false, is_flushed });
         }
     }
 

@@ -121,6 +121,7 @@ pub(super) struct SimulatedLinks {
 #[derive(Debug, Clone)]
 struct SimulatedLink {
     epoch: u64,
+    next_seq: u64,
     received: Option<Box<ReplayWindow>>,
 }
 
@@ -141,7 +142,7 @@ impl SimulatedLinks {
         } else if self.peers.len() >= self.max_peers {
             return Err(Error::Full { what: "list of links", limit: self.max_peers });
         }
-        let link = SimulatedLink { epoch: contact.epoch, received: None };
+        let link = SimulatedLink { epoch: contact.epoch, next_seq: self.next_seq, received: None };
         let epochs = match self.peers.remove(&contact.id) {
             Some(epochs) => epochs.add_later(link),
             None => RestartAwareLinks::of(link),
@@ -151,13 +152,14 @@ impl SimulatedLinks {
     }
 
     fn seal(&mut self, peer: &NodeId, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
-        let link = self.peers.get(peer).ok_or(Error::NoLink)?.selected();
-        let header = PacketHeader { kind, cluster: self.cluster, epoch: self.epoch, seq: self.next_seq };
+        let link = self.peers.get_mut(peer).ok_or(Error::NoLink)?.selected_mut();
+        let header = PacketHeader { kind, cluster: self.cluster, epoch: self.epoch, seq: link.next_seq };
         let mut packet = Vec::with_capacity(OVERHEAD + payload.len());
         packet.extend_from_slice(&header.head(PAIRWISE, &self.own));
         packet.extend_from_slice(payload);
         let tag = checksum(&packet, peer, link.epoch);
         packet.extend_from_slice(&tag);
+        link.next_seq += 1;
         self.next_seq += 1;
         Ok(packet)
     }

@@ -9,21 +9,27 @@ use super::config::{DetectionProtocol, EngineConfig};
 use super::contact::VerifiedNodeRecord;
 use super::expiry::{SWEEP_INTERVAL, Tombstone, min_renewal_age};
 use super::flap::FlapDamping;
+use super::flush::PendingFlush;
 use super::gossip::GossipSchedule;
 use super::identity::Identity;
 use super::join::SeedState;
 use super::leave::LeaveProgress;
 use super::links::RealOrSimulatedLinks;
+use super::message_receiving::IncomingMessages;
+use super::message_sending::OutgoingMessages;
 use super::packets::Transport;
 use super::partition::PartitionDetector;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
+use super::requests::PendingRequests;
 use super::round_trip::RttEstimator;
 use super::signature_checker::SignatureChecker;
 use super::suspicion::Suspicions;
 use super::sync::AntiEntropyState;
+use super::tags::TagStore;
 use super::timers::{EngineClock, Timer, Timers};
 use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
+use crate::node_record::TagsField;
 use crate::rng::Rng;
 use crate::{
     BroadcastBuffer, ClusterTag, Error, IdHashBuilder, MembershipTable, NodeId, Priority, Status, Time,
@@ -72,6 +78,11 @@ pub struct Engine {
     pub(super) target_rng: Rng,
     pub(super) gossip_schedule: GossipSchedule,
     pub(super) broadcasts: BroadcastTracker,
+    pub(super) outgoing: OutgoingMessages,
+    pub(super) incoming: IncomingMessages,
+    pub(super) flushes: Vec<PendingFlush>,
+    pub(super) requests: PendingRequests,
+    pub(super) tags: TagStore,
     pub(super) syncs: AntiEntropyState,
     pub(super) seeds: SeedState,
     pub(super) leaving: LeaveProgress,
@@ -114,7 +125,7 @@ impl Engine {
         let links = RealOrSimulatedLinks::new(&config, &identity, cluster, hasher)?;
         let clock = EngineClock::new(moment.now, moment.unix_millis);
         let alive = VersionedStatus::new(identity.incarnation, Status::Alive)?;
-        let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config))?;
+        let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config), &TagsField::None)?;
         let mut engine = Self {
             table: MembershipTable::new(id, config.max_members, hasher)?,
             contacts: HashMap::with_hasher(hasher),
@@ -150,6 +161,11 @@ impl Engine {
             target_rng: Rng::new(rng.bits()),
             gossip_schedule: GossipSchedule::default(),
             broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
+            outgoing: OutgoingMessages::default(),
+            incoming: IncomingMessages::default(),
+            flushes: Vec::new(),
+            requests: PendingRequests::default(),
+            tags: TagStore::default(),
             syncs: AntiEntropyState::default(),
             seeds: SeedState::default(),
             leaving: LeaveProgress::default(),
@@ -215,7 +231,9 @@ impl Engine {
             Input::Datagram { from, bytes } => self.receive(from, bytes, Transport::Udp),
             Input::Stream { from, bytes } => self.receive(from, bytes, Transport::Tcp),
             Input::Deadline => {
-                while let Some(timer) = self.timers.pop(self.clock.now) {
+                while !self.leaving.has_stopped
+                    && let Some(timer) = self.timers.pop(self.clock.now)
+                {
                     self.fire(timer);
                 }
             }
@@ -246,6 +264,13 @@ impl Engine {
             Timer::FlapHoldEnd(subject, returns) => self.end_flap_hold(subject, returns),
             Timer::LoadReport => self.gossip_vitals(),
             Timer::AntiEntropy => self.sync_again(),
+            Timer::Send(key) => self.run_log(key),
+            Timer::Acknowledge => self.send_acknowledgements(),
+            Timer::Repair => self.repair(),
+            Timer::Flush => self.complete_flushes(),
+            Timer::Requests => self.check_requests(),
+            Timer::PublishTags => self.publish_tags(),
+            Timer::FetchTags => self.fetch_tags(),
         }
     }
 
@@ -255,6 +280,17 @@ impl Engine {
             Command::Restore(records) => self.restore(&records)?,
             Command::Leave => self.leave(),
             Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
+            Command::TakeBroadcasts { urgent, payloads } => {
+                let too_long = |payload: &Vec<u8>| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
+                payloads.iter().try_for_each(too_long)?;
+                payloads.iter().for_each(|payload| self.take_broadcast(urgent, payload));
+            }
+            Command::Flush { id, timeout } => self.flush(Some(id), timeout),
+            Command::Send { to, payload } => self.send_message(to, &payload)?,
+            Command::Request { to, id, payload, timeout } => self.send_request(to, id, &payload, timeout)?,
+            Command::Reply { to, id, payload, is_refusal } => self.send_reply(to, id, &payload, is_refusal)?,
+            Command::SetQueueRoom(room) => self.set_queue_room(room),
+            Command::SetTags(tags) => self.set_tags(tags)?,
             Command::SetVitals(vitals) => self.set_vitals(vitals),
             Command::SetMetadata { name, metadata } => {
                 self.change_own_record(|own| (own.name, own.metadata) = (name, metadata))?;
@@ -275,6 +311,7 @@ impl Engine {
         if issued.is_err() {
             self.identity = before;
         }
+        self.refit_tags();
         issued
     }
 
@@ -292,7 +329,8 @@ impl Engine {
     pub(super) fn publish_record(&mut self, incarnation: u64, status: Status) -> Result<(), Error> {
         let precedence = VersionedStatus::new(incarnation, status)?;
         let issued_at = self.clock.unix_millis.max(self.own.contact.issued_at + 1);
-        let contact = self.identity.sign(precedence, issued_at, &self.links.handshake_info(&self.config))?;
+        let handshake_info = self.links.handshake_info(&self.config);
+        let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published)?;
         let refutes = precedence.incarnation() > self.incarnation();
         let before = std::mem::replace(&mut self.own.contact, Arc::clone(&contact));
         self.store_own_record();

@@ -35,6 +35,8 @@ pub struct Member {
     pub round_trip: Option<f64>,
     /// Whether the member's application accepts TCP links from other nodes.
     pub takes_links: bool,
+    /// Tags that the member has published.
+    pub tags: super::Tags,
 }
 
 impl Engine {
@@ -130,6 +132,7 @@ impl Engine {
             last_heartbeat: self.clock.to_caller(if is_own { self.clock.now } else { entry.last_heartbeat }),
             round_trip: self.round_trips.smoothed(self.contacts.get(id).map_or(0, |contact| contact.zone)),
             takes_links: record.and_then(NodeRecord::handshake_info).is_some_and(|info| info.takes_links),
+            tags: self.tags(id),
         })
     }
 

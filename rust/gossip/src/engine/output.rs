@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::RequestFailure;
 use crate::{NodeId, NodeRecord, Status};
 
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
@@ -66,6 +67,71 @@ pub enum Event {
         urgent: bool,
         /// Payload.
         payload: Vec<u8>,
+        /// Number of the broadcast among those of its origin's process with the same urgency. None for an origin of release 0.2.
+        number: Option<u64>,
+    },
+    /// Broadcasts that will not arrive, in their place among the broadcasts of their origin.
+    BroadcastsLost {
+        /// Id of the member that created the broadcasts.
+        origin: NodeId,
+        /// Whether the broadcasts were urgent.
+        urgent: bool,
+        /// Number of the first one.
+        first: u64,
+        /// Number of lost broadcasts.
+        count: u64,
+    },
+    /// Message from another member to this node alone.
+    Message {
+        /// Sender.
+        origin: NodeId,
+        /// Payload.
+        payload: Vec<u8>,
+    },
+    /// A member has died, left or restarted before it acknowledged the latest messages to it.
+    MessagesUnconfirmed {
+        /// Receiver of the messages.
+        node: NodeId,
+        /// Number of messages that may not have arrived.
+        count: u64,
+    },
+    /// Request from another member, to be answered with [`super::Command::Reply`].
+    Request {
+        /// Sender.
+        origin: NodeId,
+        /// Id of the request.
+        id: u64,
+        /// Payload.
+        payload: Vec<u8>,
+    },
+    /// Reply to a request of this node.
+    Reply {
+        /// Member that was asked.
+        origin: NodeId,
+        /// Id of the request.
+        id: u64,
+        /// Payload.
+        payload: Vec<u8>,
+    },
+    /// A request of this node gets no reply. The member may have received the request.
+    RequestFailed {
+        /// Member that was asked.
+        node: NodeId,
+        /// Id of the request.
+        id: u64,
+        /// Reason.
+        failure: RequestFailure,
+    },
+    /// A lane that has refused a message has room again.
+    Writable,
+    /// End of a flush.
+    Flushed {
+        /// Id from the command.
+        id: u64,
+        /// Members that have not acknowledged a message, in ascending order. A member that can no longer do so is reported once.
+        unconfirmed: Vec<NodeId>,
+        /// Whether broadcasts still wait for the first join, so that their receivers are unknown.
+        awaits_join: bool,
     },
     /// More members are unreachable than individual failures explain. No member is declared dead while this lasts.
     PartitionSuspected {
@@ -99,6 +165,8 @@ pub enum Event {
         acknowledged: usize,
         /// Whether an administrator has banned this node, which then needs another key.
         banned: bool,
+        /// Whether all receivers that are still members have acknowledged this node's messages.
+        is_flushed: bool,
     },
 }
 
@@ -147,4 +215,6 @@ pub struct Counters {
     pub syncs: u64,
     /// New records merged into the membership table.
     pub records: u64,
+    /// Batches of the application's messages sent, counted for each receiver and each repetition.
+    pub batches: u64,
 }

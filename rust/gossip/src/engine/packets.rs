@@ -328,6 +328,12 @@ impl Engine {
             Message::Accuse { records } => self.handle_accusations(&sender, records)?,
             Message::Leave { records } => self.handle_leave(&sender, records)?,
             Message::LeaveAck => self.handle_leave_ack(&sender),
+            Message::Data { header, batches } => self.handle_data(&sender, opened.header.epoch, &header, batches)?,
+            Message::DataAck(ack) => self.handle_acknowledgement(&sender, opened.header.epoch, &ack),
+            Message::RepairRequest(request) => self.handle_repair_request(&sender, &request),
+            Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,
+            Message::TagsRequest { subject, hash } => self.handle_tags_request(&sender, subject, &hash),
+            Message::Tags { subject, tags } => self.handle_tags(&subject, tags),
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
             Message::SyncReply { more, buckets, records } => {
                 self.handle_sync_reply(&sender, more, &buckets, records)?;

@@ -147,6 +147,7 @@ impl Engine {
         }
         if std::mem::take(&mut self.seeds.is_joining) {
             self.output.events.push(Event::Joined);
+            self.finish_join();
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use super::message_sending::LogKey;
 use crate::{NodeId, Time};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +38,40 @@ pub(super) enum Timer {
     LoadReport,
     /// Start another anti-entropy exchange, after one that has transferred many records.
     AntiEntropy,
+    /// Run a round of an outgoing log.
+    Send(LogKey),
+    /// Send the delayed acknowledgements of batches.
+    Acknowledge,
+    /// Look for holes in incoming logs, and for lost origins.
+    Repair,
+    /// Timeout of a flush.
+    Flush,
+    /// Look for requests that have failed.
+    Requests,
+    /// Sign a record with the tags that have changed since the last one.
+    PublishTags,
+    /// Ask for the tags that members' records have only the hash of.
+    FetchTags,
+}
+
+/// Time of a recurring timer that can be moved forward. Timers that it has superseded stay in the heap, and do not ring.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Alarm(Option<Time>);
+
+impl Alarm {
+    /// Set the alarm to `at` unless it rings sooner. Return whether the caller must set a timer.
+    pub(super) fn advance_to(&mut self, at: Time) -> bool {
+        let is_sooner = self.0.is_none_or(|set| at < set);
+        if is_sooner {
+            self.0 = Some(at);
+        }
+        is_sooner
+    }
+
+    /// Return whether the alarm is due, and clear it if so.
+    pub(super) fn rings(&mut self, now: Time) -> bool {
+        self.0.take_if(|at| at.seconds() <= now.seconds() + ROUNDING).is_some()
+    }
 }
 
 /// Tolerance for rounding errors of the clock conversion, in seconds, so that a timer is due at its own deadline.

@@ -13,9 +13,17 @@
 //! | 24 | sync request | 256 bucket sums of 16 bytes |
 //! | 25 | sync reply | flags (1): bit 0 = more follows; bucket bits (32); records |
 //! | 26 | sync push | records |
+//! | 27 | data | lane (1), serial, first batch, first message, cursor, oldest batch (8 each); batches, each after its length (2) |
+//! | 28 | data ack | lane (1), epoch, next batch, echoed serial (8 each), flags (1): bit 0 = no room; bitmap of received batches (32) |
+//! | 29 | repair request | lane (1), epoch, first batch (8 each), origin (16) |
+//! | 30 | forwarded | a signed batch of another origin |
+//! | 31 | tags request | member (16), hash of its tags (32) |
+//! | 32 | tags | member (16), its tags |
 //!
 //! Numbers are little-endian. [`crate::record`] describes the records. Unknown types are ignored.
 
+use super::batch::{Lane, MAX_NUMBER};
+use crate::record::read_u64;
 use crate::{Error, NodeId, Vitals, read_buckets, write_buckets};
 
 /// Length of a ping or ack without records, in bytes.
@@ -34,6 +42,97 @@ pub(super) enum Message<'a> {
     SyncRequest { sums: Box<[u128; 256]> },
     SyncReply { more: bool, buckets: [u8; 32], records: &'a [u8] },
     SyncPush { records: &'a [u8] },
+    Data { header: DataHeader, batches: &'a [u8] },
+    DataAck(Acknowledgement),
+    RepairRequest(RepairRequest),
+    Forwarded { batch: &'a [u8] },
+    TagsRequest { subject: NodeId, hash: [u8; 32] },
+    Tags { subject: NodeId, tags: &'a [u8] },
+}
+
+/// Maximum number of batches from a member's cursor on that may have been sent, and that an acknowledgement describes.
+pub(super) const SPAN: usize = 256;
+
+/// State of an origin's log for one receiver, which accompanies every batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct DataHeader {
+    pub(super) lane: Lane,
+    /// Number of this message among those to the receiver.
+    pub(super) serial: u64,
+    /// Numbers of the first batch and the first message that were meant for the receiver.
+    pub(super) start: (u64, u64),
+    /// Number of the oldest batch that the origin will still send to the receiver.
+    pub(super) cursor: u64,
+    /// Number of the oldest batch that the origin keeps for any member.
+    pub(super) oldest: u64,
+}
+
+/// Receiver's report about one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Acknowledgement {
+    pub(super) lane: Lane,
+    /// Epoch of the origin's process.
+    pub(super) epoch: u64,
+    /// Number of the first batch that has not been passed to the application.
+    pub(super) next: u64,
+    /// Highest serial number of a received data message.
+    pub(super) echo: u64,
+    /// Whether the application has no room for more messages.
+    pub(super) is_full: bool,
+    /// Bitmap of the received batches from `next` on.
+    pub(super) received: [u8; SPAN / 8],
+}
+
+impl Acknowledgement {
+    /// Return whether the receiver has a batch, or needs it no longer.
+    pub(super) fn covers(&self, number: u64) -> bool {
+        let Some(bit) = number.checked_sub(self.next) else { return true };
+        self.received.get((bit / 8) as usize).is_some_and(|byte| byte & 1 << (bit % 8) != 0)
+    }
+}
+
+/// Request for another origin's batches, from number `from` on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RepairRequest {
+    pub(super) origin: NodeId,
+    pub(super) epoch: u64,
+    pub(super) lane: Lane,
+    pub(super) from: u64,
+}
+
+/// Append a batch to the payload of a data message.
+pub(super) fn write_batch(batches: &mut Vec<u8>, batch: &[u8]) {
+    batches.extend_from_slice(&(batch.len() as u16).to_le_bytes()); // a batch fits into a datagram
+    batches.extend_from_slice(batch);
+}
+
+/// Split the payload of a data message into batches. The last item is an error if the payload ends within a batch.
+pub(super) fn split_batches(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8], Error>> {
+    std::iter::from_fn(move || {
+        if rest.is_empty() {
+            return None;
+        }
+        let split = std::mem::take(&mut rest).split_first_chunk();
+        let split = split.and_then(|(length, tail)| tail.split_at_checked(usize::from(u16::from_le_bytes(*length))));
+        let Some((batch, tail)) = split else { return Some(Err(Error::Decode("a data message ends within a batch"))) };
+        rest = tail;
+        Some(Ok(batch))
+    })
+}
+
+fn write_numbers(out: &mut Vec<u8>, lane: Lane, numbers: &[u64]) {
+    out.push(lane as u8);
+    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+}
+
+/// Return the lane and the `N` numbers at the start of a payload, and the rest of the payload.
+fn read_numbers<const N: usize>(payload: &[u8]) -> Result<(Lane, [u64; N], &[u8]), Error> {
+    let (head, rest) = payload.split_at_checked(1 + 8 * N).ok_or(Error::Decode("a message about a log is too short"))?;
+    let numbers: [u64; N] = std::array::from_fn(|index| read_u64(head, 1 + 8 * index));
+    if numbers.iter().any(|number| *number > MAX_NUMBER) {
+        return Err(Error::Decode("the numbers in a message about a log must not exceed 2^62"));
+    }
+    Ok((Lane::decode(head[0])?, numbers, rest))
 }
 
 /// Payload of a ping or ack: probe nonce, hash of the sender's membership table, its load, and piggybacked gossip.
@@ -59,6 +158,12 @@ impl<'a> Message<'a> {
             Self::SyncRequest { .. } => 24,
             Self::SyncReply { .. } => 25,
             Self::SyncPush { .. } => 26,
+            Self::Data { .. } => 27,
+            Self::DataAck(_) => 28,
+            Self::RepairRequest(_) => 29,
+            Self::Forwarded { .. } => 30,
+            Self::TagsRequest { .. } => 31,
+            Self::Tags { .. } => 32,
         }
     }
 
@@ -81,6 +186,23 @@ impl<'a> Message<'a> {
             | Self::Leave { records }
             | Self::SyncPush { records } => out.extend_from_slice(records),
             Self::LeaveAck => {}
+            Self::Data { header, batches } => {
+                let DataHeader { lane, serial, start, cursor, oldest } = *header;
+                write_numbers(&mut out, lane, &[serial, start.0, start.1, cursor, oldest]);
+                out.extend_from_slice(batches);
+            }
+            Self::DataAck(ack) => {
+                write_numbers(&mut out, ack.lane, &[ack.epoch, ack.next, ack.echo]);
+                out.push(u8::from(ack.is_full));
+                out.extend_from_slice(&ack.received);
+            }
+            Self::RepairRequest(request) => {
+                write_numbers(&mut out, request.lane, &[request.epoch, request.from]);
+                out.extend_from_slice(request.origin.as_bytes());
+            }
+            Self::Forwarded { batch } => out.extend_from_slice(batch),
+            Self::TagsRequest { subject, hash } => out = [&subject.as_bytes()[..], hash].concat(),
+            Self::Tags { subject, tags } => out = [&subject.as_bytes()[..], tags].concat(),
             Self::SyncRequest { sums } => out = write_buckets(sums),
             Self::SyncReply { more, buckets, records } => {
                 out.push(u8::from(*more));
@@ -118,6 +240,31 @@ impl<'a> Message<'a> {
                 Self::SyncReply { more: head[0] & 1 != 0, buckets, records }
             }
             26 => Self::SyncPush { records: payload },
+            27 => {
+                let (lane, [serial, batch, message, cursor, oldest], batches) = read_numbers(payload)?;
+                Self::Data { header: DataHeader { lane, serial, start: (batch, message), cursor, oldest }, batches }
+            }
+            28 => {
+                let (lane, [epoch, next, echo], rest) = read_numbers(payload)?;
+                let [flags, received @ ..] =
+                    <[u8; 1 + SPAN / 8]>::try_from(rest).or(Err(Error::Decode("a data ack must have 58 bytes")))?;
+                Self::DataAck(Acknowledgement { lane, epoch, next, echo, is_full: flags & 1 != 0, received })
+            }
+            29 => {
+                let (lane, [epoch, from], origin) = read_numbers(payload)?;
+                Self::RepairRequest(RepairRequest { origin: NodeId::try_from(origin)?, epoch, lane, from })
+            }
+            30 => Self::Forwarded { batch: payload },
+            31 | 32 => {
+                let (subject, rest) = payload.split_first_chunk().ok_or(Error::Decode("tags must follow a node id"))?;
+                let subject = NodeId::from_bytes(*subject);
+                if kind == 32 {
+                    Self::Tags { subject, tags: rest }
+                } else {
+                    let hash = rest.try_into().or(Err(Error::Decode("a request for tags must have 48 bytes")))?;
+                    Self::TagsRequest { subject, hash }
+                }
+            }
             _ => return Ok(None),
         }))
     }
@@ -146,6 +293,7 @@ mod tests {
             vitals: Vitals { load: 3, sessions: 70_000, draining: true },
             records: b"records",
         };
+        let (lane, subject) = (Lane::Urgent, NodeId::from_bytes([3; 16]));
         let messages = [
             Message::Ping(ping.clone()),
             Message::Ack(ping),
@@ -158,6 +306,12 @@ mod tests {
             Message::SyncRequest { sums: Box::new([5; 256]) },
             Message::SyncReply { more: true, buckets: [1; 32], records: b"r" },
             Message::SyncPush { records: b"r" },
+            Message::Data { header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 }, batches: b"b" },
+            Message::DataAck(Acknowledgement { lane, epoch: 1, next: 2, echo: 3, is_full: true, received: [4; 32] }),
+            Message::RepairRequest(RepairRequest { origin: subject, epoch: 1, lane, from: 2 }),
+            Message::Forwarded { batch: b"b" },
+            Message::TagsRequest { subject, hash: [1; 32] },
+            Message::Tags { subject, tags: b"t" },
         ];
         for message in messages {
             let bytes = message.encode();

@@ -31,7 +31,7 @@ fn what_is_broadcast_right_before_a_goodbye_is_heard_by_all_who_stay() {
     for seed in 0..SEEDS {
         let mut world = lossy(seed, &KeyManager::from_seed(&[1; 32]));
         let mut heard = vec![0; world.nodes.len()];
-        for payload in [b"one".to_vec(), vec![7; EngineConfig::MAX_BROADCAST]] {
+        for payload in [b"one".to_vec(), vec![7; EngineConfig::MAX_MESSAGE]] {
             world.command(0, Command::Broadcast { urgent: false, payload }, &mut |_| {});
         }
         world.command(0, Command::Leave, &mut |_| {});

@@ -1,0 +1,99 @@
+//! Bounded queue of broadcasts from the application to the node's thread.
+//!
+//! A request to the thread takes 50 µs, which would limit a program to 20,000 broadcasts a second. Instead, the thread publishes how much
+//! the engine can take, and callers queue their broadcasts within that room without waiting.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use palaver_gossip::Error;
+use palaver_gossip::engine::{Engine, Room};
+
+/// Room that a lane must have again before a refused application is told so, in bytes.
+const WRITABLE_BYTES: usize = 512 << 10;
+
+#[derive(Debug)]
+struct LaneQueue {
+    payloads: VecDeque<Vec<u8>>,
+    /// Sum of [`cost`] over the queued payloads.
+    cost: usize,
+    /// Room of the engine, without the queued payloads.
+    room: Room,
+    has_refused: bool,
+}
+
+#[derive(Debug)]
+struct SubmissionState {
+    /// Ordinary and urgent broadcasts.
+    lanes: [LaneQueue; 2],
+    max_size: usize,
+    is_closed: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Submissions(Mutex<SubmissionState>);
+
+/// Return an upper bound of the bytes that a payload takes in the queue, and later in the log.
+fn cost(size: usize) -> usize {
+    size + size / 4 + 48
+}
+
+impl Submissions {
+    pub(crate) fn new(engine: &Engine) -> Self {
+        let lane = |urgent| LaneQueue { payloads: VecDeque::new(), cost: 0, room: engine.room(urgent), has_refused: false };
+        let state = SubmissionState { lanes: [lane(false), lane(true)], max_size: engine.max_broadcast(), is_closed: false };
+        Self(Mutex::new(state))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, SubmissionState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner) // no code panics while the lock is held
+    }
+
+    /// Queue a broadcast. Return whether the thread must be woken.
+    pub(crate) fn push(&self, urgent: bool, payload: &[u8]) -> Result<bool, Error> {
+        let mut state = self.lock();
+        if state.is_closed {
+            return Err(Error::Stopped);
+        }
+        Error::check_size("broadcast", payload.len(), state.max_size)?;
+        let lane = &mut state.lanes[usize::from(urgent)];
+        if lane.cost >= lane.room.bytes || lane.payloads.len() >= lane.room.messages {
+            lane.has_refused = true;
+            return Err(Error::Backlog);
+        }
+        lane.cost += cost(payload.len());
+        lane.payloads.push_back(payload.to_vec());
+        Ok(lane.payloads.len() == 1)
+    }
+
+    /// Remove at most `count` broadcasts of a lane. They keep their room until the next [`Self::publish`].
+    pub(crate) fn take(&self, urgent: bool, count: usize) -> Vec<Vec<u8>> {
+        let mut state = self.lock();
+        let lane = &mut state.lanes[usize::from(urgent)];
+        let taken: Vec<_> = lane.payloads.drain(..count.min(lane.payloads.len())).collect();
+        let taken_cost: usize = taken.iter().map(|payload| cost(payload.len())).sum();
+        lane.cost -= taken_cost;
+        lane.room.bytes = lane.room.bytes.saturating_sub(taken_cost);
+        lane.room.messages = lane.room.messages.saturating_sub(taken.len());
+        taken
+    }
+
+    /// Copy the room from the engine. Return whether a lane that has refused a broadcast has room again, and whether any are queued.
+    pub(crate) fn publish(&self, engine: &Engine) -> (bool, bool) {
+        let mut state = self.lock();
+        state.max_size = engine.max_broadcast();
+        let mut is_writable = false;
+        for (lane, urgent) in state.lanes.iter_mut().zip([false, true]) {
+            lane.room = engine.room(urgent);
+            if lane.room.bytes >= lane.cost + WRITABLE_BYTES && lane.room.messages > lane.payloads.len() {
+                is_writable |= std::mem::take(&mut lane.has_refused);
+            }
+        }
+        (is_writable, state.lanes.iter().any(|lane| !lane.payloads.is_empty()))
+    }
+
+    /// Refuse all further broadcasts.
+    pub(crate) fn close(&self) {
+        self.lock().is_closed = true;
+    }
+}

@@ -1,0 +1,264 @@
+//! Batches: the numbered units in which messages of the application travel. A batch fits into one datagram.
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 0–7 | epoch of the origin's process |
+//! | 8 | lane |
+//! | 9–16 | number of the batch in its log |
+//! | 17–24 | number of the first message that the batch has a fragment of |
+//! | 25 | flags: bit 0 = the first fragment continues a message of the previous batch |
+//! | 26–… | fragments: length (2; bit 15 = the message continues in the next batch), bytes |
+//!
+//! A batch of broadcasts is wrapped in a [`SignedBody`], so that other members can forward it. Only forwarded batches are verified, because
+//! the encrypted link already authenticates a batch that comes from its origin.
+
+use crate::record::read_u64;
+use crate::signed_body::{MIN_BYTES, SignedBody};
+use crate::{BroadcastBuffer, Error, KeyManager};
+
+const CONTEXT: &[u8] = b"palaver batch v1\0";
+const HEAD: usize = 26;
+const LENGTH: usize = 2;
+const CONTINUES: u16 = 1 << 15;
+/// Maximum size of a batch without key and signature, in bytes. A signed batch then fits into the gossip buffer as a record.
+const MAX_CONTENT: usize = BroadcastBuffer::MAX_CHANGE - 3 - MIN_BYTES;
+/// Memory that a stored batch takes beyond its bytes.
+pub(super) const STORAGE_OVERHEAD: usize = 96;
+
+/// Kind of messages. Each lane has its own order and its own room, so that a full lane does not hold up another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Lane {
+    /// Broadcasts.
+    Ordinary = 0,
+    /// Urgent broadcasts, such as revocations.
+    Urgent = 1,
+    /// Messages to one member.
+    Direct = 2,
+    /// Requests to one member, and their replies.
+    Request = 3,
+}
+
+impl Lane {
+    /// All lanes, in the order of their numbers.
+    pub const ALL: [Self; 4] = [Self::Ordinary, Self::Urgent, Self::Direct, Self::Request];
+
+    /// Return the lane of a broadcast.
+    pub fn of_broadcast(is_urgent: bool) -> Self {
+        if is_urgent { Self::Urgent } else { Self::Ordinary }
+    }
+
+    /// Return whether the messages of this lane go to all members.
+    pub fn is_broadcast(self) -> bool {
+        self <= Self::Urgent
+    }
+
+    pub(super) fn decode(byte: u8) -> Result<Self, Error> {
+        Self::ALL.get(usize::from(byte)).copied().ok_or(Error::Decode("a lane must be from 0 to 3"))
+    }
+}
+
+/// Encoded batch with its parsed header.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Batch {
+    pub(super) epoch: u64,
+    pub(super) lane: Lane,
+    pub(super) number: u64,
+    pub(super) first_message: u64,
+    /// Whether the first fragment continues a message of the previous batch.
+    pub(super) is_continuation: bool,
+    is_signed: bool,
+    bytes: Box<[u8]>,
+}
+
+/// Part of a message within one batch.
+pub(super) struct Fragment<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) is_last: bool,
+}
+
+impl Batch {
+    /// Parse a batch and check its structure. A signature is not checked.
+    pub(super) fn decode(bytes: &[u8], is_signed: bool) -> Result<Self, Error> {
+        let wrapping = if is_signed { MIN_BYTES } else { 0 };
+        if !(wrapping + HEAD + LENGTH..=wrapping + MAX_CONTENT).contains(&bytes.len()) {
+            return Err(Error::Decode("a batch must have a header and a fragment, and fit into a datagram"));
+        }
+        let content = content_of(bytes, is_signed);
+        let (lane, number, first_message) = (Lane::decode(content[8])?, read_u64(content, 9), read_u64(content, 17));
+        if lane.is_broadcast() != is_signed || number.max(first_message) > MAX_NUMBER {
+            return Err(Error::Decode("a batch has the wrong lane, or a number above 2^62"));
+        }
+        let mut rest = &content[HEAD..];
+        while !rest.is_empty() {
+            let (fragment, after) = split_fragment(rest).ok_or(Error::Decode("a batch ends within a fragment"))?;
+            if !fragment.is_last && !after.is_empty() {
+                return Err(Error::Decode("only the last fragment of a batch may be continued"));
+            }
+            rest = after;
+        }
+        let (epoch, is_continuation) = (read_u64(content, 0), content[25] & 1 != 0);
+        Ok(Self { epoch, lane, number, first_message, is_continuation, is_signed, bytes: bytes.into() })
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Return the memory that the batch takes, in bytes.
+    pub(super) fn stored_bytes(&self) -> usize {
+        self.bytes.len() + STORAGE_OVERHEAD
+    }
+
+    /// Sign a batch of broadcasts, unless it is signed already. A batch is signed when it is first sent, which spreads the work of a burst.
+    pub(super) fn sign(&mut self, keys: &KeyManager) {
+        if self.lane.is_broadcast() && !self.is_signed {
+            self.bytes = SignedBody::sign(CONTEXT, keys, &self.bytes).as_bytes().into();
+            self.is_signed = true;
+        }
+    }
+
+    /// Return key, content and signature of a signed batch.
+    pub(super) fn signed_body(&self) -> SignedBody {
+        SignedBody::unchecked(CONTEXT, &self.bytes)
+    }
+
+    pub(super) fn fragments(&self) -> impl Iterator<Item = Fragment<'_>> {
+        let mut rest = &content_of(&self.bytes, self.is_signed)[HEAD..];
+        std::iter::from_fn(move || {
+            let (fragment, after) = split_fragment(rest)?;
+            rest = after;
+            Some(fragment)
+        })
+    }
+}
+
+/// Greatest number of a batch or message that is accepted, so that no arithmetic with these numbers overflows.
+pub(super) const MAX_NUMBER: u64 = 1 << 62;
+
+fn content_of(bytes: &[u8], is_signed: bool) -> &[u8] {
+    if is_signed { &bytes[32..bytes.len() - 64] } else { bytes }
+}
+
+fn split_fragment(bytes: &[u8]) -> Option<(Fragment<'_>, &[u8])> {
+    let (length, rest) = bytes.split_first_chunk::<LENGTH>()?;
+    let length = u16::from_le_bytes(*length);
+    let (bytes, rest) = rest.split_at_checked(usize::from(length & !CONTINUES))?;
+    Some((Fragment { bytes, is_last: length & CONTINUES == 0 }, rest))
+}
+
+/// Packer of a log's messages into batches.
+#[derive(Debug, Clone)]
+pub(super) struct BatchWriter {
+    epoch: u64,
+    lane: Lane,
+    /// Number of the open batch.
+    pub(super) next_batch: u64,
+    pub(super) next_message: u64,
+    /// Content of the open batch, or nothing.
+    open: Vec<u8>,
+}
+
+impl BatchWriter {
+    pub(super) fn new(epoch: u64, lane: Lane) -> Self {
+        Self { epoch, lane, next_batch: 0, next_message: 0, open: Vec::new() }
+    }
+
+    pub(super) fn open_bytes(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Append a message, and pass each batch that it fills to `full`. Only a message that exceeds an empty batch is split.
+    pub(super) fn append(&mut self, mut message: &[u8], mut full: impl FnMut(Batch)) {
+        let fits_alone = HEAD + LENGTH + message.len() <= MAX_CONTENT;
+        if self.open.len() + LENGTH + if fits_alone { message.len() } else { 1 } > MAX_CONTENT {
+            self.close().into_iter().for_each(&mut full);
+        }
+        let mut is_continuation = false;
+        loop {
+            if self.open.is_empty() {
+                self.write_header(is_continuation);
+            }
+            let (fragment, rest) = message.split_at(message.len().min(MAX_CONTENT - self.open.len() - LENGTH));
+            let flag = if rest.is_empty() { 0 } else { CONTINUES };
+            self.open.extend_from_slice(&(fragment.len() as u16 | flag).to_le_bytes());
+            self.open.extend_from_slice(fragment);
+            if rest.is_empty() {
+                break;
+            }
+            self.close().into_iter().for_each(&mut full);
+            (message, is_continuation) = (rest, true);
+        }
+        self.next_message += 1;
+    }
+
+    fn write_header(&mut self, is_continuation: bool) {
+        self.open.extend_from_slice(&self.epoch.to_le_bytes());
+        self.open.push(self.lane as u8);
+        self.open.extend_from_slice(&self.next_batch.to_le_bytes());
+        self.open.extend_from_slice(&self.next_message.to_le_bytes());
+        self.open.push(u8::from(is_continuation));
+    }
+
+    /// Return the open batch, if there is one. Further messages begin the next batch.
+    pub(super) fn close(&mut self) -> Option<Batch> {
+        let is_continuation = *self.open.get(25)? != 0;
+        let batch = Batch {
+            epoch: self.epoch,
+            lane: self.lane,
+            number: self.next_batch,
+            first_message: read_u64(&self.open, 17),
+            is_continuation,
+            is_signed: false,
+            bytes: self.open.as_slice().into(),
+        };
+        self.open.clear();
+        self.next_batch += 1;
+        Some(batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::damaged;
+
+    fn batches(sizes: &[usize]) -> Vec<Batch> {
+        let (mut writer, mut batches) = (BatchWriter::new(7, Lane::Urgent), Vec::new());
+        for size in sizes {
+            writer.append(&vec![*size as u8; *size], |batch| batches.push(batch));
+        }
+        batches.extend(writer.close());
+        batches.iter_mut().for_each(|batch| batch.sign(&KeyManager::from_seed(&[1; 32])));
+        batches
+    }
+
+    #[test]
+    fn messages_of_any_size_are_read_back_from_their_batches() {
+        for size in (0..2_000).step_by(37).chain(915..930).chain([1 << 16]) {
+            let sizes = [size, 0, 100, size];
+            let (mut read, mut length) = (Vec::new(), 0);
+            for batch in batches(&sizes) {
+                assert_eq!(Batch::decode(batch.as_bytes(), true).as_ref(), Ok(&batch));
+                assert_eq!((batch.first_message, batch.is_continuation), (read.len() as u64, length > 0));
+                for fragment in batch.fragments() {
+                    length += fragment.bytes.len();
+                    read.extend(fragment.is_last.then(|| std::mem::take(&mut length)));
+                }
+            }
+            assert_eq!(read, sizes);
+        }
+    }
+
+    #[test]
+    fn a_batch_holds_nine_messages_of_a_hundred_bytes() {
+        assert_eq!(batches(&[100; 18]).len(), 2);
+    }
+
+    #[test]
+    fn a_damaged_batch_is_refused_or_has_an_invalid_signature() {
+        for bytes in damaged(batches(&[3, 0, 9])[0].as_bytes()).step_by(5) {
+            assert!(!Batch::decode(&bytes, true).is_ok_and(|batch| SignedBody::verify_all(&[&batch.signed_body()])));
+        }
+    }
+}

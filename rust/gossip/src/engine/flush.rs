@@ -1,0 +1,73 @@
+//! Flushes: waiting until the messages that were taken so far have been acknowledged.
+
+use std::collections::BTreeSet;
+
+use super::message_sending::LogKey;
+use super::timers::Timer;
+use super::{Engine, Event};
+use crate::{NodeId, Status, Time};
+
+/// Flush that waits for acknowledgements.
+#[derive(Debug, Clone)]
+pub(super) struct PendingFlush {
+    /// Id from the application, or None for the flush before a departure.
+    id: Option<u64>,
+    deadline: Time,
+    /// Number of batches that each log had when the flush began.
+    ends: Vec<(LogKey, u64)>,
+}
+
+impl Engine {
+    /// Begin a flush that ends after at most `timeout` seconds.
+    pub(super) fn flush(&mut self, id: Option<u64>, timeout: f64) {
+        let now = self.clock.now;
+        let mut ends = Vec::new();
+        for (key, log) in &mut self.outgoing.logs {
+            log.close_batch(now);
+            ends.extend((log.end() > 0).then_some((*key, log.end())));
+        }
+        ends.iter().for_each(|(key, _)| self.wake_log(*key, now));
+        self.flushes.push(PendingFlush { id, deadline: self.clock.after(timeout), ends });
+        self.complete_flushes();
+        if self.flushes.last().is_some_and(|flush| flush.id == id) {
+            self.schedule(timeout, Timer::Flush);
+        }
+    }
+
+    /// Iterate over the members that still owe an acknowledgement for a flush.
+    fn debtors<'a>(&'a self, flush: &'a PendingFlush) -> impl Iterator<Item = NodeId> + 'a {
+        let logs = flush.ends.iter().filter_map(|(key, end)| Some((self.outgoing.logs.get(key)?, *end)));
+        logs.flat_map(|(log, end)| {
+            log.cursors.iter().filter(move |(_, cursor)| cursor.next < end && !cursor.is_dead).map(|(id, _)| *id)
+        })
+    }
+
+    /// End the flushes that have all their acknowledgements, or whose time is up.
+    pub(super) fn complete_flushes(&mut self) {
+        for flush in std::mem::take(&mut self.flushes) {
+            let awaits_join = self.awaits_join() && flush.ends.iter().any(|(key, _)| key.0.is_broadcast());
+            // A node that leaves does not wait for unreachable members.
+            let is_awaited = |id: NodeId| flush.id.is_some() || self.status(&id) == Some(Status::Alive);
+            if self.clock.after(1e-5) < flush.deadline && (awaits_join || self.debtors(&flush).any(is_awaited)) {
+                self.flushes.push(flush);
+                continue;
+            }
+            let mut unconfirmed: BTreeSet<NodeId> = self.debtors(&flush).collect();
+            unconfirmed.extend(&self.outgoing.missed);
+            match flush.id {
+                Some(id) => {
+                    if self.flushes.is_empty() {
+                        self.outgoing.missed.clear();
+                    }
+                    let unconfirmed = unconfirmed.into_iter().collect();
+                    self.output.events.push(Event::Flushed { id, unconfirmed, awaits_join });
+                }
+                None => {
+                    // Members of release 0.2 never acknowledge, and a member that has left expects nothing more.
+                    let counts = |id: &NodeId| !self.outgoing.earlier_members.contains(id) && !self.has_status(id, Status::Left);
+                    self.announce_departure(!awaits_join && !unconfirmed.iter().any(counts));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Received part of one origin's log: puts batches in order, joins fragments, and names the gaps.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::EngineConfig;
+use super::batch::{Batch, Lane};
+use super::wire::{Acknowledgement, DataHeader, SPAN};
+use crate::Time;
+
+/// Maximum size of a message in a log, in bytes: a payload, and the header of a request.
+const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + super::requests::HEAD;
+
+/// Next thing that the application gets from a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Message { number: u64, payload: Vec<u8> },
+    Gap { first: u64, count: u64 },
+}
+
+/// What a receiver knows about the first message that is meant for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    /// Nothing has arrived from the origin itself, and nothing has been delivered.
+    Unknown,
+    /// The receiver has begun at this message, the oldest that other members have forwarded.
+    Guessed(u64),
+    /// The origin has told the receiver.
+    Known,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct IncomingLog {
+    /// Time of the latest data from the origin itself.
+    pub(super) heard_at: Option<Time>,
+    /// Time of the latest delivery, or since which batches have waited behind a hole.
+    pub(super) progress_at: Time,
+    /// Number of batches that have arrived since the latest acknowledgement.
+    pub(super) unacknowledged: u32,
+    /// Number of the newest batch that this node has gossiped.
+    pub(super) announced: Option<u64>,
+    /// Number of the batch after those that this node has last asked another member for.
+    pub(super) asked_until: u64,
+    pub(super) waiting_bytes: usize,
+    pub(super) retained_bytes: usize,
+    start: Start,
+    next: u64,
+    next_message: u64,
+    /// Number of the oldest batch that can still arrive.
+    available_from: u64,
+    /// Whether batches were skipped, so that the message numbers of the next batch count.
+    has_skipped: bool,
+    /// Received fragments of message `next_message`. None while the rest of a lost message is discarded.
+    partial: Option<Vec<u8>>,
+    echo: u64,
+    /// Batches that wait for an earlier one, or for room in the application's queue.
+    waiting: BTreeMap<u64, Batch>,
+    /// Delivered batches with their times, which other members may still need.
+    retained: VecDeque<(Time, Batch)>,
+}
+
+impl IncomingLog {
+    pub(super) fn new(now: Time) -> Self {
+        Self {
+            heard_at: None,
+            progress_at: now,
+            unacknowledged: 0,
+            announced: None,
+            asked_until: 0,
+            waiting_bytes: 0,
+            retained_bytes: 0,
+            start: Start::Unknown,
+            next: 0,
+            next_message: 0,
+            available_from: 0,
+            has_skipped: false,
+            partial: Some(Vec::new()),
+            echo: 0,
+            waiting: BTreeMap::new(),
+            retained: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn next(&self) -> u64 {
+        self.next
+    }
+
+    pub(super) fn is_start_unknown(&self) -> bool {
+        self.start == Start::Unknown
+    }
+
+    /// Apply the header of a data message from the origin. Return a gap if this node has begun later than the origin meant it to.
+    pub(super) fn apply_header(&mut self, header: &DataHeader, now: Time) -> Option<Delivery> {
+        let ((batch, message), before) = (header.start, std::mem::replace(&mut self.start, Start::Known));
+        if before != Start::Known && batch >= self.next {
+            (self.next, self.next_message, self.partial) = (batch, message, Some(Vec::new()));
+            self.waiting = self.waiting.split_off(&batch);
+            self.waiting_bytes = self.waiting.values().map(Batch::stored_bytes).sum();
+        }
+        self.available_from = self.available_from.max(header.cursor);
+        (self.echo, self.heard_at) = (self.echo.max(header.serial), Some(now));
+        self.release(|_, batch| batch.number < header.oldest);
+        match before {
+            Start::Guessed(first) if message < first => Some(Delivery::Gap { first: message, count: first - message }),
+            _ => None,
+        }
+    }
+
+    /// Return whether a batch is neither delivered nor waiting.
+    pub(super) fn lacks(&self, number: u64) -> bool {
+        number >= self.next && !self.waiting.contains_key(&number)
+    }
+
+    /// Return whether a batch is the next that can be delivered.
+    pub(super) fn is_next(&self, number: u64) -> bool {
+        number == self.next.max(self.available_from)
+    }
+
+    /// Store a batch that the log lacks, until it can be delivered.
+    pub(super) fn insert(&mut self, batch: Batch, now: Time) {
+        if self.waiting.is_empty() {
+            self.progress_at = now;
+        }
+        self.waiting_bytes += batch.stored_bytes();
+        self.waiting.insert(batch.number, batch);
+    }
+
+    /// Return whether batches wait for an earlier one that may still arrive.
+    pub(super) fn has_hole(&self) -> bool {
+        self.waiting.first_key_value().is_some_and(|(first, _)| *first > self.next.max(self.available_from))
+    }
+
+    /// Give up the batches before the first waiting one.
+    pub(super) fn skip_hole(&mut self) {
+        if let Some((first, _)) = self.waiting.first_key_value() {
+            self.available_from = self.available_from.max(*first);
+        }
+    }
+
+    /// Pass the messages and gaps of the next batch to `deliver`. Return false if that batch has not arrived.
+    pub(super) fn deliver_batch(&mut self, now: Time, mut deliver: impl FnMut(Delivery)) -> bool {
+        if self.has_hole() {
+            return false;
+        }
+        let Some((number, batch)) = self.waiting.pop_first() else { return false };
+        self.has_skipped |= number > self.next;
+        let first_whole = batch.first_message + u64::from(batch.is_continuation);
+        if self.start == Start::Unknown {
+            (self.start, self.next_message) = (Start::Guessed(first_whole), first_whole);
+        }
+        if std::mem::take(&mut self.has_skipped) {
+            if first_whole > self.next_message {
+                deliver(Delivery::Gap { first: self.next_message, count: first_whole - self.next_message });
+                self.next_message = first_whole;
+            }
+            self.partial = (!batch.is_continuation).then(Vec::new);
+        }
+        for fragment in batch.fragments() {
+            self.add_fragment(fragment.bytes, fragment.is_last, &mut deliver);
+        }
+        (self.next, self.progress_at) = (number + 1, now);
+        self.waiting_bytes -= batch.stored_bytes();
+        if batch.lane.is_broadcast() {
+            self.retained_bytes += batch.stored_bytes();
+            self.retained.push_back((now, batch));
+        }
+        true
+    }
+
+    fn add_fragment(&mut self, bytes: &[u8], is_last: bool, deliver: &mut impl FnMut(Delivery)) {
+        if self.partial.as_ref().is_some_and(|partial| partial.len() + bytes.len() > MAX_MESSAGE) {
+            deliver(Delivery::Gap { first: self.next_message, count: 1 }); // only a faulty origin sends such a message
+            (self.next_message, self.partial) = (self.next_message + 1, None);
+        }
+        if let Some(partial) = &mut self.partial {
+            partial.extend_from_slice(bytes);
+        }
+        if is_last && let Some(payload) = self.partial.replace(Vec::new()) {
+            deliver(Delivery::Message { number: self.next_message, payload });
+            self.next_message += 1;
+        }
+    }
+
+    /// Drop the oldest retained batches as long as `is_done` holds for their time of delivery and the batch.
+    pub(super) fn release(&mut self, mut is_done: impl FnMut(Time, &Batch) -> bool) {
+        while let Some((at, batch)) = self.retained.front()
+            && is_done(*at, batch)
+        {
+            self.retained_bytes -= batch.stored_bytes();
+            self.retained.pop_front();
+        }
+        if self.retained.is_empty() {
+            self.retained.shrink_to(4);
+        }
+    }
+
+    /// Iterate over the batches that this node has, from number `from` on.
+    pub(super) fn stored_from(&self, from: u64) -> impl DoubleEndedIterator<Item = &Batch> {
+        let first = self.retained.partition_point(|(_, batch)| batch.number < from);
+        self.retained.range(first..).map(|(_, batch)| batch).chain(self.waiting.range(from..).map(|(_, batch)| batch))
+    }
+
+    /// Return the acknowledgement for the origin. `is_full`: the application has no room for more messages.
+    pub(super) fn acknowledgement(&mut self, lane: Lane, epoch: u64, is_full: bool) -> Acknowledgement {
+        self.unacknowledged = 0;
+        let mut received = [0; SPAN / 8];
+        for number in self.waiting.range(self.next..self.next + SPAN as u64).map(|(number, _)| *number) {
+            let bit = (number - self.next) as usize;
+            received[bit / 8] |= 1 << (bit % 8);
+        }
+        Acknowledgement { lane, epoch, next: self.next, echo: self.echo, is_full, received }
+    }
+}

@@ -1,0 +1,353 @@
+//! Receiving of the application's messages, and their repair from other members when the origin cannot be reached.
+//!
+//! A receiver keeps broadcasts until the origin has dropped them. If the origin is lost, receivers gossip its newest batch. A member that
+//! finds a hole before that batch asks other members for the missing batches, and reports a gap if nobody has them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::batch::{Batch, Lane};
+use super::incoming_log::{Delivery, IncomingLog};
+use super::member_cursor::ACK_DELAY;
+use super::timers::{Alarm, Timer};
+use super::wire::{DataHeader, Message, RepairRequest, SPAN, split_batches};
+use super::{Engine, Event};
+use crate::signed_body::SignedBody;
+use crate::{Error, NodeId, Status};
+
+/// Number of batches after which a receiver acknowledges at once.
+const BATCHES_PER_ACK: u32 = 4;
+/// Maximum size of the batches of all origins that wait for delivery, in bytes. Further ones are dropped, and sent again.
+const MAX_WAITING_BYTES: usize = 8 << 20;
+/// Maximum size of the delivered batches that are kept for other members, in bytes.
+const MAX_RETAINED_BYTES: usize = 12 << 20;
+/// Time for which a delivered batch is kept for other members, in seconds.
+const RETENTION: f64 = 60.0;
+/// Interval of requests for missing batches, and of looking for lost origins, in seconds.
+const REPAIR_INTERVALS: (f64, f64) = (0.1, 0.5);
+/// Time without data from the origin after which other members are asked for missing batches, in seconds.
+const ORIGIN_SILENCE: f64 = 0.5;
+/// Time after which batches that nobody has sent are reported as a gap, in seconds.
+const MAX_REPAIR: f64 = 10.0;
+/// Time for which a member that has never heard from an origin looks for earlier batches than a gossiped one, in seconds.
+const START_SEARCH: f64 = 1.0;
+/// Maximum number of batches in the answer to a request for repair.
+const BATCHES_PER_REPAIR: usize = 32;
+
+/// Origin of a log, the epoch of its process, and the lane.
+type StreamKey = (NodeId, u64, Lane);
+
+#[derive(Debug, Clone)]
+pub(super) struct IncomingMessages {
+    logs: BTreeMap<StreamKey, IncomingLog>,
+    /// Room in the application's queue for each lane, in units of [`message_weight`].
+    room: [usize; 4],
+    waiting_bytes: usize,
+    retained_bytes: usize,
+    owed_acknowledgements: BTreeSet<StreamKey>,
+    ack_alarm: Alarm,
+    repair_alarm: Alarm,
+}
+
+impl Default for IncomingMessages {
+    fn default() -> Self {
+        Self {
+            logs: BTreeMap::new(),
+            room: [usize::MAX; 4],
+            waiting_bytes: 0,
+            retained_bytes: 0,
+            owed_acknowledgements: BTreeSet::new(),
+            ack_alarm: Alarm::default(),
+            repair_alarm: Alarm::default(),
+        }
+    }
+}
+
+impl IncomingMessages {
+    /// Change a log with `change`, and keep the total sizes up to date.
+    fn change<R>(&mut self, key: &StreamKey, change: impl FnOnce(&mut IncomingLog) -> R) -> Option<R> {
+        let log = self.logs.get_mut(key)?;
+        let before = (log.waiting_bytes, log.retained_bytes);
+        let result = change(log);
+        let mut excess = (self.retained_bytes - before.1 + log.retained_bytes).saturating_sub(MAX_RETAINED_BYTES);
+        log.release(|_, batch| {
+            let is_excess = excess > 0;
+            excess = excess.saturating_sub(batch.stored_bytes());
+            is_excess
+        });
+        self.waiting_bytes = self.waiting_bytes - before.0 + log.waiting_bytes;
+        self.retained_bytes = self.retained_bytes - before.1 + log.retained_bytes;
+        Some(result)
+    }
+
+    fn remove(&mut self, key: &StreamKey) {
+        if let Some(log) = self.logs.remove(key) {
+            self.waiting_bytes -= log.waiting_bytes;
+            self.retained_bytes -= log.retained_bytes;
+        }
+    }
+
+    /// Remove the logs of a member that was forgotten.
+    pub(super) fn forget(&mut self, origin: &NodeId) {
+        let range = (*origin, 0, Lane::Ordinary)..=(*origin, u64::MAX, Lane::Request);
+        let keys: Vec<StreamKey> = self.logs.range(range).map(|(key, _)| *key).collect();
+        keys.iter().for_each(|key| self.remove(key));
+    }
+}
+
+/// Return the room that a message of `size` bytes takes in the application's queue: one unit, and one more for every 2 KiB.
+pub fn message_weight(size: usize) -> usize {
+    1 + (size >> 11)
+}
+
+impl Engine {
+    /// Create the log of an origin if it is missing. Return false for an earlier process of the origin, whose log may have been removed
+    /// and must not deliver its messages again.
+    fn open_incoming(&mut self, key: StreamKey) -> bool {
+        if !self.incoming.logs.contains_key(&key) {
+            if self.contacts.get(&key.0).is_none_or(|contact| contact.epoch != key.1) {
+                return false;
+            }
+            self.incoming.logs.insert(key, IncomingLog::new(self.clock.now));
+        }
+        true
+    }
+
+    /// Handle batches from their origin, whose process has the epoch `epoch`.
+    pub(super) fn handle_data(&mut self, origin: &NodeId, epoch: u64, header: &DataHeader, batches: &[u8]) -> Result<(), Error> {
+        let (key, now) = ((*origin, epoch, header.lane), self.clock.now);
+        let decode = |bytes: Result<&[u8], Error>| Batch::decode(bytes?, header.lane.is_broadcast());
+        let batches: Vec<Batch> = split_batches(batches).map(decode).collect::<Result<_, _>>()?;
+        let public_key = self.contacts.get(origin).ok_or(Error::NoLink)?.public_key;
+        let is_own = |batch: &Batch| !batch.lane.is_broadcast() || batch.as_bytes().starts_with(&public_key);
+        if !batches.iter().all(|batch| (batch.epoch, batch.lane) == (epoch, header.lane) && is_own(batch)) {
+            return Err(Error::Decode("a batch must belong to the log of its data message"));
+        }
+        if !self.has_logs() || self.bans.contains_key(origin) || !self.open_incoming(key) {
+            return Ok(());
+        }
+        if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, now)) {
+            self.report_delivery(&key, gap);
+        }
+        let mut is_in_order = !batches.is_empty();
+        self.deliver(&key); // the header may have given up a hole
+        for batch in batches {
+            let is_in_window = batch.number < header.cursor + SPAN as u64;
+            is_in_order &= self.incoming.logs.get(&key).is_some_and(|log| log.is_next(batch.number));
+            if is_in_window {
+                self.take_batch(&key, batch);
+            }
+        }
+        self.owe_acknowledgement(key, !is_in_order);
+        Ok(())
+    }
+
+    /// Store a batch unless it is known or memory is short, and deliver what has become deliverable.
+    fn take_batch(&mut self, key: &StreamKey, batch: Batch) {
+        let Some(log) = self.incoming.logs.get(key) else { return };
+        let can_deliver = log.is_next(batch.number) && self.incoming.room[key.2 as usize] > 0;
+        if log.lacks(batch.number) && (can_deliver || self.incoming.waiting_bytes < MAX_WAITING_BYTES) {
+            let now = self.clock.now;
+            self.incoming.change(key, |log| log.insert(batch, now));
+            self.deliver(key);
+            self.wake_repair(REPAIR_INTERVALS.0);
+        }
+    }
+
+    /// Pass the messages of a log to the application while it has room. Return whether a batch was delivered.
+    fn deliver(&mut self, key: &StreamKey) -> bool {
+        let (now, mut deliveries, mut has_delivered) = (self.clock.now, Vec::new(), false);
+        while self.incoming.room[key.2 as usize] > 0
+            && self.incoming.change(key, |log| log.deliver_batch(now, |delivery| deliveries.push(delivery))) == Some(true)
+        {
+            has_delivered = true;
+            deliveries.drain(..).for_each(|delivery| self.report_delivery(key, delivery));
+        }
+        has_delivered
+    }
+
+    fn report_delivery(&mut self, &(origin, _, lane): &StreamKey, delivery: Delivery) {
+        let size = if let Delivery::Message { payload, .. } = &delivery { payload.len() } else { 0 };
+        let room = &mut self.incoming.room[lane as usize];
+        *room = room.saturating_sub(message_weight(size));
+        let urgent = lane == Lane::Urgent;
+        let event = match delivery {
+            Delivery::Message { payload, .. } if lane == Lane::Request => return self.handle_request_or_reply(origin, &payload),
+            Delivery::Message { payload, .. } if lane == Lane::Direct => Event::Message { origin, payload },
+            Delivery::Message { number, payload } => Event::Broadcast { origin, urgent, payload, number: Some(number) },
+            Delivery::Gap { first, count } if lane.is_broadcast() => Event::BroadcastsLost { origin, urgent, first, count },
+            Delivery::Gap { .. } => return, // the sender has been told
+        };
+        self.output.events.push(event);
+    }
+
+    /// Set the room in the application's queue for each lane, and deliver what has waited for it.
+    pub(super) fn set_queue_room(&mut self, room: [usize; 4]) {
+        let before = std::mem::replace(&mut self.incoming.room, room);
+        let was_blocked = |lane: Lane| before[lane as usize] == 0 && room[lane as usize] > 0;
+        if !Lane::ALL.into_iter().any(was_blocked) {
+            return;
+        }
+        let mut keys: Vec<_> = self.incoming.logs.iter().filter(|(key, _)| was_blocked(key.2)).collect();
+        // The log that has waited longest comes first, so that a busy origin cannot take all room every time.
+        keys.sort_by_key(|(_, log)| log.progress_at);
+        let now = self.clock.now;
+        let is_active = |log: &IncomingLog| log.waiting_bytes > 0 || log.heard_at.is_some_and(|at| now.since(at) < 2.0);
+        for key in keys.into_iter().filter(|(_, log)| is_active(log)).map(|(key, _)| *key).collect::<Vec<_>>() {
+            if self.deliver(&key) || self.incoming.room[key.2 as usize] > 0 {
+                self.owe_acknowledgement(key, true);
+            }
+        }
+    }
+
+    /// Return the room that is left in the application's queue for each lane.
+    pub fn queue_room(&self) -> [usize; 4] {
+        self.incoming.room
+    }
+
+    fn owe_acknowledgement(&mut self, key: StreamKey, is_urgent: bool) {
+        let Some(log) = self.incoming.logs.get_mut(&key) else { return };
+        log.unacknowledged += 1;
+        if is_urgent || log.unacknowledged >= BATCHES_PER_ACK {
+            self.acknowledge(&key);
+        } else {
+            self.incoming.owed_acknowledgements.insert(key);
+            let at = self.clock.after(ACK_DELAY);
+            if self.incoming.ack_alarm.advance_to(at) {
+                self.timers.set(at, Timer::Acknowledge);
+            }
+        }
+    }
+
+    fn acknowledge(&mut self, key: &StreamKey) {
+        let is_full = self.incoming.room[key.2 as usize] == 0;
+        if let Some(log) = self.incoming.logs.get_mut(key).filter(|log| log.unacknowledged > 0) {
+            let ack = log.acknowledgement(key.2, key.1, is_full);
+            self.send(&key.0, &Message::DataAck(ack));
+        }
+    }
+
+    /// Send all acknowledgements that were delayed.
+    pub(super) fn send_acknowledgements(&mut self) {
+        self.incoming.ack_alarm.rings(self.clock.now);
+        for key in std::mem::take(&mut self.incoming.owed_acknowledgements) {
+            self.acknowledge(&key);
+        }
+    }
+
+    // --- repair without the origin ---
+
+    /// Handle a batch that a member other than its origin has sent: as gossip, which is passed on, or as the answer to a request.
+    pub(super) fn handle_forwarded(&mut self, bytes: &[u8], is_gossip: bool) -> Result<(), Error> {
+        let (batch, origin) = (Batch::decode(bytes, true)?, SignedBody::signer_of(bytes)?);
+        let key = (origin, batch.epoch, batch.lane);
+        let is_member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
+        let is_news = self.incoming.logs.get(&key).is_none_or(|log| {
+            if is_gossip { log.announced < Some(batch.number) } else { log.lacks(batch.number) }
+        });
+        if !self.has_logs() || !is_member || origin == self.id || !is_news {
+            return Ok(());
+        }
+        if !self.signatures.verify(&batch.signed_body()) {
+            return Err(Error::Signature);
+        }
+        if !self.open_incoming(key) {
+            return Ok(());
+        }
+        if is_gossip {
+            self.incoming.change(&key, |log| log.announced = Some(batch.number));
+            self.gossip_batch(&origin, batch.lane, bytes);
+        }
+        let before = self.incoming.logs.get(&key).map(IncomingLog::next);
+        self.take_batch(&key, batch);
+        if let Some(log) = self.incoming.logs.get(&key).filter(|log| Some(log.next()) != before) {
+            let needs_more = !is_gossip && log.has_hole() && log.next() >= log.asked_until;
+            self.owe_acknowledgement(key, false);
+            if needs_more {
+                self.ask_for_repair(&key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Send the batches that a member asks for. Batches with an invalid signature are not sent, because their sender would be blamed.
+    pub(super) fn handle_repair_request(&mut self, sender: &NodeId, request: &RepairRequest) {
+        let Some(log) = self.incoming.logs.get(&(request.origin, request.epoch, request.lane)) else { return };
+        let stored = log.stored_from(request.from).take(BATCHES_PER_REPAIR).filter(|batch| batch.lane.is_broadcast());
+        let batches: Vec<SignedBody> = stored.map(Batch::signed_body).collect();
+        if SignedBody::verify_all(&batches.iter().collect::<Vec<_>>()) {
+            for batch in batches {
+                self.counters.batches += 1;
+                self.send(sender, &Message::Forwarded { batch: batch.as_bytes() });
+            }
+        }
+    }
+
+    /// Ask a random member for the batches from a hole on. Return false if no member can be asked.
+    fn ask_for_repair(&mut self, key: &StreamKey) -> bool {
+        let (origin, epoch, lane) = *key;
+        let members = self.peers.ids();
+        let (before, from_there) = members.split_at(self.target_rng.below(members.len().max(1)).min(members.len()));
+        let can_help = |id: &&NodeId| **id != origin && self.is_reachable(id) && !self.outgoing.earlier_members.contains(id);
+        let Some(helper) = from_there.iter().chain(before).find(can_help).copied() else { return false };
+        let Some(log) = self.incoming.logs.get_mut(key) else { return false };
+        let from = log.next();
+        log.asked_until = from + BATCHES_PER_REPAIR as u64;
+        self.send(&helper, &Message::RepairRequest(RepairRequest { origin, epoch, lane, from }));
+        true
+    }
+
+    fn wake_repair(&mut self, seconds: f64) {
+        let at = self.clock.after(seconds);
+        if self.incoming.repair_alarm.advance_to(at) {
+            self.timers.set(at, Timer::Repair);
+        }
+    }
+
+    /// Look after all logs that hold batches: gossip those of lost origins, fill or give up holes, and drop old batches.
+    pub(super) fn repair(&mut self) {
+        if !self.incoming.repair_alarm.rings(self.clock.now) {
+            return;
+        }
+        let now = self.clock.now;
+        for key in self.incoming.logs.keys().copied().collect::<Vec<_>>() {
+            self.incoming.change(&key, |log| log.release(|at, _| now.since(at) >= RETENTION));
+            let has_restarted = self.contacts.get(&key.0).is_none_or(|contact| contact.epoch != key.1);
+            let log = &self.incoming.logs[&key];
+            if log.waiting_bytes + log.retained_bytes == 0 {
+                if has_restarted {
+                    self.incoming.remove(&key);
+                }
+                continue;
+            }
+            let needs_repair = log.has_hole() && log.heard_at.is_none_or(|at| now.since(at) >= ORIGIN_SILENCE);
+            self.wake_repair(if log.has_hole() { REPAIR_INTERVALS.0 } else { REPAIR_INTERVALS.1 });
+            if key.2.is_broadcast() && (has_restarted || !self.is_reachable(&key.0)) {
+                self.announce_newest(&key);
+            }
+            if needs_repair {
+                self.repair_hole(&key, has_restarted || !self.is_current_member(&key.0));
+            }
+        }
+    }
+
+    fn announce_newest(&mut self, key: &StreamKey) {
+        let Some(log) = self.incoming.logs.get_mut(key) else { return };
+        let Some(newest) = log.stored_from(0).next_back().filter(|batch| log.announced < Some(batch.number)) else { return };
+        let (number, body) = (newest.number, newest.signed_body());
+        log.announced = Some(number);
+        if !self.bans.contains_key(&key.0) && SignedBody::verify_all(&[&body]) {
+            self.gossip_batch(&key.0, key.2, body.as_bytes());
+        }
+    }
+
+    fn repair_hole(&mut self, key: &StreamKey, is_origin_gone: bool) {
+        let has_asked = key.2.is_broadcast() && self.ask_for_repair(key);
+        let log = &self.incoming.logs[key];
+        let patience = if log.is_start_unknown() { START_SEARCH } else { MAX_REPAIR };
+        // A node that reaches nobody waits, because the origin can fill the hole after the outage.
+        if self.clock.now.since(log.progress_at) >= patience && (has_asked || is_origin_gone) {
+            self.incoming.change(key, IncomingLog::skip_hole);
+            self.deliver(key);
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! Sending of the application's messages: one numbered log for each lane, sent directly to each receiver, which acknowledges it.
+//!
+//! Each member that is in the view when a broadcast is taken gets the broadcast once and in order, or a gap in its place. A full log refuses
+//! further messages. An idle log has no timer and sends nothing. docs/internals/gossip.md has the reasons.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::batch::Lane;
+use super::gossip::NO_LIMIT;
+use super::member_cursor::{MemberCursor, Transmission};
+use super::outgoing_log::OutgoingLog;
+use super::packets::Transport;
+use super::timers::Timer;
+use super::wire::{Acknowledgement, DataHeader, Message, write_batch};
+use super::{Engine, EngineConfig, Event};
+use crate::{Error, MessageId, NodeId, Priority, Status, Time, record};
+
+/// Capacity of each log of broadcasts, and of all logs for single members together, in bytes.
+const LOG_BYTES: usize = 4 << 20;
+/// Capacity of a log for one member, in bytes, so that one stalled member leaves room for the others.
+const MEMBER_LOG_BYTES: usize = 1 << 20;
+/// Time for which a busy origin collects messages, in seconds: for each receiver, and at least.
+const COLLECTING: (f64, f64) = (50e-6, 0.001);
+/// Number of datagrams after which a round of sending pauses, so that probes are answered in time.
+const DATAGRAMS_PER_ROUND: u64 = 256;
+/// Pause between two such rounds, in seconds. The caller gets control back, and need not wait.
+const ROUND_PAUSE: f64 = 10e-6;
+/// Minimum interval between two rounds that acknowledgements or timeouts cause, in seconds. A round visits every cursor.
+const ROUND_INTERVAL: f64 = 0.001;
+/// Interval of rounds while a member is behind or the application waits for room, in seconds.
+const WATCH_INTERVAL: f64 = 0.1;
+/// Time of silence after which the newest batch is gossiped for a living member, which may be reachable through others, in seconds.
+const ANNOUNCE_AFTER: f64 = 1.0;
+/// Round-trip time that is assumed for a member without a measurement, in seconds.
+const DEFAULT_ROUND_TRIP: f64 = 0.02;
+/// Lowest version of the protocol with logs.
+const LOG_VERSION: u8 = 2;
+
+/// Lane of a log, and its receiver unless the log has broadcasts.
+pub(super) type LogKey = (Lane, Option<NodeId>);
+
+/// Amount of broadcasts that a lane accepts now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Room {
+    /// Size in bytes. A message is accepted if any room is left.
+    pub bytes: usize,
+    /// Number of messages. Limited only while a member of release 0.2 needs gossiped copies.
+    pub messages: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct OutgoingMessages {
+    pub(super) logs: BTreeMap<LogKey, OutgoingLog>,
+    /// Members that may have missed a message since the last flush.
+    pub(super) missed: BTreeSet<NodeId>,
+    /// Members of the view whose version has no logs.
+    pub(super) earlier_members: BTreeSet<NodeId>,
+    /// Whether a join has ever been completed.
+    pub(super) has_joined: bool,
+    /// Broadcasts from before the join that earlier members could receive, with their urgency.
+    before_join: Vec<(bool, Vec<u8>)>,
+}
+
+impl Engine {
+    /// Return whether this node uses logs. Simulations of other protocols and of release 0.2 gossip their broadcasts.
+    pub(super) fn has_logs(&self) -> bool {
+        self.config.rules.versions.1 >= LOG_VERSION && !self.is_other_protocol()
+    }
+
+    /// Return whether the members that the first join will reveal must still get all broadcasts.
+    pub(super) fn awaits_join(&self) -> bool {
+        self.seeds.is_joining && !self.outgoing.has_joined
+    }
+
+    fn needs_gossiped_copies(&self) -> bool {
+        !self.has_logs() || !self.outgoing.earlier_members.is_empty()
+    }
+
+    /// Return the size of the largest broadcast that all members of the view can receive, in bytes.
+    pub fn max_broadcast(&self) -> usize {
+        if self.needs_gossiped_copies() { EngineConfig::MAX_GOSSIPED } else { EngineConfig::MAX_MESSAGE }
+    }
+
+    /// Return the amount of ordinary or urgent broadcasts that the node accepts now.
+    pub fn room(&self, urgent: bool) -> Room {
+        let used = self.outgoing.logs.get(&(Lane::of_broadcast(urgent), None)).map_or(0, OutgoingLog::needed_bytes);
+        let free_slots = self.config.buffer_capacity.saturating_sub(self.buffer.len());
+        let messages = if self.needs_gossiped_copies() { free_slots } else { usize::MAX };
+        Room { bytes: LOG_BYTES.saturating_sub(used), messages }
+    }
+
+    /// Take a broadcast. Fails if the payload is too long, the lane has no room, or the node is leaving.
+    pub(super) fn broadcast(&mut self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
+        Error::check_size("broadcast", payload.len(), self.max_broadcast())?;
+        if self.leaving.has_begun() {
+            return Err(Error::Stopped);
+        }
+        let room = self.room(urgent);
+        if room.bytes == 0 || room.messages == 0 {
+            self.await_room((Lane::of_broadcast(urgent), None));
+            return Err(Error::Backlog);
+        }
+        self.take_broadcast(urgent, payload);
+        Ok(())
+    }
+
+    /// Take a broadcast without checking the room. Its payload must not exceed [`EngineConfig::MAX_MESSAGE`].
+    pub(super) fn take_broadcast(&mut self, urgent: bool, payload: &[u8]) {
+        if self.needs_gossiped_copies() {
+            self.gossip_broadcast(urgent, payload);
+        } else if self.awaits_join()
+            && payload.len() <= EngineConfig::MAX_GOSSIPED
+            && self.outgoing.before_join.len() < self.config.buffer_capacity
+        {
+            self.outgoing.before_join.push((urgent, payload.to_vec()));
+        }
+        if self.has_logs() {
+            self.append((Lane::of_broadcast(urgent), None), payload);
+        }
+    }
+
+    /// Handle the end of a join: the view is complete, so broadcasts need no longer be kept for unknown members.
+    pub(super) fn finish_join(&mut self) {
+        self.outgoing.has_joined = true;
+        for (urgent, payload) in std::mem::take(&mut self.outgoing.before_join) {
+            if self.needs_gossiped_copies() {
+                self.gossip_broadcast(urgent, &payload);
+            }
+        }
+        for lane in [Lane::Ordinary, Lane::Urgent] {
+            self.wake_log((lane, None), self.clock.now);
+        }
+    }
+
+    /// Check that a message can be sent to one member. Fails for an unknown member, one of an earlier release, or a full log.
+    pub(super) fn check_receiver(&mut self, lane: Lane, to: &NodeId, size: usize) -> Result<(), Error> {
+        Error::check_size("message", size, EngineConfig::MAX_MESSAGE)?;
+        if self.leaving.has_begun() {
+            return Err(Error::Stopped);
+        }
+        if *to == self.id || !self.is_current_member(to) {
+            return Err(Error::NoMember);
+        }
+        if !self.has_logs() || self.outgoing.earlier_members.contains(to) {
+            return Err(Error::EarlierRelease);
+        }
+        if self.has_room((lane, Some(*to))) {
+            return Ok(());
+        }
+        self.await_room((lane, Some(*to)));
+        Err(Error::Backlog)
+    }
+
+    fn has_room(&self, key: LogKey) -> bool {
+        if key.0.is_broadcast() {
+            let room = self.room(key.0 == Lane::Urgent);
+            return room.bytes >= LOG_BYTES / 4 && room.messages > 0;
+        }
+        let used = self.outgoing.logs.get(&key).map_or(0, OutgoingLog::needed_bytes);
+        let total = || self.outgoing.logs.range((Lane::Direct, None)..).map(|(_, log)| log.needed_bytes()).sum::<usize>();
+        used < 1 << 12 || (used < MEMBER_LOG_BYTES && total() < LOG_BYTES)
+    }
+
+    /// Report [`Event::Writable`] once a log has room again.
+    fn await_room(&mut self, key: LogKey) {
+        self.open_log(key).has_refused = true;
+        self.wake_log(key, self.clock.after(ROUND_INTERVAL));
+    }
+
+    /// Return a log, and create it with its cursors if it is new.
+    fn open_log(&mut self, key: LogKey) -> &mut OutgoingLog {
+        if let Entry::Vacant(vacant) = self.outgoing.logs.entry(key) {
+            vacant.insert(OutgoingLog::new(self.identity.incarnation, key.0));
+            for id in key.1.map_or_else(|| self.peers.ids().to_vec(), |id| vec![id]) {
+                self.update_cursor(key, &id);
+            }
+        }
+        self.outgoing.logs.get_mut(&key).expect("only the log of a forgotten member is removed")
+    }
+
+    /// Append a message to a log. An idle log sends it at once, and a busy one collects further messages first.
+    pub(super) fn append(&mut self, key: LogKey, message: &[u8]) {
+        let now = self.clock.now;
+        let log = self.open_log(key);
+        let close_at = log.closed_at.map_or(now, |last| last.after(collecting_time(log)));
+        let has_filled = log.append(message, now);
+        self.wake_log(key, if has_filled { now } else { close_at.max(now) });
+    }
+
+    pub(super) fn wake_log(&mut self, key: LogKey, at: Time) {
+        if self.outgoing.logs.get_mut(&key).is_some_and(|log| log.alarm.advance_to(at)) {
+            self.timers.set(at, Timer::Send(key));
+        }
+    }
+
+    /// Add, replace or retire the cursors of a member whose record or status has changed, or that was forgotten.
+    pub(super) fn update_cursors(&mut self, id: &NodeId) {
+        let is_earlier = self.contacts.get(id).is_some_and(|contact| contact.versions.1 < LOG_VERSION);
+        if is_earlier && self.is_current_member(id) {
+            self.outgoing.earlier_members.insert(*id);
+            if self.awaits_join() && self.outgoing.logs.values().any(|log| log.next_message() > 0) {
+                self.outgoing.missed.insert(*id);
+            }
+        } else {
+            self.outgoing.earlier_members.remove(id);
+        }
+        if self.outgoing.logs.is_empty() {
+            return;
+        }
+        for lane in Lane::ALL {
+            self.update_cursor((lane, (!lane.is_broadcast()).then_some(*id)), id);
+        }
+        if !self.contacts.contains_key(id) {
+            self.outgoing.missed.remove(id);
+        }
+    }
+
+    fn update_cursor(&mut self, key: LogKey, id: &NodeId) {
+        let (now, awaits_join, is_member) = (self.clock.now, self.awaits_join(), self.is_current_member(id));
+        let contact = self.contacts.get(id).filter(|contact| contact.versions.1 >= LOG_VERSION);
+        let round_trip = contact.and_then(|contact| self.round_trips.smoothed(contact.zone));
+        let epoch = contact.map(|contact| contact.epoch);
+        let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
+        let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead));
+        if current == epoch.map(|epoch| (epoch, !is_member)) || (current.is_none() && !is_member) {
+            return;
+        }
+        log.close_batch(now);
+        let mut unconfirmed = 0;
+        if let Some(mut cursor) = log.cursors.remove(id) {
+            unconfirmed = if cursor.is_dead { 0 } else { log.messages_from(cursor.next) };
+            if epoch == Some(cursor.epoch) {
+                (cursor.is_dead, cursor.waiting_since) = (!is_member, now);
+                log.cursors.insert(*id, cursor);
+            }
+        }
+        if let Some(epoch) = epoch.filter(|_| is_member && !log.cursors.contains_key(id)) {
+            let gets_everything = awaits_join && key.0.is_broadcast() && log.oldest() == 0;
+            let start = if gets_everything { (0, 0) } else { (log.end(), log.next_message()) };
+            log.cursors.insert(*id, MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), now));
+            unconfirmed *= u64::from(!gets_everything);
+        }
+        if unconfirmed > 0 {
+            self.outgoing.missed.insert(*id);
+            if key.0 == Lane::Direct {
+                self.output.events.push(Event::MessagesUnconfirmed { node: *id, count: unconfirmed });
+            }
+        }
+        if key.1.is_some() && !self.contacts.contains_key(id) {
+            self.outgoing.logs.remove(&key);
+        }
+        self.wake_log(key, now);
+    }
+
+    pub(super) fn handle_acknowledgement(&mut self, sender: &NodeId, sender_epoch: u64, ack: &Acknowledgement) {
+        let (key, now) = ((ack.lane, (!ack.lane.is_broadcast()).then_some(*sender)), self.clock.now);
+        let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
+        let is_valid = ack.epoch == self.identity.incarnation && ack.next <= log.end();
+        let Some(cursor) = log.cursors.get_mut(sender).filter(|cursor| is_valid && cursor.epoch == sender_epoch) else {
+            return;
+        };
+        if cursor.acknowledge(ack, now) {
+            log.record_progress(ack.next, now);
+        }
+        self.send_due(key, sender);
+        self.wake_log(key, now.after(ROUND_INTERVAL));
+    }
+
+    /// Run a round of a log: close its open batch, send what is due, drop what is no longer needed, and set the next alarm.
+    pub(super) fn run_log(&mut self, key: LogKey) {
+        let now = self.clock.now;
+        let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
+        if !log.alarm.rings(now) {
+            return;
+        }
+        let close_at = log.closed_at.map_or(now, |last| last.after(collecting_time(log)));
+        let mut again = None;
+        if close_at <= now.after(ROUND_PAUSE) {
+            log.close_batch(now);
+        } else if log.has_open_batch() {
+            again = Some(close_at);
+        }
+        let again = [again, self.send_round(key), self.maintain_log(key)];
+        if let Some(at) = again.into_iter().flatten().min() {
+            self.wake_log(key, at.max(now.after(ROUND_PAUSE)));
+        }
+        self.complete_flushes();
+    }
+
+    /// Send what is due to each member that is behind, up to [`DATAGRAMS_PER_ROUND`]. Return the time of the next round.
+    fn send_round(&mut self, key: LogKey) -> Option<Time> {
+        let log = self.outgoing.logs.get_mut(&key)?;
+        let (end, resume_at) = (log.end(), log.resume_at.take());
+        let behind = log.cursors.iter().filter(|(_, cursor)| cursor.next < end && !cursor.is_dead);
+        let mut behind: Vec<NodeId> = behind.map(|(id, _)| *id).collect();
+        let first = resume_at.map_or(0, |at| behind.partition_point(|id| *id < at));
+        behind.rotate_left(first);
+        let (sent_before, now) = (self.counters.sent, self.clock.now);
+        let mut again = (!behind.is_empty()).then(|| now.after(WATCH_INTERVAL));
+        for id in behind {
+            if self.counters.sent - sent_before >= DATAGRAMS_PER_ROUND {
+                self.outgoing.logs.get_mut(&key)?.resume_at = Some(id);
+                return Some(now);
+            }
+            again = again.into_iter().chain(self.send_due(key, &id)).min();
+        }
+        again.map(|at| at.max(now.after(ROUND_INTERVAL)))
+    }
+
+    /// Send the batches that are due to one member. Return the time of the member's next timeout.
+    fn send_due(&mut self, key: LogKey, id: &NodeId) -> Option<Time> {
+        let log = self.outgoing.logs.get_mut(&key)?;
+        let (end, oldest, mut due) = (log.end(), log.oldest(), Vec::new());
+        let cursor = log.cursors.get_mut(id)?;
+        let again = cursor.poll(end, self.clock.now, &mut due);
+        let header = DataHeader { lane: key.0, serial: 0, start: cursor.start, cursor: cursor.next, oldest };
+        let mut batches = Vec::new();
+        for Transmission { serial, batches: numbers, is_stream } in due {
+            if is_stream && !self.is_reachable(id) {
+                continue;
+            }
+            batches.clear();
+            let log = self.outgoing.logs.get_mut(&key)?;
+            for number in &numbers {
+                let batch = log.batch_mut(*number)?;
+                batch.sign(&self.identity.keys);
+                write_batch(&mut batches, batch.as_bytes());
+            }
+            self.counters.batches += numbers.len() as u64;
+            let message = Message::Data { header: DataHeader { serial, ..header }, batches: &batches };
+            self.send_as(id, &message, if is_stream { Transport::Tcp } else { Transport::Udp }, is_stream);
+        }
+        again
+    }
+
+    /// Drop the batches that are no longer needed, and tell a waiting application about room. Return when to look again.
+    fn maintain_log(&mut self, key: LogKey) -> Option<Time> {
+        let now = self.clock.now;
+        let mut log = self.outgoing.logs.remove(&key)?;
+        if key.0.is_broadcast() {
+            log.update_lagging(now, |id| self.status(id) == Some(Status::Alive));
+            self.announce_for_silent_members(&mut log, key.0);
+        }
+        if !(key.0.is_broadcast() && self.awaits_join()) {
+            log.trim(LOG_BYTES, |id| self.outgoing.missed.extend([id]));
+        }
+        let has_refused = log.has_refused;
+        self.outgoing.logs.insert(key, log);
+        if has_refused && self.has_room(key) {
+            self.outgoing.logs.get_mut(&key)?.has_refused = false;
+            self.output.events.push(Event::Writable);
+            return None;
+        }
+        has_refused.then(|| now.after(WATCH_INTERVAL))
+    }
+
+    /// Gossip the newest batch if a living member does not answer. That member then fetches what it lacks from the others.
+    fn announce_for_silent_members(&mut self, log: &mut OutgoingLog, lane: Lane) {
+        let (now, end) = (self.clock.now, log.end());
+        if log.announced.is_some_and(|(number, at)| number + 1 == end || now.since(at) < ANNOUNCE_AFTER) {
+            return;
+        }
+        let is_silent = |cursor: &MemberCursor| cursor.next < end && now.since(cursor.heard_at) >= ANNOUNCE_AFTER;
+        if log.cursors.iter().any(|(id, cursor)| is_silent(cursor) && self.has_status(id, Status::Alive))
+            && let Some(newest) = log.batch_mut(end - 1)
+        {
+            newest.sign(&self.identity.keys);
+            self.gossip_batch(&self.id.clone(), lane, newest.as_bytes());
+            log.announced = Some((end - 1, now));
+        }
+    }
+
+    /// Queue a signed batch for gossip. It replaces an older batch of the same origin and lane.
+    pub(super) fn gossip_batch(&mut self, origin: &NodeId, lane: Lane, batch: &[u8]) {
+        let subject = NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane as u8]].concat()).as_bytes());
+        let priority = Priority::of_broadcast(lane == Lane::Urgent);
+        self.queue(subject, priority, &record::framed(record::KIND_BATCH, batch), NO_LIMIT);
+    }
+}
+
+fn collecting_time(log: &OutgoingLog) -> f64 {
+    (COLLECTING.0 * log.cursors.len() as f64).max(COLLECTING.1)
+}

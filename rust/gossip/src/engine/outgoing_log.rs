@@ -1,0 +1,184 @@
+//! Log of the messages that this node sends in one lane, to all members or to one, with a cursor for each receiver.
+//!
+//! A batch stays until all receivers have acknowledged it, or until its room is needed and only lagging members lack it. The newest batch
+//! always stays, because its numbers tell a returning member how many messages it has missed.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::batch::{Batch, BatchWriter, Lane};
+use super::member_cursor::MemberCursor;
+use super::timers::Alarm;
+use crate::{NodeId, Time};
+
+/// Time after which the origin of broadcasts stops waiting for a member, in seconds: without any progress, or behind the fastest member.
+const MAX_LAG: f64 = 5.0;
+
+#[derive(Debug, Clone)]
+struct LoggedBatch {
+    batch: Batch,
+    /// Total size of all earlier batches of the log, in bytes.
+    offset: u64,
+    /// Time at which the fastest member acknowledged the batch.
+    first_acknowledged: Option<Time>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct OutgoingLog {
+    pub(super) cursors: BTreeMap<NodeId, MemberCursor>,
+    pub(super) alarm: Alarm,
+    /// Time at which a batch was last closed.
+    pub(super) closed_at: Option<Time>,
+    /// Member at which the next round of sending begins, if the last round was cut short.
+    pub(super) resume_at: Option<NodeId>,
+    /// Number of the batch that was last gossiped for a silent member, and when.
+    pub(super) announced: Option<(u64, Time)>,
+    /// Whether a message was refused for lack of room, so that the application waits for [`super::Event::Writable`].
+    pub(super) has_refused: bool,
+    writer: BatchWriter,
+    batches: VecDeque<LoggedBatch>,
+    /// Total size of all batches that were ever closed, in bytes.
+    written: u64,
+    /// Number of the oldest batch that a member lacks for whom the origin waits.
+    needed_from: u64,
+    /// Number of the first batch that no member has acknowledged.
+    leader: u64,
+}
+
+impl OutgoingLog {
+    pub(super) fn new(epoch: u64, lane: Lane) -> Self {
+        Self {
+            cursors: BTreeMap::new(),
+            alarm: Alarm::default(),
+            closed_at: None,
+            resume_at: None,
+            announced: None,
+            has_refused: false,
+            writer: BatchWriter::new(epoch, lane),
+            batches: VecDeque::new(),
+            written: 0,
+            needed_from: 0,
+            leader: 0,
+        }
+    }
+
+    /// Return the number of the batch after the newest closed one.
+    pub(super) fn end(&self) -> u64 {
+        self.writer.next_batch
+    }
+
+    pub(super) fn oldest(&self) -> u64 {
+        self.end() - self.batches.len() as u64
+    }
+
+    pub(super) fn next_message(&self) -> u64 {
+        self.writer.next_message
+    }
+
+    pub(super) fn has_open_batch(&self) -> bool {
+        self.writer.open_bytes() > 0
+    }
+
+    fn logged(&self, number: u64) -> Option<&LoggedBatch> {
+        self.batches.get(number.checked_sub(self.oldest())? as usize)
+    }
+
+    pub(super) fn batch_mut(&mut self, number: u64) -> Option<&mut Batch> {
+        let index = number.checked_sub(self.oldest())?;
+        self.batches.get_mut(index as usize).map(|logged| &mut logged.batch)
+    }
+
+    /// Return the number of messages that are not complete before batch `number`.
+    pub(super) fn messages_from(&self, number: u64) -> u64 {
+        self.logged(number).map_or(0, |logged| self.next_message() - logged.batch.first_message)
+    }
+
+    fn bytes_from(&self, number: u64) -> usize {
+        let offset = self.logged(number.max(self.oldest())).map_or(self.written, |logged| logged.offset);
+        (self.written - offset) as usize + self.writer.open_bytes()
+    }
+
+    /// Return the size of the messages that cannot be dropped, in bytes.
+    pub(super) fn needed_bytes(&self) -> usize {
+        self.bytes_from(self.needed_from)
+    }
+
+    /// Append a message. Return whether it has filled a batch.
+    pub(super) fn append(&mut self, message: &[u8], now: Time) -> bool {
+        let mut full = Vec::new();
+        self.writer.append(message, |batch| full.push(batch));
+        let has_filled = !full.is_empty();
+        full.into_iter().for_each(|batch| self.store(batch, now));
+        has_filled
+    }
+
+    /// Close the open batch, so that it can be sent.
+    pub(super) fn close_batch(&mut self, now: Time) {
+        if let Some(batch) = self.writer.close() {
+            self.store(batch, now);
+        }
+    }
+
+    fn store(&mut self, batch: Batch, now: Time) {
+        for cursor in self.cursors.values_mut().filter(|cursor| cursor.next == batch.number) {
+            (cursor.waiting_since, cursor.heard_at) = (now, now);
+        }
+        let offset = self.written;
+        self.written += batch.stored_bytes() as u64;
+        self.batches.push_back(LoggedBatch { batch, offset, first_acknowledged: None });
+        self.closed_at = Some(now);
+    }
+
+    /// Record that a member has acknowledged all batches before `next`.
+    pub(super) fn record_progress(&mut self, next: u64, now: Time) {
+        let oldest = self.oldest();
+        for number in self.leader.max(oldest)..next {
+            self.batches[(number - oldest) as usize].first_acknowledged = Some(now);
+        }
+        self.leader = self.leader.max(next);
+    }
+
+    /// Decide for which members the origin of broadcasts waits. `is_alive` is the status of a member as the application sees it.
+    pub(super) fn update_lagging(&mut self, now: Time, is_alive: impl Fn(&NodeId) -> bool) {
+        let (end, oldest, batches) = (self.end(), self.oldest(), &self.batches);
+        let mut slowest = None::<u64>;
+        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| !cursor.is_dead && !cursor.is_lagging) {
+            if cursor.next < end {
+                let overtaken = batches[cursor.next.saturating_sub(oldest) as usize].first_acknowledged;
+                let since = overtaken.map_or(cursor.waiting_since, |at| at.min(cursor.waiting_since));
+                cursor.is_lagging = now.since(since) >= MAX_LAG || !is_alive(id);
+            }
+            if !cursor.is_lagging {
+                slowest = Some(slowest.map_or(cursor.next, |slowest| slowest.min(cursor.next)));
+            }
+        }
+        // If the origin waits for nobody, it could outrun a member for ever, so any progress counts as catching up.
+        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.is_lagging) {
+            let is_moving = now.since(cursor.waiting_since) < 1.0;
+            cursor.is_lagging = !(is_moving && slowest.is_none_or(|slowest| cursor.next >= slowest) && is_alive(id));
+        }
+    }
+
+    /// Drop the batches that all living members have acknowledged, and those of lagging members beyond `capacity` bytes.
+    ///
+    /// Call `missed` for each living member that lacks a dropped batch.
+    pub(super) fn trim(&mut self, capacity: usize, mut missed: impl FnMut(NodeId)) {
+        let end = self.end();
+        let living = || self.cursors.values().filter(|cursor| !cursor.is_dead);
+        let wanted_from = living().map(|cursor| cursor.next).min().unwrap_or(end);
+        self.needed_from = living().filter(|cursor| !cursor.is_lagging).map(|cursor| cursor.next).min().unwrap_or(end);
+        while self.batches.len() > 1
+            && (self.oldest() < wanted_from || (self.oldest() < self.needed_from && self.bytes_from(0) > capacity))
+        {
+            self.batches.pop_front();
+        }
+        if self.batches.len() == 1 {
+            self.batches.shrink_to(4);
+        }
+        let oldest = self.oldest();
+        for (id, cursor) in &mut self.cursors {
+            if cursor.advance(oldest) && !cursor.is_dead {
+                missed(*id);
+            }
+        }
+    }
+}
