@@ -32,7 +32,7 @@ inside.wait()
 """
 
 CALLS = {
-    "simulation": "simulate('idle', 3); inside.set()",
+    "simulation": "inside.set(); simulate('idle', 30)",
     "progress": "simulate('idle', 3, progress=spin)",
     "driver": "driver.root(); inside.set()",
     "generator": "FanoutStrategy().select_targets((spin() for _ in 'a'), 1)",
