@@ -23,6 +23,7 @@ from statistics import geometric_mean, median
 from typing import Final, NamedTuple
 
 import uvloop
+from broadcast_members import MESSAGE_BYTES, broadcast_cluster, floor_cost
 from compare_core import format_figure, measure_python
 from compare_gateway import FANOUT, JOIN, RELAY, Row, measure_life
 from compare_media import CALLERS, MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize
@@ -66,9 +67,12 @@ class WorkAmount(NamedTuple):
     """Receivers of each media packet."""
     media_pairs: int = 8
     media_seconds: float = 1.0
+    broadcast_pairs: int = 7
+    broadcasts: int = 90_000
+    """Messages of one measurement. They take more than twice the origin's log, so the figure includes back-pressure."""
 
 
-QUICK: Final = WorkAmount(Effort(1, 1, 0, needs_quiet=False), 1.0, 3, 1, 0.01, 2, 1, 1.0)
+QUICK: Final = WorkAmount(Effort(1, 1, 0, needs_quiet=False), 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900)
 """Bursts are long, because a busy machine may have no time for a server in a short one."""
 
 
@@ -193,6 +197,18 @@ def measure_core(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigur
         yield HeadlineFigure(row.what, row.baseline, measured)
 
 
+def measure_broadcasts(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
+    """Compare five processes with a loop that only signs, seals, sends, receives and opens the same batches."""
+    pairs, rates = [], []
+    with broadcast_cluster(5) as cluster:
+        for _ in rounds(amount.broadcast_pairs):
+            run = cluster.run(amount.broadcasts).verified()
+            pairs.append(CostPair(run.cost, floor_cost(amount.broadcasts // 4, len(cluster.readers))))
+            rates.append(run.rate)
+    what = f"broadcast of {MESSAGE_BYTES} bytes among 5 processes, {median(rates):,.0f} a second on one core"
+    yield HeadlineFigure(what, "signature, cipher, system calls and Python objects alone", pairs)
+
+
 def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
     """Compare the media engine with a process that encrypts and sends the same packets and does nothing else."""
     what = f"media packet forwarded to {amount.receivers} receivers, each"
@@ -222,8 +238,12 @@ def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterat
 
 def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
     """Measure all figures. Figures that this machine cannot measure before the time limit are skipped."""
-    parts: dict[str, Callable[[WorkAmount, Skipped], Iterator[HeadlineFigure]]]
-    parts = {"signaling": measure_signaling, "core": measure_core, "media": partial(measure_media, callers)}
+    parts: dict[str, Callable[[WorkAmount, Skipped], Iterator[HeadlineFigure]]] = {
+        "signaling": measure_signaling,
+        "core": measure_core,
+        "broadcasts": measure_broadcasts,
+        "media": partial(measure_media, callers),
+    }
     left = list(parts)
     try:
         for name, measure in parts.items():
@@ -279,6 +299,9 @@ def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, fold
         "Each figure is processor time. A ratio below 1 means that Palaver needs less time than the baseline. The relay in C"
         " reads only the receiver of a message, so its time is mostly that of the kernel. The relay on uvloop also parses"
         " messages. Neither relay checks tokens, limits or permissions.",
+        "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline is"
+        " one thread that signs each batch of nine messages, and for each reader seals, sends, receives and opens the batch and"
+        " creates the events. The baseline has no acknowledgements, queues or switches between threads.",
     ]
     if foreign > BUSY_SHARE:
         notes.append(

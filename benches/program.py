@@ -31,7 +31,8 @@ class Duration(NamedTuple):
 
 DURATIONS: Final = {
     "bench": Duration(3, 9),
-    "bench-cluster": Duration(9, 30),
+    "bench-broadcasts": Duration(3, 12),
+    "bench-cluster": Duration(11, 30),
     "bench-core": Duration(4, 25),
     "bench-gateway": Duration(10, 45),
     "bench-livekit": Duration(1, 10),

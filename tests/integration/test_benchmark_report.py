@@ -10,12 +10,25 @@ import pytest
 from matplotlib.image import imread
 
 from harness.readme import WITHOUT_BUILDS, commands, terminal
+from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "benches" / "program.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)
-FIGURES = ("relay", "relay", "join", "fan-out", "merge", "deduplication", "selection", "Ed25519", "signature", "media")
+FIGURES = (
+    "relay",
+    "relay",
+    "join",
+    "fan-out",
+    "merge",
+    "deduplication",
+    "selection",
+    "Ed25519",
+    "signature",
+    "broadcast",
+    "media",
+)
 
 
 def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) -> None:
@@ -33,6 +46,25 @@ def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) 
     assert "![ratios](report.png)" in text
     height, width, _ = imread(tmp_path / "report.png").shape
     assert width > height > 100
+
+
+def test_every_measurement_of_broadcasts_has_a_row() -> None:
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "broadcasts.py", "--quick"], text=True)
+    for row in ("5 members", "physical limit", "suspicions", "burst", "single message", "one reader stops", "pauses"):
+        assert row in output
+
+
+@pytest.mark.parametrize("indexes", [(0, 2), (0, 2, 1), (0, 1, 1)], ids=["missing", "reordered", "repeated"])
+def test_a_run_of_broadcasts_fails_unless_all_arrive_once_and_in_order(
+    indexes: tuple[int, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(PROGRAM.parent)
+    from broadcast_members import MESSAGE_BYTES, Run, Tally, messages
+
+    sent, reader = list(messages(3, MESSAGE_BYTES)), Tally()
+    reader.count(BroadcastReceived("origin", False, sent[index]) for index in indexes)
+    with pytest.raises(RuntimeError, match="of 3 broadcasts"):
+        Run(len(sent), Tally(), [reader]).verified()
 
 
 def test_a_benchmark_that_takes_too_long_is_interrupted_and_keeps_its_output() -> None:
