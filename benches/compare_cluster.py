@@ -1,12 +1,15 @@
-"""Comparison of a palaver cluster with one of Serf: time to detect a crash, and cost of a node.
+"""Comparison of a palaver cluster with one of Serf: delivery of broadcasts, time to detect a crash, and cost of a node.
 
-    make bench-cluster                       # some minutes; prints the table
-    make bench-cluster ARGS="--write"        # and writes it to docs/internals/gossip.md, with a plot
+    make bench-cluster                       # some minutes; prints the tables
+    make bench-cluster ARGS="--write"        # and writes them to docs/internals/benchmarks.md and gossip.md, with a plot
+    make bench-cluster ARGS="--only delivery"
 
-Each cluster has twenty nodes, each on a host of its own (a network namespace on a bridge). The two take turns for several
-rounds. A round first measures traffic, CPU and memory of idle nodes. Then it kills some nodes one after the other (SIGKILL),
-and reads from the logs of the survivors when they detected the crash. The program needs root, ip and nft. Serf comes from
-Debian's package; without this package, only palaver is measured.
+Delivery: one of five members on loopback sends 300 messages a second, as broadcasts or as user events of Serf.
+
+Crashes: each cluster has twenty nodes, each on a host of its own (a network namespace on a bridge). The two take turns for
+several rounds. A round first measures traffic, CPU and memory of idle nodes. Then it kills some nodes one after the other
+(SIGKILL), and reads from the logs of the survivors when they detected the crash. This part needs root, ip and nft. Serf comes
+from Debian's package; without this package, only palaver is measured.
 """
 
 from __future__ import annotations
@@ -21,7 +24,8 @@ from datetime import UTC, datetime
 from statistics import median
 from typing import NamedTuple
 
-from page import ROOT, commit, table, write_section
+from broadcast_delivery import delivery_table, palaver_delivery, serf_delivery
+from page import ROOT, commit, describe_origin, table, write_section
 from program import Skipped
 
 sys.path[:0] = [str(ROOT / "tests")]
@@ -115,15 +119,50 @@ def detection_plot(samples: Samples) -> str:
     )
 
 
-def write(samples: Samples, text: str, command: str) -> None:
+def describe_serf() -> str:
     version = subprocess.run([serf_program(), "version"], capture_output=True, text=True, check=True).stdout
+    return f"Serf {version.split()[0]} of Debian, `-profile=lan`, encrypted."
+
+
+def write(samples: Samples, text: str, command: str) -> None:
     head = (
         f"`{command}`, commit {commit()}, {datetime.now(UTC):%Y-%m-%d}, {os.cpu_count()} cores, load {os.getloadavg()[2]:.1f}; "
-        f"Serf {version.split()[0]} of Debian, `-profile=lan`, encrypted. "
+        f"{describe_serf()} "
         f"{len(samples['palaver', 'dead'])} and {len(samples['serf', 'failed'])} detection times."
     )
     (PAGE.parent / PLOT).write_text(detection_plot(samples))
     write_section("serf", f"{head}\n\n{text}\n\n![survivors that know]({PLOT})", PAGE)
+
+
+def compare_delivery(arguments: argparse.Namespace, skipped: Skipped) -> None:
+    sides = {"palaver": palaver_delivery(arguments.messages)}
+    if "serf" not in skipped:
+        sides["Serf"] = serf_delivery(serf_program(), arguments.messages, arguments.grace)
+    text = delivery_table(sides)
+    print(text, end="\n\n", flush=True)
+    if arguments.write and not skipped:
+        write_section("delivery", f"{describe_origin('bench-cluster')} {describe_serf()}\n\n{text}")
+
+
+def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
+    if problem := missing_requirement():
+        skipped["crashes"] = problem
+        return
+    samples: Samples = defaultdict(list)
+    for turn in range(arguments.rounds):
+        for name, start in CLUSTERS.items():
+            if name in skipped:
+                continue
+            with start(20) as side:
+                measure(side, name, arguments.kills, arguments.idle, samples)
+            print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
+    text = table(["20 nodes", "palaver", "Serf", "palaver / Serf"], [cells(row, samples) for row in ROWS])
+    print(text, end="\n\n")
+    if arguments.write and not skipped:
+        write(samples, text, f'make bench-cluster ARGS="{" ".join(sys.argv[1:])}"')
+
+
+PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}
 
 
 def main() -> int:
@@ -133,26 +172,19 @@ def main() -> int:
     parser.add_argument(
         "--idle", type=float, default=20.0, help="duration of the measurement of idle nodes, in seconds"
     )
-    parser.add_argument("--write", action="store_true", help="write docs/internals/gossip.md and the plot")
+    parser.add_argument("--messages", type=int, default=3_000, help="number of broadcasts")
+    parser.add_argument(
+        "--grace", type=float, default=60.0, help="time for Serf to deliver after the last broadcast, in seconds"
+    )
+    parser.add_argument("--only", choices=PARTS, help="measure only this part")
+    parser.add_argument("--write", action="store_true", help="write the tables and the plot to docs/internals")
     arguments = parser.parse_args()
-    if problem := missing_requirement():
-        print(f"skipped: {problem}")
-        return 0
-    samples: Samples = defaultdict(list)
     skipped = Skipped()
     with skipped.unless_possible("serf"):
         serf_program()
-    for turn in range(arguments.rounds):
-        for name, start in CLUSTERS.items():
-            if name in skipped:
-                continue
-            with start(20) as side:
-                measure(side, name, arguments.kills, arguments.idle, samples)
-            print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
-    text = table(["20 nodes", "palaver", "Serf", "palaver / Serf"], [cells(row, samples) for row in ROWS])
-    print(text, skipped, sep="\n\n")
-    if arguments.write and not skipped:
-        write(samples, text, f'make bench-cluster ARGS="{" ".join(sys.argv[1:])}"')
+    for name in [arguments.only] if arguments.only else PARTS:
+        PARTS[name](arguments, skipped)
+    print(skipped)
     return 0
 
 
