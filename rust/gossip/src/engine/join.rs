@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::packets::Transport;
 use super::probe::NO_PROBE;
-use super::timers::Timer;
+use super::timers::{Alarm, Timer};
 use super::{Engine, EngineConfig, Event};
 use crate::{Error, NodeId, Status, record};
 
@@ -20,6 +20,8 @@ pub(super) struct SeedState {
     /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
     pub(super) is_joining: bool,
+    /// Time of the next attempt. New seeds replace it, so that two series of attempts never run side by side.
+    alarm: Alarm,
 }
 
 /// Number of unanswered join attempts after which [`Event::Alone`] is reported.
@@ -42,8 +44,14 @@ impl Engine {
         self.contact_seeds();
     }
 
+    pub(super) fn retry_join(&mut self) {
+        if self.seeds.alarm.rings(self.clock.now) {
+            self.contact_seeds();
+        }
+    }
+
     /// Send a handshake to all seeds, and schedule a retry. Retries end when a seed has sent its membership.
-    pub(super) fn contact_seeds(&mut self) {
+    fn contact_seeds(&mut self) {
         if !self.seeds.is_joining {
             return;
         }
@@ -59,7 +67,10 @@ impl Engine {
         }
         let pause = f64::from(self.seeds.attempts).min(MAX_BACKOFF);
         let jitter = 0.75 + 0.5 * self.rng.unit();
-        self.schedule(pause * jitter, Timer::Join);
+        let at = self.clock.after(pause * jitter);
+        self.seeds.alarm = Alarm::default();
+        self.seeds.alarm.advance_to(at);
+        self.timers.set(at, Timer::Join);
     }
 
     /// Load the membership records saved before a restart. Valid ones are merged, and all their addresses serve as further seeds.

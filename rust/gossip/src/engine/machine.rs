@@ -259,7 +259,7 @@ impl Engine {
             Timer::Renewal => self.renew_record(),
             Timer::ViewReport => self.report_view(),
             Timer::Sweep => self.sweep(),
-            Timer::Join => self.contact_seeds(),
+            Timer::Join => self.retry_join(),
             Timer::Leave => self.repeat_leave(),
             Timer::FlapHoldEnd(subject, returns) => self.end_flap_hold(subject, returns),
             Timer::LoadReport => self.gossip_vitals(),
@@ -281,7 +281,8 @@ impl Engine {
             Command::Leave => self.leave(),
             Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
             Command::TakeBroadcasts { urgent, payloads } => {
-                let too_long = |payload: &Vec<u8>| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
+                let too_long =
+                    |payload: &Vec<u8>| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
                 payloads.iter().try_for_each(too_long)?;
                 payloads.iter().for_each(|payload| self.take_broadcast(urgent, payload));
             }
