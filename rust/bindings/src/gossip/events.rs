@@ -5,19 +5,23 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
 use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure};
 use palaver_gossip::{NodeId, Status};
-use pyo3::call::PyCallArgs;
 use pyo3::exceptions::PyAssertionError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple};
 
 use crate::convert::status_text;
+use crate::exit;
 use crate::names::id_text;
 
-fn new_object<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResult<Bound<'py, PyAny>> {
+fn new_object<'py>(
+    py: Python<'py>,
+    class: &str,
+    args: impl IntoPyObject<'py, Target = PyTuple>,
+) -> PyResult<Bound<'py, PyAny>> {
     static CLASSES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let classes = CLASSES.get_or_try_init(py, || py.import("palaver.core.events").map(Bound::unbind))?;
-    classes.bind(py).getattr(class)?.call1(args)
+    exit::call(&classes.bind(py).getattr(class)?, args)
 }
 
 fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
@@ -55,14 +59,23 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
         Event::Broadcast { origin, urgent, payload, number } => {
             static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new(); // the only event that comes by the hundred thousand
-            CLASS.import(py, "palaver.core.events", "BroadcastReceived")?.call1((id_text(py, &origin), urgent, payload, number))
+            CLASS.import(py, "palaver.core.events", "BroadcastReceived")?.call1((
+                id_text(py, &origin),
+                urgent,
+                payload,
+                number,
+            ))
         }
         Event::BroadcastsLost { origin, urgent, first, count } => {
             new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent))
         }
         Event::Message { origin, payload } => new_object(py, "MessageReceived", (id_text(py, &origin), payload)),
-        Event::MessagesUnconfirmed { node, count } => new_object(py, "MessagesUnconfirmed", (id_text(py, &node), count)),
-        Event::Request { origin, id, payload } => new_object(py, "RequestReceived", (id_text(py, &origin), id, payload)),
+        Event::MessagesUnconfirmed { node, count } => {
+            new_object(py, "MessagesUnconfirmed", (id_text(py, &node), count))
+        }
+        Event::Request { origin, id, payload } => {
+            new_object(py, "RequestReceived", (id_text(py, &origin), id, payload))
+        }
         Event::Reply { origin, id, payload } => new_object(py, "ReplyReceived", (id_text(py, &origin), id, payload)),
         Event::RequestFailed { node, id, failure } => {
             let (why, text) = match &failure {
@@ -74,7 +87,9 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "RequestFailed", (id_text(py, &node), id, why, text))
         }
         Event::Writable => new_object(py, "Writable", ()),
-        Event::Flushed { .. } => Err(PyAssertionError::new_err("the result of a flush is for its caller, and is no event")),
+        Event::Flushed { .. } => {
+            Err(PyAssertionError::new_err("the result of a flush is for its caller, and is no event"))
+        }
         Event::PartitionSuspected { unreachable, members } => {
             new_object(py, "PartitionSuspected", (unreachable, members))
         }
