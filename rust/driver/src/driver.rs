@@ -146,7 +146,13 @@ impl Driver {
         let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(StartError::System)?);
         let seed_list = SeedList::new(settings.resolver, Arc::clone(&waker), bound, advertised);
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
-        let shared = Arc::new(SharedDriverState { events, submissions: Submissions::new(&engine), has_left_unflushed: AtomicBool::new(false), heartbeats: AtomicU64::new(0), counters: Mutex::default() });
+        let shared = Arc::new(SharedDriverState {
+            events,
+            submissions: Submissions::new(&engine),
+            has_left_unflushed: AtomicBool::new(false),
+            heartbeats: AtomicU64::new(0),
+            counters: Mutex::default(),
+        });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog, seed_list)
             .map_err(StartError::System)?;

@@ -330,7 +330,10 @@ mod tests {
             MemberChange { node: id(1), before: None, after: Some(Dead), incarnation: 4 },
             MemberChange { node: id(2), before: Some(Alive), after: Some(Unreachable), incarnation: 1 },
         ];
-        assert_eq!(queue.drain(false).0, [DriverEvent::Engine(Event::View(changes)), DriverEvent::Engine(Event::Joined)]);
+        assert_eq!(
+            queue.drain(false).0,
+            [DriverEvent::Engine(Event::View(changes)), DriverEvent::Engine(Event::Joined)]
+        );
         queue.push(view(1, Some(Dead), Some(Alive), 5));
         assert_eq!(queue.drain(false).0, [view(1, Some(Dead), Some(Alive), 5)]);
     }

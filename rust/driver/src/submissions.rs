@@ -40,8 +40,10 @@ fn cost(size: usize) -> usize {
 
 impl Submissions {
     pub(crate) fn new(engine: &Engine) -> Self {
-        let lane = |urgent| LaneQueue { payloads: VecDeque::new(), cost: 0, room: engine.room(urgent), has_refused: false };
-        let state = SubmissionState { lanes: [lane(false), lane(true)], max_size: engine.max_broadcast(), is_closed: false };
+        let lane =
+            |urgent| LaneQueue { payloads: VecDeque::new(), cost: 0, room: engine.room(urgent), has_refused: false };
+        let state =
+            SubmissionState { lanes: [lane(false), lane(true)], max_size: engine.max_broadcast(), is_closed: false };
         Self(Mutex::new(state))
     }
 

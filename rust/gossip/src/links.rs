@@ -143,7 +143,8 @@ impl PairwiseLinks {
         let (send_key, receive_key) = (key(&self.hello, theirs), key(theirs, &self.hello));
         let before = self.dropped.take(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
-        let link = LinkCryptoState { hello: theirs.clone(), send_key, next_seq: self.next_seq, receive_key, received, forged };
+        let link =
+            LinkCryptoState { hello: theirs.clone(), send_key, next_seq: self.next_seq, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
             None => RestartAwareLinks::of(link),
@@ -342,6 +343,16 @@ pub(crate) mod tests {
         let (mut a, mut b) = (links(1, 5, 11), links(2, 7, 12));
         greet(&mut a, &mut b);
         (a, b)
+    }
+
+    #[test]
+    fn traffic_to_other_peers_does_not_make_an_overtaken_packet_too_old() {
+        let (mut a, mut b) = pair();
+        greet(&mut a, &mut links(3, 1, 13));
+        let overtaken = a.seal(&id(2), 0, b"first").unwrap();
+        (0..2_000).for_each(|_| drop(a.seal(&id(3), 0, b"").unwrap()));
+        assert!(b.open(&a.seal(&id(2), 0, b"second").unwrap()).unwrap().is_some());
+        assert_eq!(b.open(&overtaken).unwrap().unwrap().payload, b"first");
     }
 
     proptest! {

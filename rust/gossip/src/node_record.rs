@@ -388,7 +388,9 @@ mod tests {
         let takes_links = |takes_links| {
             let handshake_info = KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
-            let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None, &TagsField::None).unwrap();
+            let record =
+                NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None, &TagsField::None)
+                    .unwrap();
             (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)
         };
         assert_eq!((takes_links(false), takes_links(true)), ((157, false), (159, true)));

@@ -119,7 +119,10 @@ where
 pub(crate) fn tags(given: Option<DictItems<'_>>) -> CoreResult<Tags> {
     let mut pairs = BTreeMap::new();
     for (name, value) in given.map(|given| given.0).unwrap_or_default() {
-        pairs.insert(name.extract::<TextArgument<'_>>()?.0.to_owned(), value.extract::<TextArgument<'_>>()?.0.to_owned());
+        pairs.insert(
+            name.extract::<TextArgument<'_>>()?.0.to_owned(),
+            value.extract::<TextArgument<'_>>()?.0.to_owned(),
+        );
     }
     Ok(Tags::new(&pairs)?)
 }

@@ -178,7 +178,11 @@ impl ClusterDriver {
     }
 
     #[pyo3(signature = (*, hold = false))]
-    fn drain<'py>(&self, py: Python<'py>, #[pyo3(from_py_with = boolean)] hold: bool) -> CoreResult<Vec<Bound<'py, PyAny>>> {
+    fn drain<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = boolean)] hold: bool,
+    ) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let driver = self.handle()?;
         Ok(events::events(py, py.detach(|| driver.drain(hold)))?)
     }
@@ -256,7 +260,11 @@ impl ClusterDriver {
     }
 
     #[pyo3(signature = (payload, *, urgent = false))]
-    fn broadcast(&self, payload: BorrowedBytesArgument<'_>, #[pyo3(from_py_with = boolean)] urgent: bool) -> CoreResult<()> {
+    fn broadcast(
+        &self,
+        payload: BorrowedBytesArgument<'_>,
+        #[pyo3(from_py_with = boolean)] urgent: bool,
+    ) -> CoreResult<()> {
         Ok(self.handle()?.broadcast(urgent, &payload)?)
     }
 
@@ -265,7 +273,13 @@ impl ClusterDriver {
     }
 
     #[pyo3(signature = (node_id, payload, *, timeout = NumberArgument(5.0)), text_signature = "($self, node_id, payload, *, timeout=5.0)")]
-    fn request(&self, py: Python<'_>, node_id: IdArgument, payload: BytesArgument, timeout: NumberArgument) -> CoreResult<u64> {
+    fn request(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        payload: BytesArgument,
+        timeout: NumberArgument,
+    ) -> CoreResult<u64> {
         let timeout = seconds(timeout)?.seconds();
         Ok(self.call(py, |driver| driver.request(node_id.0, payload.to_vec(), timeout))??)
     }

@@ -94,7 +94,12 @@ impl Engine {
         }
         let urgent = content[24] == Priority::Gone as u8;
         if seq < FIRST_COPY || !self.has_logs() {
-            self.output.events.push(Event::Broadcast { origin, urgent, payload: content[HEAD..].to_vec(), number: None });
+            self.output.events.push(Event::Broadcast {
+                origin,
+                urgent,
+                payload: content[HEAD..].to_vec(),
+                number: None,
+            });
         }
         self.queue(subject(id), Priority::of_broadcast(urgent), part.whole, NO_LIMIT);
         Ok(())

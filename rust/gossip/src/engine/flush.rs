@@ -64,7 +64,8 @@ impl Engine {
                 }
                 None => {
                     // Members of release 0.2 never acknowledge, and a member that has left expects nothing more.
-                    let counts = |id: &NodeId| !self.outgoing.earlier_members.contains(id) && !self.has_status(id, Status::Left);
+                    let counts =
+                        |id: &NodeId| !self.outgoing.earlier_members.contains(id) && !self.has_status(id, Status::Left);
                     self.announce_departure(!awaits_join && !unconfirmed.iter().any(counts));
                 }
             }

@@ -38,8 +38,17 @@ impl Identity {
     ) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let Self { keys, name, metadata, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
-        let record =
-            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, metadata, Some(handshake_info), ticket, tags)?;
+        let record = NodeRecord::sign_full(
+            keys,
+            precedence,
+            issued_at,
+            name,
+            &address,
+            metadata,
+            Some(handshake_info),
+            ticket,
+            tags,
+        )?;
         Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

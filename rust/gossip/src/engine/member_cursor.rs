@@ -192,7 +192,8 @@ impl MemberCursor {
 
     fn send_new(&mut self, end: u64, now: Time, due: &mut Vec<Transmission>) {
         let mut outstanding = self.sent.iter().filter(|batch| !batch.is_received).count();
-        while self.next + (self.sent.len() as u64) < end && self.sent.len() < SPAN && outstanding < self.window as usize {
+        while self.next + (self.sent.len() as u64) < end && self.sent.len() < SPAN && outstanding < self.window as usize
+        {
             if outstanding == 0 {
                 self.last_activity = now;
             }

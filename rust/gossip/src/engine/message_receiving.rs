@@ -113,7 +113,13 @@ impl Engine {
     }
 
     /// Handle batches from their origin, whose process has the epoch `epoch`.
-    pub(super) fn handle_data(&mut self, origin: &NodeId, epoch: u64, header: &DataHeader, batches: &[u8]) -> Result<(), Error> {
+    pub(super) fn handle_data(
+        &mut self,
+        origin: &NodeId,
+        epoch: u64,
+        header: &DataHeader,
+        batches: &[u8],
+    ) -> Result<(), Error> {
         let (key, now) = ((*origin, epoch, header.lane), self.clock.now);
         let decode = |bytes: Result<&[u8], Error>| Batch::decode(bytes?, header.lane.is_broadcast());
         let batches: Vec<Batch> = split_batches(batches).map(decode).collect::<Result<_, _>>()?;
@@ -157,7 +163,8 @@ impl Engine {
     fn deliver(&mut self, key: &StreamKey) -> bool {
         let (now, mut deliveries, mut has_delivered) = (self.clock.now, Vec::new(), false);
         while self.incoming.room[key.2 as usize] > 0
-            && self.incoming.change(key, |log| log.deliver_batch(now, |delivery| deliveries.push(delivery))) == Some(true)
+            && self.incoming.change(key, |log| log.deliver_batch(now, |delivery| deliveries.push(delivery)))
+                == Some(true)
         {
             has_delivered = true;
             deliveries.drain(..).for_each(|delivery| self.report_delivery(key, delivery));
@@ -171,10 +178,14 @@ impl Engine {
         *room = room.saturating_sub(message_weight(size));
         let urgent = lane == Lane::Urgent;
         let event = match delivery {
-            Delivery::Message { payload, .. } if lane == Lane::Request => return self.handle_request_or_reply(origin, &payload),
+            Delivery::Message { payload, .. } if lane == Lane::Request => {
+                return self.handle_request_or_reply(origin, &payload);
+            }
             Delivery::Message { payload, .. } if lane == Lane::Direct => Event::Message { origin, payload },
             Delivery::Message { number, payload } => Event::Broadcast { origin, urgent, payload, number: Some(number) },
-            Delivery::Gap { first, count } if lane.is_broadcast() => Event::BroadcastsLost { origin, urgent, first, count },
+            Delivery::Gap { first, count } if lane.is_broadcast() => {
+                Event::BroadcastsLost { origin, urgent, first, count }
+            }
             Delivery::Gap { .. } => return, // the sender has been told
         };
         self.output.events.push(event);
@@ -241,9 +252,11 @@ impl Engine {
         let (batch, origin) = (Batch::decode(bytes, true)?, SignedBody::signer_of(bytes)?);
         let key = (origin, batch.epoch, batch.lane);
         let is_member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
-        let is_news = self.incoming.logs.get(&key).is_none_or(|log| {
-            if is_gossip { log.announced < Some(batch.number) } else { log.lacks(batch.number) }
-        });
+        let is_news = self
+            .incoming
+            .logs
+            .get(&key)
+            .is_none_or(|log| if is_gossip { log.announced < Some(batch.number) } else { log.lacks(batch.number) });
         if !self.has_logs() || !is_member || origin == self.id || !is_news {
             return Ok(());
         }
@@ -287,7 +300,8 @@ impl Engine {
         let (origin, epoch, lane) = *key;
         let members = self.peers.ids();
         let (before, from_there) = members.split_at(self.target_rng.below(members.len().max(1)).min(members.len()));
-        let can_help = |id: &&NodeId| **id != origin && self.is_reachable(id) && !self.outgoing.earlier_members.contains(id);
+        let can_help =
+            |id: &&NodeId| **id != origin && self.is_reachable(id) && !self.outgoing.earlier_members.contains(id);
         let Some(helper) = from_there.iter().chain(before).find(can_help).copied() else { return false };
         let Some(log) = self.incoming.logs.get_mut(key) else { return false };
         let from = log.next();
@@ -332,7 +346,9 @@ impl Engine {
 
     fn announce_newest(&mut self, key: &StreamKey) {
         let Some(log) = self.incoming.logs.get_mut(key) else { return };
-        let Some(newest) = log.stored_from(0).next_back().filter(|batch| log.announced < Some(batch.number)) else { return };
+        let Some(newest) = log.stored_from(0).next_back().filter(|batch| log.announced < Some(batch.number)) else {
+            return;
+        };
         let (number, body) = (newest.number, newest.signed_body());
         log.announced = Some(number);
         if !self.bans.contains_key(&key.0) && SignedBody::verify_all(&[&body]) {

@@ -158,7 +158,8 @@ impl Engine {
             return room.bytes >= LOG_BYTES / 4 && room.messages > 0;
         }
         let used = self.outgoing.logs.get(&key).map_or(0, OutgoingLog::needed_bytes);
-        let total = || self.outgoing.logs.range((Lane::Direct, None)..).map(|(_, log)| log.needed_bytes()).sum::<usize>();
+        let total =
+            || self.outgoing.logs.range((Lane::Direct, None)..).map(|(_, log)| log.needed_bytes()).sum::<usize>();
         used < 1 << 12 || (used < MEMBER_LOG_BYTES && total() < LOG_BYTES)
     }
 

@@ -92,7 +92,9 @@ impl Engine {
         let event = match head[0] {
             REQUEST => return self.output.events.push(Event::Request { origin, id, payload }),
             REPLY if is_awaited => Event::Reply { origin, id, payload },
-            REFUSAL if is_awaited => Event::RequestFailed { node: origin, id, failure: RequestFailure::Refused(payload) },
+            REFUSAL if is_awaited => {
+                Event::RequestFailed { node: origin, id, failure: RequestFailure::Refused(payload) }
+            }
             _ => return,
         };
         self.requests.by_id.remove(&id);
@@ -120,7 +122,8 @@ impl Engine {
                 (request.deadline <= self.clock.now).then_some(RequestFailure::Timeout)
             }
         };
-        let failed = self.requests.by_id.iter().filter_map(|(id, request)| Some((request.to, *id, failure_of(request)?)));
+        let failed =
+            self.requests.by_id.iter().filter_map(|(id, request)| Some((request.to, *id, failure_of(request)?)));
         for (node, id, failure) in failed.collect::<Vec<_>>() {
             self.requests.by_id.remove(&id);
             self.output.events.push(Event::RequestFailed { node, id, failure });

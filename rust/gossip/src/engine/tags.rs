@@ -37,7 +37,11 @@ impl Tags {
 
     /// Encode pairs of names and values. Fails if a name does not have 1 to 255 bytes, or if the tags are too large.
     pub fn new(pairs: &BTreeMap<String, String>) -> Result<Self, Error> {
-        Error::check_size("set of tags", pairs.iter().map(|(name, value)| 3 + name.len() + value.len()).sum(), Self::MAX_BYTES)?;
+        Error::check_size(
+            "set of tags",
+            pairs.iter().map(|(name, value)| 3 + name.len() + value.len()).sum(),
+            Self::MAX_BYTES,
+        )?;
         let mut bytes = Vec::new();
         for (name, value) in pairs {
             let length = u8::try_from(name.len()).ok().filter(|length| *length > 0).ok_or(Error::TagName)?;
@@ -100,7 +104,11 @@ pub(super) struct TagStore {
 impl Engine {
     /// Return the tags of a member. While its new tags are being fetched, these are the previous ones.
     pub fn tags(&self, id: &NodeId) -> Tags {
-        if *id == self.id { self.tags.own.clone() } else { self.tags.known.get(id).map(|known| known.1.clone()).unwrap_or_default() }
+        if *id == self.id {
+            self.tags.own.clone()
+        } else {
+            self.tags.known.get(id).map(|known| known.1.clone()).unwrap_or_default()
+        }
     }
 
     /// Replace this node's tags. Changes in quick succession are published together.
@@ -135,7 +143,8 @@ impl Engine {
         let inline = TagsField::Inline(tags.0.to_vec());
         if tags.0.is_empty() {
             TagsField::None
-        } else if tags.0.len() <= usize::from(u8::MAX) && self.record_size_with(&inline) + TICKET_RESERVE <= MAX_RECORD {
+        } else if tags.0.len() <= usize::from(u8::MAX) && self.record_size_with(&inline) + TICKET_RESERVE <= MAX_RECORD
+        {
             inline
         } else {
             TagsField::Hash(tags.hash())
@@ -163,7 +172,9 @@ impl Engine {
         let attempts = self.tags.missing.remove(id).map_or(0, |(_, attempts)| attempts);
         match self.contacts.get(id).map(|contact| &contact.tags) {
             None | Some(TagsField::None) => drop(self.tags.known.remove(id)),
-            Some(TagsField::Inline(bytes)) => drop(self.tags.known.insert(*id, ([0; 32], Tags::decode(bytes).unwrap_or_default()))),
+            Some(TagsField::Inline(bytes)) => {
+                drop(self.tags.known.insert(*id, ([0; 32], Tags::decode(bytes).unwrap_or_default())))
+            }
             Some(TagsField::Hash(hash)) => {
                 if self.is_current_member(id) && self.tags.known.get(id).is_none_or(|known| known.0 != *hash) {
                     self.tags.missing.insert(*id, (*hash, attempts));
@@ -185,7 +196,8 @@ impl Engine {
         if !self.tags.alarm.rings(self.clock.now) {
             return;
         }
-        let mut missing: Vec<(u32, NodeId)> = self.tags.missing.iter().map(|(id, (_, attempts))| (*attempts, *id)).collect();
+        let mut missing: Vec<(u32, NodeId)> =
+            self.tags.missing.iter().map(|(id, (_, attempts))| (*attempts, *id)).collect();
         missing.sort_unstable();
         for (attempts, subject) in missing.into_iter().take(FETCHES_PER_INTERVAL) {
             let other = if attempts % 2 == 1 || !self.is_reachable(&subject) { self.random_member(true) } else { None };

@@ -127,7 +127,8 @@ fn write_numbers(out: &mut Vec<u8>, lane: Lane, numbers: &[u64]) {
 
 /// Return the lane and the `N` numbers at the start of a payload, and the rest of the payload.
 fn read_numbers<const N: usize>(payload: &[u8]) -> Result<(Lane, [u64; N], &[u8]), Error> {
-    let (head, rest) = payload.split_at_checked(1 + 8 * N).ok_or(Error::Decode("a message about a log is too short"))?;
+    let (head, rest) =
+        payload.split_at_checked(1 + 8 * N).ok_or(Error::Decode("a message about a log is too short"))?;
     let numbers: [u64; N] = std::array::from_fn(|index| read_u64(head, 1 + 8 * index));
     if numbers.iter().any(|number| *number > MAX_NUMBER) {
         return Err(Error::Decode("the numbers in a message about a log must not exceed 2^62"));
@@ -306,7 +307,10 @@ mod tests {
             Message::SyncRequest { sums: Box::new([5; 256]) },
             Message::SyncReply { more: true, buckets: [1; 32], records: b"r" },
             Message::SyncPush { records: b"r" },
-            Message::Data { header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 }, batches: b"b" },
+            Message::Data {
+                header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 },
+                batches: b"b",
+            },
             Message::DataAck(Acknowledgement { lane, epoch: 1, next: 2, echo: 3, is_full: true, received: [4; 32] }),
             Message::RepairRequest(RepairRequest { origin: subject, epoch: 1, lane, from: 2 }),
             Message::Forwarded { batch: b"b" },

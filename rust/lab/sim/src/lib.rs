@@ -3,7 +3,9 @@
 
 mod arrivals;
 mod check;
+mod coverage;
 mod fault_broadcast;
+mod fault_stream;
 mod measure;
 mod network;
 pub mod promises;
@@ -16,6 +18,7 @@ mod sim_node;
 mod timeline;
 mod world;
 
+pub use coverage::Coverage;
 pub use measure::{Report, Sample};
 pub use network::{Chaos, Delay, LinkQuality, NodeLinks};
 pub use recording::Recording;

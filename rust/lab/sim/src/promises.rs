@@ -5,7 +5,8 @@
 //! 3. Soon after the faults have ended, exactly the running and reachable nodes are alive in every view. (If fewer nodes than a quorum are
 //!    left, they cannot prove a death and only avoid unresponsive members.)
 //! 4. The application receives a broadcast at most once. All nodes receive one that is sent after the faults; nodes that stay connected
-//!    also receive one sent during them.
+//!    also receive one sent during them. The broadcasts and gaps of an origin cover its numbers once and in order, also if it crashes, and
+//!    beside a member of release 0.2.
 //! 5. A banned node stays out across partitions and restarts, as long as any node is left that has received the ban.
 //! 6. Replaying a node's log restores its view.
 
@@ -15,6 +16,7 @@ use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Engine, Event, Safet
 use palaver_gossip::{ClusterTag, KeyManager, NodeId, Status, rendezvous};
 
 use crate::fault_broadcast::FaultBroadcast;
+use crate::fault_stream::FaultStream;
 use crate::network::LinkQuality;
 use crate::rng::Rng;
 use crate::run::configuration;
@@ -30,6 +32,8 @@ const CALM: f64 = 100.0;
 const BAN_AT: f64 = 20.0;
 /// Time of the broadcast that all nodes must receive, in seconds.
 const BROADCAST_AT: f64 = FAULTS + 85.0;
+/// Time at which the stream of broadcasts begins, in seconds.
+const STREAM_AT: f64 = 5.0;
 const ROOMS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
 
 /// Observations that the checks compare.
@@ -46,6 +50,9 @@ struct Observations {
     holders: HashSet<(usize, u32)>,
     left: Vec<usize>,
     fault_broadcast: FaultBroadcast,
+    stream: FaultStream,
+    /// Node with the protocol version of release 0.2.
+    earlier_member: Option<usize>,
 }
 
 /// Run random faults from a seed, and return an error on the first broken guarantee. `break_rules` can disable rules of all nodes.
@@ -74,6 +81,8 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
     let mut watch = Observations {
         recipients: vec![0; nodes],
         fault_broadcast: FaultBroadcast::new(FAULTS * Rng::new(seed ^ 0x414D_4944).unit(), nodes),
+        stream: FaultStream::new(1, nodes),
+        earlier_member: (seed % 4 == 2).then_some(nodes - 1),
         ..Observations::default()
     };
     let fail = |what: String| format!("seed {seed}, {nodes} nodes, {zones} zones: {what}; faults {faults:?}");
@@ -110,6 +119,10 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
                 watch.recipients[teller] += 1;
             }
         }
+        // Odd seeds have no stream, because its packets are signs of life that an idle cluster lacks.
+        if seed.is_multiple_of(2) && (STREAM_AT..FAULTS).contains(&at) {
+            watch.stream.send(&mut world);
+        }
         watch.record_ban_holders(&world);
         watch.update_fault_broadcast(&mut world, at);
         watch.incarnations_rise(&world).map_err(&fail)?;
@@ -121,8 +134,12 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
 }
 
 fn start(world: &mut World, node: usize, watch: &mut Observations) -> Result<(), String> {
-    let id = world.nodes[node].id;
+    let (id, versions) = (world.nodes[node].id, world.config.rules.versions);
+    if watch.earlier_member == Some(node) {
+        world.config.rules.versions = (1, 1);
+    }
     world.start(node).map_err(|error| error.to_string())?;
+    world.config.rules.versions = versions;
     let incarnation = world.nodes[node].engine.as_ref().map_or(0, Engine::incarnation);
     if let Some(last) = watch.last_incarnations.insert(id, incarnation)
         && last >= incarnation
@@ -148,9 +165,13 @@ fn act(world: &mut World, action: Action, watch: &mut Observations) -> Result<()
             }
             return start(world, node, watch);
         }
-        Action::Leave(node) => watch.left.push(node),
+        Action::Leave(node) => {
+            watch.left.push(node);
+            watch.stream.end_process(node, false);
+        }
         Action::Crash(node) => {
             watch.fault_broadcast.exempt(node);
+            watch.stream.end_process(node, true);
             if let Some(engine) = &world.nodes[node].engine {
                 watch.last_incarnations.insert(engine.id(), engine.incarnation());
             }
@@ -163,6 +184,7 @@ fn act(world: &mut World, action: Action, watch: &mut Observations) -> Result<()
 impl Observations {
     fn record_event(&mut self, node_event: &NodeEvent<'_>) {
         self.fault_broadcast.record_event(node_event);
+        self.stream.record_event(node_event);
         if let Event::Broadcast { payload, .. } = node_event.event
             && payload == b"promise"
         {
@@ -251,6 +273,8 @@ impl Observations {
             taking_part.iter().filter_map(|node| Some(world.nodes[*node].engine.as_ref()?.root())).collect();
         roots.dedup();
         self.fault_broadcast.check()?;
+        let with_logs: Vec<usize> = taking_part.into_iter().filter(|node| Some(*node) != self.earlier_member).collect();
+        self.stream.check(&with_logs)?;
         if roots.len() > 1 { Err(format!("{} different views", roots.len())) } else { Ok(()) }
     }
 }

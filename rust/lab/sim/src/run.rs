@@ -4,7 +4,7 @@ use palaver_gossip::Error;
 use palaver_gossip::engine::{AdmissionPolicy, DetectionProtocol, EngineConfig, PacketEncryption};
 
 use crate::measure::{Measure, Report, Sample};
-use crate::scenario::{Rival, Scenario, Start};
+use crate::scenario::{Fault, Rival, Scenario, Start};
 use crate::timeline::{Action, Part, Timeline};
 use crate::world::World;
 
@@ -52,7 +52,10 @@ pub fn run(
     options: Options,
     progress: &mut dyn FnMut(f64) -> bool,
 ) -> Result<Report, Error> {
-    let config = configuration(options.rival, options.real_cryptography);
+    let mut config = configuration(options.rival, options.real_cryptography);
+    if scenario.faults.iter().any(|fault| matches!(fault, Fault::Rumour { .. })) {
+        config.rules.versions = (1, 1); // a rumour measures gossip, and only version 1 gossips its broadcasts
+    }
     let mut world = World::new(config, scenario.quality, scenario.nodes, scenario.zones, seed);
     let timeline = Timeline::draw(&scenario.faults, scenario.nodes, scenario.quality, &mut world.rng);
     let (mut steps, mut seeds) = (Vec::new(), 3);

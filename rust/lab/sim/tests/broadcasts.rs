@@ -65,8 +65,9 @@ fn a_ban_given_right_before_a_goodbye_is_held_by_all_who_stay() {
 }
 
 #[test]
-fn what_would_push_out_what_was_accepted_before_is_refused() {
+fn a_gossiped_broadcast_is_refused_if_it_would_push_out_an_accepted_one() {
     let mut config = configuration(None, false);
+    config.rules.versions = (1, 1);
     config.buffer_capacity = 3;
     let world = World::new(config, LinkQuality::default(), 1, 1, 1);
     let moment = ClockReading { now: Time::new(1.0).unwrap(), unix_millis: palaver_sim::EPOCH_MILLIS };
@@ -78,5 +79,5 @@ fn what_would_push_out_what_was_accepted_before_is_refused() {
     for payload in 0..3 {
         tell(payload).unwrap();
     }
-    assert_eq!(tell(3), Err(Error::Full { what: "gossip buffer", limit: 3 }));
+    assert_eq!(tell(3), Err(Error::Backlog));
 }

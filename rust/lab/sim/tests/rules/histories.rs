@@ -207,9 +207,11 @@ pub(crate) fn a_seed_that_starts_later_is_found(broken: Break) -> Verdict {
     if world.views() == 1 { Ok(()) } else { Err(format!("{} views", world.views())) }
 }
 
-/// Each application receives a broadcast once.
+/// Each application receives a gossiped broadcast once.
 pub(crate) fn a_broadcast_is_told_once(broken: Break) -> Verdict {
-    let mut world = settled(10, 8, broken);
+    let mut world = world(10, 8, broken);
+    world.config.rules.versions = (1, 1);
+    begin(&mut world);
     let command = Command::Broadcast { urgent: false, payload: b"x".to_vec() };
     world.command(2, command, &mut |_| {});
     let mut heard = [0; 10];
