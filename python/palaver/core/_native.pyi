@@ -981,7 +981,10 @@ class ClusterDriver:
         by an administrator.
         """
     def force_leave(self, node_id: str | bytes) -> None:
-        """Declare an unreachable member dead now. A member that still answers is unaffected."""
+        """Declare an unreachable member dead now. A member that still answers is unaffected.
+
+        If the member's ``proven_status`` is alive, only this node shows it as dead.
+        """
     def leave(self, timeout: float = 5.0) -> bool:
         """Flush for at most three seconds, and leave the cluster.
 

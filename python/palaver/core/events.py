@@ -21,8 +21,8 @@ class MemberChange:
     before: Status | None
     """Previous status of the member; None for a new member."""
     after: Status | None
-    """Current status; None for a removed member. Equal to ``before`` if only the address, name, location or incarnation is
-    new."""
+    """Current status; None for a removed member. Equal to ``before`` if only the address, name, location, incarnation or
+    ``Member.proven_status`` is new."""
     incarnation: int
 
 
@@ -275,7 +275,8 @@ class Member:
 
     node_id: str
     status: Status
-    """Status in the cluster. A member that fails and returns too often is shown as unreachable."""
+    """Status as this node sees it: ``proven_status``, or this node's own verdict on a member that does not answer while too few
+    others are left to confirm that. A member that fails and returns too often is shown as unreachable."""
     suspected: bool
     """Whether the member does not answer this node's probes. Other nodes may still reach the member."""
     incarnation: int
@@ -294,6 +295,9 @@ class Member:
     """Smoothed round-trip time to the member's zone, in seconds; None without a measurement."""
     takes_links: bool = True
     """Whether the member has announced that it accepts links (TCP connections for messages about rooms)."""
+    proven_status: Status = "alive"
+    """Status by the signed records and failure certificates that all members share, without this node's own verdict. Use it for
+    decisions on which nodes must agree. Like ``status``, it shows a member's return after a delay."""
     tags: Tags = field(default_factory=Tags)
     """Tags that the member has published. While new tags above 255 bytes are being fetched, these are the previous ones."""
 
@@ -305,7 +309,7 @@ class Reachability:
     members: int
     """Number of members that are alive or unreachable, including this node."""
     suspected: tuple[str, ...]
-    """Members that are alive according to the cluster, but do not answer this node's probes."""
+    """Members that do not answer this node's probes, but are still shown as alive."""
     unreachable: tuple[str, ...]
     dead: tuple[str, ...]
     partition_suspected: bool

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from palaver.core import ArgumentError, ClusterDriver
+from palaver.core import ArgumentError, ClusterDriver, Status
 from palaver.gossip.bootstrap import MAX_SEEDS, Address, check_address
 from palaver.settings.addresses import url_host
 
@@ -42,14 +42,21 @@ class ClusterManager:
         """Announce that this node leaves, or declare another, unreachable node dead.
 
         Return whether this succeeded: members acknowledged the departure within `timeout` seconds, or the other node is dead. A
-        node that still answers is not affected. Raises ArgumentError for an unknown node.
+        node is not affected unless a quorum has found it unreachable. Raises ArgumentError for an unknown node.
         """
         if node_id is None or node_id == self._node_id:
             return self._driver.leave(timeout)
-        if self._driver.status(node_id) is None:
+        status = self.proven_status(node_id)
+        if status is None:
             raise ArgumentError(f"there is no member {node_id}")
-        self._driver.force_leave(node_id)
-        return self._driver.status(node_id) not in ("alive", "suspect", "unreachable")
+        if status == "unreachable":
+            self._driver.force_leave(node_id)
+        return self.proven_status(node_id) not in ("alive", "suspect", "unreachable")
+
+    def proven_status(self, node_id: str) -> Status | None:
+        """Return a member's status without this node's own verdict, or None for an unknown node."""
+        member = self._driver.member(node_id)
+        return None if member is None else member.proven_status
 
     def broadcast_change(self, change: bytes, *, urgent: bool = False) -> None:
         """Send a message of up to 850 bytes to every member, exactly once. `urgent` messages are sent before others."""

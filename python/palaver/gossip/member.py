@@ -184,7 +184,11 @@ class ClusterMember:
         return self._is_running and not self._has_left
 
     def members(self) -> list[events.Member]:
-        """Return all members as seen by this node, including itself, or an empty list after it has left."""
+        """Return all members, including this node, or an empty list after it has left.
+
+        A member's `status` is its proven status, unless its link is lost. The driver's own verdicts are left out: with them, a
+        node with a bad network would choose other owners for rooms than the rest, and a minority would count itself a majority.
+        """
         members: list[events.Member] = self._query_driver(self.driver.members, [])
         return [self._with_link_status(member) for member in members]
 
@@ -197,20 +201,23 @@ class ClusterMember:
         reachability = self._query_driver(self.driver.reachability, None)
         if reachability is None:
             return None
-        lost = {node for node in reachability.suspected if not self.has_link(node)}
+        members = self.members()
         return replace(
             reachability,
-            suspected=tuple(node for node in reachability.suspected if node not in lost),
-            unreachable=tuple(sorted({*reachability.unreachable, *lost})),
+            members=sum(member.status in ("alive", "unreachable") for member in members),
+            suspected=tuple(member.node_id for member in members if member.status == "alive" and member.suspected),
+            unreachable=tuple(member.node_id for member in members if member.status == "unreachable"),
+            dead=tuple(member.node_id for member in members if member.status == "dead"),
         )
 
     def _with_link_status(self, member: events.Member) -> events.Member:
-        """Return the member, with the status "unreachable" if it answers no probe and its link is closed.
+        """Return the member, with its proven status, or "unreachable" if it answers no probe and its link is closed.
 
         Gossip needs the agreement of other members for this status, but in a small cluster all of them may have failed.
         """
-        is_lost = member.status == "alive" and member.suspected and not self.has_link(member.node_id)
-        return replace(member, status="unreachable") if is_lost else member
+        is_lost = member.proven_status == "alive" and member.suspected and not self.has_link(member.node_id)
+        status = "unreachable" if is_lost else member.proven_status
+        return member if status == member.status else replace(member, status=status)
 
     def _query_driver(self, query: Callable[[], T], default: T) -> T:
         """Return the result of a call to the native driver, or `default` if this node is not a member."""
@@ -224,7 +231,7 @@ class ClusterMember:
         """Return why the node is isolated (banned, or no member has answered), or None. The node serves clients in any case."""
         if self.is_banned:
             return "banned from its cluster"
-        reachability = self.reachability()
+        reachability = self._query_driver(self.driver.reachability, None)
         if reachability is not None and self.bootstrap.entries and reachability.seeds != "joined":
             return "alone, trying seeds"
         if self._has_no_answer and any(

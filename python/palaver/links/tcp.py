@@ -62,7 +62,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._cluster.on_event(self._handle_event)
         self._cluster.driver.take_links()
         for member in self._cluster.members():
-            self._update_member(member.node_id, member.status)
+            self._update_member(member.node_id, member.proven_status)
         self._send_heartbeats()
 
     def send(self, to: NodeIncarnation, message: bytes) -> bool:
@@ -119,7 +119,8 @@ class ClusterLinks(OpenLinks[Link]):
                 self._accept(socket.socket(fileno=descriptor))
             case events.ViewChanged(changes=changes):
                 for change in changes:
-                    self._update_member(change.node_id, change.after)
+                    member = self._cluster.member(change.node_id)
+                    self._update_member(change.node_id, change.after if member is None else member.proven_status)
             case events.Stopped() if not self._is_stopped:
                 self._end_all("this node has left the cluster")
 
@@ -183,7 +184,7 @@ class ClusterLinks(OpenLinks[Link]):
 
         The wait is necessary because a new handshake replaces the keys that decrypt the packets of the previous link.
         """
-        status = self._cluster.driver.status(node)
+        status = self._cluster.manager.proven_status(node)
         if status not in LINKABLE_STATUSES:
             if self.may_log_refusal():
                 log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})

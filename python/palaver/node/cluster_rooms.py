@@ -154,8 +154,8 @@ class RoomRouterDriver:
         others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]
         # A node that has just started also waits for "unreachable" members before it owns rooms: they may have returned.
         awaited = ("alive", "suspect") if self.router.roster.is_settled else ("alive", "suspect", "unreachable")
-        expected = {member.node_id for member in others if member.status in awaited}
-        unreachable = sum(member.status == "unreachable" for member in others if member.node_id not in expected)
+        expected = {member.node_id for member in others if member.proven_status in awaited}
+        unreachable = sum(member.proven_status == "unreachable" for member in others if member.node_id not in expected)
         self.router.roster.expect(expected, unreachable)
 
 

@@ -339,7 +339,7 @@ impl Driver {
                 members.iter().filter(|member| is(member)).map(|member| member.id).collect()
             };
             Reachability {
-                members: reactor.engine.size(),
+                members: members.iter().filter(|member| member.status < Status::Dead).count(),
                 suspected: ids(&|member| member.suspected && member.status == Status::Alive),
                 unreachable: ids(&|member| member.status == Status::Unreachable),
                 dead: ids(&|member| member.status == Status::Dead),

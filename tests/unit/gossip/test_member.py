@@ -14,6 +14,7 @@ import pytest
 from harness.media import eventually
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from palaver.cluster import ClusterMember, IdentityStore, Vitals
+from palaver.core import ClusterDriver
 from palaver.core import events as told
 from palaver.errors import StartError
 from palaver.gossip import member as module
@@ -100,6 +101,29 @@ async def test_a_node_that_hears_none_of_its_earlier_members_is_alone_until_it_d
         assert b.why_alone() == "alone, trying earlier members"
         b._handle(told.Joined())
         assert b.why_alone() is None
+
+
+async def test_the_verdict_of_the_driver_alone_does_not_change_a_status_for_the_server(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    fast = {"probe_interval": 0.1, "probe_timeout_min": 0.05, "probe_timeout_max": 0.05}
+    monkeypatch.setattr(
+        module, "ClusterDriver", lambda keys, **options: ClusterDriver(keys, **options | {"settings": fast})
+    )
+    async with running("a") as a, running("b", seeds=(a.address,)) as b, running("c", seeds=(a.address,)) as c:
+        await eventually(lambda: len(a.members()) == 3, "a knows b and c")
+        b.driver.close()
+        c.driver.close()
+        lost = tuple(sorted((b.node_id, c.node_id)))
+        await eventually(lambda: a.driver.reachability().unreachable == lost, "the driver gives up b and c")
+        assert not a.manager.leave(b.node_id)
+        a.driver.force_leave(c.node_id)
+        assert [member.status for member in a.members()] == ["alive"] * 3
+
+        a.has_link = lambda node: False
+        reachability = a.reachability()
+        assert reachability is not None
+        assert (reachability.members, reachability.unreachable, reachability.dead) == (3, lost, ())
 
 
 async def test_a_node_that_never_had_others_is_not_alone() -> None:

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from palaver.core import events
+from palaver.core import Status, events
 from palaver.links.port import HEARTBEAT_SECONDS, NodeIncarnation
 from palaver.observe import member_names
 
@@ -86,9 +86,10 @@ class NatsMemberList:
 
 def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> events.Member:
     """Convert a member of a NATS cluster to the gossip driver's `events.Member`, with default values for unknown fields."""
+    status: Status = "alive" if is_linked else "unreachable"
     return events.Member(
         node_id=member.node,
-        status="alive" if is_linked else "unreachable",
+        status=status,
         suspected=False,
         incarnation=member.life,
         name=name,
@@ -101,4 +102,5 @@ def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> eve
         last_heartbeat=time.monotonic() if is_linked else 0.0,
         rtt=None,
         takes_links=True,
+        proven_status=status,
     )

@@ -121,6 +121,7 @@ pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'p
     let contact = (member.last_heartbeat.seconds(), member.round_trip, member.takes_links);
     let fields = identity.into_pyobject(py)?.into_any();
     let fields = fields.add(location)?.add(activity)?.add(contact)?;
+    let fields = fields.add((status_text(py, member.proven_status),))?;
     let tags = PyDict::new(py);
     member.tags.iter().try_for_each(|(name, value)| tags.set_item(name, value))?;
     let fields = fields.add((new_object(py, "Tags", (tags,))?,))?;

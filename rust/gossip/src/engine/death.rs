@@ -65,13 +65,16 @@ impl Engine {
         }
     }
 
-    /// Declare an unreachable member dead because an operator says so.
+    /// Declare an unreachable member dead because an operator says so. Without a failure certificate, only this node shows the death.
     pub(super) fn force_leave(&mut self, subject: NodeId) {
         if let Some(stored) = self.precedence_of(&subject)
             && stored.status() == Status::Unreachable
             && let Ok(dead) = VersionedStatus::new(stored.incarnation(), Status::Dead)
         {
             self.set_status(&subject, dead);
+        } else if self.verdicts.status(&subject) == Status::Unreachable {
+            self.set_verdict(&subject, Status::Dead);
+            self.check_partition();
         }
     }
 }

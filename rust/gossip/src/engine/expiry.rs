@@ -58,7 +58,8 @@ impl Engine {
         self.budget.sweep(now);
         let is_expired = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_expired(contact.issued_at));
         let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
-        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_expired(id)).collect();
+        let departed = departed.map(|(id, _)| id).chain(self.removable_unproven());
+        let mut old: Vec<NodeId> = departed.filter(|id| *id != self.id && is_expired(id)).collect();
         old.sort_unstable();
         for id in old {
             self.replace_with_tombstone(&id);
@@ -75,6 +76,7 @@ impl Engine {
         self.flaps.sweep(now);
         self.probes.sweep(now);
         self.sweep_suspicions();
+        self.sweep_verdicts();
         self.check_partition();
         self.schedule(SWEEP_INTERVAL, Timer::Sweep);
     }
@@ -83,6 +85,8 @@ impl Engine {
         let Some(precedence) = self.precedence_of(id) else { return };
         self.record_view_change(id, Some(precedence.status()));
         self.partition.update_count(Some(precedence.status()), None);
+        self.drop_suspicion(id);
+        self.peers.remove(id);
         self.table.forget(id);
         self.contacts.remove(id);
         self.certificates.remove(id);

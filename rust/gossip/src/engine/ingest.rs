@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use super::contact::VerifiedNodeRecord;
+use super::flap::Evidence;
 use super::gossip::{NO_LIMIT, RENEWAL_SENDS};
 use super::{Accusation, Ban, Engine, Event, FailureCertificate};
 use crate::record::{self, RawTlvRecord};
@@ -254,8 +255,9 @@ impl Engine {
     /// Update suspicions, probe targets, partition detection, flap damping and the application's view after a member's status has changed.
     pub(super) fn status_changed(&mut self, id: &NodeId, before: Option<VersionedStatus>) {
         let Some(after) = self.precedence_of(id) else { return };
+        self.record_view_change(id, before.map(VersionedStatus::status)); // before the verdict and flap damping change
         if before.is_none_or(|before| before.incarnation() < after.incarnation()) {
-            self.suspicions.remove(id);
+            self.drop_suspicion(id);
             self.certificates.remove(id);
             for kind in [record::KIND_CERTIFICATE, record::KIND_STATUS] {
                 self.buffer.withdraw(&ChangeKey { kind, subject: *id });
@@ -265,14 +267,16 @@ impl Engine {
         self.partition.update_count(before, Some(status));
         if status < Status::Dead {
             self.peers.add(*id);
+            if before.is_none_or(|before| before >= Status::Dead) {
+                self.record_arrival(id);
+            }
         } else {
             self.peers.remove(id);
-            self.suspicions.remove(id);
+            self.drop_suspicion(id);
         }
         let min_members = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
         self.buffer.set_members(self.size().max(min_members));
-        self.record_view_change(id, before); // before `record_flap` hides the member
-        self.record_flap(id, before, status);
+        self.record_flap(Evidence::Proven, id, before, status);
         self.update_cursors(id);
         self.update_tags(id);
     }

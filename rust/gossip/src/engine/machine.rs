@@ -15,6 +15,7 @@ use super::identity::Identity;
 use super::join::SeedState;
 use super::leave::LeaveProgress;
 use super::links::RealOrSimulatedLinks;
+use super::membership::ShownStatus;
 use super::message_receiving::IncomingMessages;
 use super::message_sending::OutgoingMessages;
 use super::packets::Transport;
@@ -22,12 +23,14 @@ use super::partition::PartitionDetector;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
 use super::requests::PendingRequests;
+use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
 use super::signature_checker::SignatureChecker;
 use super::suspicion::Suspicions;
 use super::sync::AntiEntropyState;
 use super::tags::TagStore;
 use super::timers::{EngineClock, Timer, Timers};
+use super::verdict::Verdicts;
 use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
 use crate::node_record::TagsField;
 use crate::rng::Rng;
@@ -69,6 +72,8 @@ pub struct Engine {
     pub(super) health: LocalHealth,
     pub(super) round_trips: RttEstimator,
     pub(super) suspicions: Suspicions,
+    pub(super) verdicts: Verdicts,
+    pub(super) roll_call: RollCall,
     /// Time of the latest ping that was sent to a suspected member outside of the probe schedule.
     pub(super) last_extra_ping: Option<Time>,
     pub(super) partition: PartitionDetector,
@@ -87,7 +92,7 @@ pub struct Engine {
     pub(super) seeds: SeedState,
     pub(super) leaving: LeaveProgress,
     /// Status that the application last saw for each member whose change has not been reported yet.
-    pub(super) status_before: HashMap<NodeId, Option<Status>, IdHashBuilder>,
+    pub(super) status_before: HashMap<NodeId, Option<ShownStatus>, IdHashBuilder>,
     pub(super) counters: Counters,
     /// Output collected during the current call of [`Engine::handle`]. Empty between calls.
     pub(super) output: Output,
@@ -154,6 +159,8 @@ impl Engine {
             }),
             round_trips: RttEstimator::new(config.probe_timeout_min, config.probe_timeout_max),
             suspicions: Suspicions::new(hasher),
+            verdicts: Verdicts::new(hasher),
+            roll_call: RollCall::default(),
             last_extra_ping: None,
             partition: PartitionDetector::default(),
             flaps: FlapDamping::new(hasher),
@@ -255,13 +262,15 @@ impl Engine {
             Timer::Gossip => self.gossip(),
             Timer::DeathTimeout(subject, incarnation) => self.declare_dead(subject, incarnation),
             Timer::SecondZoneTimeout(subject, incarnation) => self.certify(&subject, incarnation, true),
+            Timer::Recheck(subject, since, rechecks) => self.recheck(subject, since, rechecks),
+            Timer::RollCall => self.continue_roll_call(),
             Timer::Heal => self.heal(),
             Timer::Renewal => self.renew_record(),
             Timer::ViewReport => self.report_view(),
             Timer::Sweep => self.sweep(),
             Timer::Join => self.retry_join(),
             Timer::Leave => self.repeat_leave(),
-            Timer::FlapHoldEnd(subject, returns) => self.end_flap_hold(subject, returns),
+            Timer::FlapHoldEnd(evidence, subject, returns) => self.end_flap_hold(evidence, subject, returns),
             Timer::LoadReport => self.gossip_vitals(),
             Timer::AntiEntropy => self.sync_again(),
             Timer::Send(key) => self.run_log(key),

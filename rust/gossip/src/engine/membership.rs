@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::contact::VerifiedNodeRecord;
+use super::flap::Evidence;
 use super::timers::Timer;
 use super::{Engine, Event, MemberChange};
 use crate::{NodeId, NodeMetadata, NodeRecord, Status, Time, VersionedStatus, Vitals};
@@ -15,8 +16,10 @@ use crate::{NodeId, NodeMetadata, NodeRecord, Status, Time, VersionedStatus, Vit
 pub struct Member {
     /// Id of the member.
     pub id: NodeId,
-    /// Status after flap damping: see [`Engine::status`].
+    /// Status as this node sees it: see [`Engine::status`].
     pub status: Status,
+    /// Status by the records and certificates that all members share, after flap damping. This node's own verdict has no part in it.
+    pub proven_status: Status,
     /// Whether the member has stopped answering this node.
     pub suspected: bool,
     /// Incarnation, which increases when the member refutes an accusation.
@@ -39,6 +42,13 @@ pub struct Member {
     pub tags: super::Tags,
 }
 
+/// [`Member::status`] and [`Member::proven_status`] of one member. A change of either is reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ShownStatus {
+    local: Status,
+    proven: Status,
+}
+
 impl Engine {
     /// Return the id of this node.
     pub fn id(&self) -> NodeId {
@@ -55,23 +65,30 @@ impl Engine {
         self.table.len()
     }
 
-    /// Return the number of alive and unreachable members, including this node.
+    /// Return the number of members whose proven status is alive or unreachable, including this node.
     pub fn size(&self) -> usize {
         self.peers.ids().len() + 1
     }
 
-    /// Return the status of a member for the application. A member that has returned is shown as unreachable until it is stable.
+    /// Return the status of a member for the application: the proven status, or this node's own verdict if that is worse. A member that has
+    /// returned is shown as unreachable until it is stable.
     pub fn status(&self, id: &NodeId) -> Option<Status> {
-        Some(self.flaps.visible(id, self.precedence_of(id)?.status()))
+        Some(self.shown_status(id, self.precedence_of(id)?.status()).local)
+    }
+
+    /// Apply flap damping and this node's verdict to the status that the membership table has for a member.
+    fn shown_status(&self, id: &NodeId, stored: Status) -> ShownStatus {
+        let proven = self.flaps.visible(Evidence::Proven, id, stored);
+        let verdict = self.flaps.visible(Evidence::Local, id, self.verdicts.status(id));
+        ShownStatus { local: proven.max(verdict), proven }
     }
 
     /// Iterate over ids and statuses of all known members, in no particular order.
     pub fn statuses(&self) -> impl Iterator<Item = (NodeId, Status)> + '_ {
-        self.table.iter().map(|entry| (entry.id, self.flaps.visible(&entry.id, entry.precedence.status())))
+        self.table.iter().map(|entry| (entry.id, self.shown_status(&entry.id, entry.precedence.status()).local))
     }
 
-    /// Iterate over ids and statuses without flap damping, which is local to each node. Nodes with equal views get equal results, so
-    /// decisions that all must agree on, such as room ownership, use these statuses.
+    /// Iterate over ids and statuses as stored, without flap damping and this node's verdicts. Nodes with equal roots get equal results.
     pub fn proven_statuses(&self) -> impl Iterator<Item = (NodeId, Status)> + '_ {
         self.table.iter().map(|entry| (entry.id, entry.precedence.status()))
     }
@@ -120,9 +137,11 @@ impl Engine {
         let record = self.table.record(id);
         let record = record.as_ref();
         let is_own = *id == self.id;
+        let shown = self.shown_status(id, entry.precedence.status());
         Some(Member {
             id: *id,
-            status: self.status(id)?,
+            status: shown.local,
+            proven_status: shown.proven,
             suspected: self.suspicions.is_own(id),
             incarnation: entry.precedence.incarnation(),
             name: record.map(|record| record.name().to_owned()).unwrap_or_default(),
@@ -143,13 +162,18 @@ impl Engine {
         ids.iter().filter_map(|id| self.member(id)).collect()
     }
 
-    /// Add a member to the next batch of membership changes for the application. `before` is its previous status.
+    /// Add a member to the next batch of membership changes for the application. `before` is its previous status in the membership table.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
         if self.status_before.is_empty() {
             self.schedule(self.config.view_window, Timer::ViewReport);
         }
-        let before = before.map(|status| self.flaps.visible(id, status));
+        let before = before.map(|status| self.shown_status(id, status));
         self.status_before.entry(*id).or_insert(before);
+    }
+
+    /// Add a member to the next batch of membership changes. Call this before changing the member's verdict or flap damping.
+    pub(super) fn record_local_change(&mut self, id: &NodeId) {
+        self.record_view_change(id, self.precedence_of(id).map(VersionedStatus::status));
     }
 
     /// Report the batch of membership changes to the application.
@@ -158,14 +182,16 @@ impl Engine {
         changed.sort_unstable_by_key(|(id, _)| *id);
         let changes: Vec<MemberChange> = changed
             .into_iter()
-            .map(|(node, before)| MemberChange {
-                node,
-                before,
-                after: self.status(&node),
-                incarnation: self.incarnation_of(&node).unwrap_or(0),
-            })
-            .filter(|change| {
-                change.before != change.after || change.after.is_some() && !self.flaps.is_hidden(&change.node)
+            .filter_map(|(node, before)| {
+                let after = self.precedence_of(&node).map(|stored| self.shown_status(&node, stored.status()));
+                let is_hidden =
+                    [Evidence::Proven, Evidence::Local].iter().any(|evidence| self.flaps.is_hidden(*evidence, &node));
+                (before != after || after.is_some() && !is_hidden).then(|| MemberChange {
+                    node,
+                    before: before.map(|shown| shown.local),
+                    after: after.map(|shown| shown.local),
+                    incarnation: self.incarnation_of(&node).unwrap_or(0),
+                })
             })
             .collect();
         if !changes.is_empty() {

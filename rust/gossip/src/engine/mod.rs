@@ -65,12 +65,14 @@ mod partition;
 mod probe;
 mod probe_order;
 mod requests;
+mod roll_call;
 mod round_trip;
 mod signature_checker;
 mod suspicion;
 mod sync;
 mod tags;
 mod timers;
+mod verdict;
 mod wire;
 
 pub use accusation::Accusation;

@@ -19,6 +19,42 @@ pub(super) struct ProbeTracker {
     base: Option<u64>,
 }
 
+/// Reason for a probe.
+///
+/// | kind | indirect probes | slowed by the local health score | a failure leads to an accusation |
+/// |---|---|---|---|
+/// | scheduled | after a timeout | yes | yes |
+/// | extra | after a timeout | yes | only after nacks from all helpers |
+/// | accused | at once | yes | yes |
+/// | roll call, recheck | at once | no | only after nacks from all helpers |
+///
+/// A roll call covers all members, so without the nacks, three nodes with lossy links would sign a certificate against each of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProbeKind {
+    /// The target's turn has come.
+    Scheduled,
+    /// Many turns fall on unreachable members, and the target has been silent for long.
+    Extra,
+    /// Another member has accused the target.
+    Accused,
+    /// Most members seem to have failed.
+    RollCall,
+    /// This node suspects the target already.
+    Recheck,
+}
+
+impl ProbeKind {
+    /// Return whether the probe is part of a protocol period, so that its target is expected to answer.
+    fn is_periodic(self) -> bool {
+        matches!(self, Self::Scheduled | Self::Extra)
+    }
+
+    /// Return whether the probe may be one of many with which this node looks for members that still answer.
+    fn is_search(self) -> bool {
+        matches!(self, Self::RollCall | Self::Recheck)
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Probe {
     target: NodeId,
@@ -26,8 +62,7 @@ struct Probe {
     started_at: Time,
     /// Whether the indirect probes have started.
     is_indirect: bool,
-    /// Whether the probe was scheduled, and not triggered by an accusation. Only scheduled probes affect the local health score.
-    is_scheduled: bool,
+    kind: ProbeKind,
     helpers: Vec<NodeId>,
     nacks: usize,
 }
@@ -49,8 +84,14 @@ const INDIRECT_PROBE_TTL: f64 = 10.0;
 /// Nonce of pings that are not part of a probe. Their ack still clears a suspicion.
 pub(super) const NO_PROBE: u32 = 0;
 
-/// Maximum number of simultaneous probes caused by accusations.
+/// Maximum number of simultaneous probes outside of the schedule.
 const MAX_PROBES: usize = 1 << 8;
+
+/// Share of unreachable members above which each period has [`EXTRA_PROBES`].
+const WASTED_TURNS: f64 = 0.25;
+
+/// Number of reachable members that are probed out of turn in each period while many members are unreachable.
+const EXTRA_PROBES: usize = 2;
 
 impl ProbeTracker {
     fn nonce(&mut self) -> u32 {
@@ -119,13 +160,34 @@ impl Engine {
         let number = (now + 2 * millis - base.min(now)) / millis.max(1);
         if let Some(target) = self.peers.next_target(number, &mut self.rng) {
             self.counters.probes += 1;
-            self.probe(target, true);
+            self.probe(target, ProbeKind::Scheduled);
+        }
+        if !self.is_other_protocol() && self.unreachable_count() as f64 > WASTED_TURNS * self.peers.ids().len() as f64 {
+            self.probe_longest_silent();
         }
     }
 
-    /// Start a probe of `target`, unless one is running. A scheduled probe waits for a direct ack first; a probe that verifies
-    /// a suspicion also starts the indirect probes at once.
-    pub(super) fn probe(&mut self, target: NodeId, is_scheduled: bool) {
+    /// Probe those of a few reachable members that have been silent for longest. This makes up for the turns of members that are known to
+    /// have failed, which would delay the detection of the next failure.
+    fn probe_longest_silent(&mut self) {
+        let mut members = self.reachable_members(2 * EXTRA_PROBES);
+        members.sort_by_key(|id| self.table.get(id).map(|entry| entry.last_heartbeat));
+        for id in members.into_iter().take(EXTRA_PROBES) {
+            self.counters.probes += 1;
+            self.probe(id, ProbeKind::Extra);
+        }
+    }
+
+    /// Return up to `count` reachable members that follow a random place in the probe order.
+    fn reachable_members(&mut self, count: usize) -> Vec<NodeId> {
+        let members = self.peers.ids();
+        let (before, from_there) = members.split_at(self.target_rng.below(members.len()));
+        from_there.iter().chain(before).copied().filter(|id| self.is_reachable(id)).take(count).collect()
+    }
+
+    /// Start a probe of `target`, unless one is running.
+    pub(super) fn probe(&mut self, target: NodeId, kind: ProbeKind) {
+        let is_scheduled = kind == ProbeKind::Scheduled;
         let running = &self.probes.running;
         if running.values().any(|probe| probe.target == target) || (!is_scheduled && running.len() >= MAX_PROBES) {
             return;
@@ -133,12 +195,11 @@ impl Engine {
         let Some(incarnation) = self.incarnation_of(&target) else { return };
         let nonce = self.probes.nonce();
         let started_at = self.clock.now;
-        let probe =
-            Probe { target, incarnation, started_at, is_indirect: false, is_scheduled, helpers: Vec::new(), nacks: 0 };
+        let probe = Probe { target, incarnation, started_at, is_indirect: false, kind, helpers: Vec::new(), nacks: 0 };
         self.probes.running.insert(nonce, probe);
 
         self.ping(&target, nonce);
-        if is_scheduled {
+        if kind.is_periodic() {
             let wait = self.direct_timeout(&target) * self.health.factor();
             self.schedule(wait, Timer::ProbeTimeout(nonce));
         } else {
@@ -146,7 +207,7 @@ impl Engine {
         }
     }
 
-    fn direct_timeout(&self, target: &NodeId) -> f64 {
+    pub(super) fn direct_timeout(&self, target: &NodeId) -> f64 {
         if self.is_other_protocol() {
             self.config.probe_timeout_max
         } else {
@@ -163,11 +224,23 @@ impl Engine {
         }
     }
 
+    /// Return the members to ask for an indirect probe of `target`.
+    fn helpers(&mut self, target: &NodeId, kind: ProbeKind) -> Vec<NodeId> {
+        let count = self.config.indirect_probes;
+        let known = if kind.is_search() { &self.roll_call.responders[..] } else { self.peers.ids() };
+        let mut helpers = self.target_rng.sample(known, count + 1);
+        helpers.retain(|id| id != target && self.is_reachable(id));
+        if helpers.is_empty() && kind != ProbeKind::RollCall && !self.is_other_protocol() {
+            helpers = self.reachable_members(count + 1);
+            helpers.retain(|id| id != target);
+        }
+        helpers.truncate(count);
+        helpers
+    }
+
     fn probe_indirectly(&mut self, nonce: u32) {
-        let Some(target) = self.probes.running.get(&nonce).map(|probe| probe.target) else { return };
-        let mut helpers = self.target_rng.sample(self.peers.ids(), self.config.indirect_probes + 1);
-        helpers.retain(|id| *id != target && self.is_reachable(id));
-        helpers.truncate(self.config.indirect_probes);
+        let Some(&Probe { target, kind, .. }) = self.probes.running.get(&nonce) else { return };
+        let helpers = self.helpers(&target, kind);
         for id in &helpers {
             self.send(id, &Message::PingRequest { nonce, subject: target });
         }
@@ -181,7 +254,8 @@ impl Engine {
             self.ping_with_own_record(&target, nonce, Transport::Udp); // the first ping may have been lost, or encrypted for an earlier epoch
             helpers.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
         };
-        self.schedule(wait * self.health.factor(), Timer::ProbeTimeout(nonce));
+        let factor = if kind.is_search() { 1.0 } else { self.health.factor() };
+        self.schedule(wait * factor, Timer::ProbeTimeout(nonce));
         if let Some(probe) = self.probes.running.get_mut(&nonce) {
             probe.is_indirect = true;
             probe.helpers = helpers;
@@ -194,13 +268,25 @@ impl Engine {
         if current.incarnation() != probe.incarnation || current.status() != Status::Alive && !confirms {
             return; // it has answered in the meantime, or no answer was expected
         }
-        if probe.is_scheduled && !confirms {
+        if probe.kind.is_periodic() && !confirms {
             self.counters.probes_failed += 1;
             // If other members have no answer either, the target is at fault, and not this node (Lifeguard §III-A).
             let missing = probe.helpers.len().saturating_sub(probe.nacks);
             self.health.record_failures(if probe.helpers.is_empty() { 1 } else { missing as u32 });
+            if 2 * probe.nacks <= probe.helpers.len() {
+                self.request_roll_call();
+            }
         }
-        self.suspect(&probe.target, probe.incarnation);
+        let is_confirmed = probe.nacks >= probe.helpers.len().max(1);
+        if is_confirmed && probe.kind.is_search() {
+            self.health.record_success(); // earlier helpers were silent because they had failed, and this node's network works
+        }
+        let has_accused = self.suspicions.has_accused(&self.id, &probe.target);
+        if is_confirmed || has_accused || matches!(probe.kind, ProbeKind::Scheduled | ProbeKind::Accused) {
+            self.suspect(&probe.target, probe.incarnation);
+        } else {
+            self.suspect_locally(&probe.target, probe.incarnation);
+        }
     }
 
     /// Send a ping with piggybacked gossip, and with the failure reports about the target, so that the target can refute them.
@@ -284,7 +370,7 @@ impl Engine {
         if probe.target == *sender && !probe.is_indirect && transport == Transport::Udp {
             self.round_trips.record(self.zone_hash(sender), self.clock.now.since(probe.started_at));
         }
-        if probe.is_scheduled {
+        if probe.kind.is_periodic() {
             self.health.record_success();
         }
         self.clear_suspicion(&probe.target);

@@ -4,6 +4,7 @@
 //!    observers, the members that rendezvous hashing selects to verify the suspicion. Nothing is gossiped yet.
 //! 2. The observers probe at once, also indirectly and over TCP. Each observer whose probe fails, too, signs and shares an accusation.
 //! 3. A node with a quorum of accusations combines them into a certificate and gossips it: the subject is unreachable.
+//!    Without a quorum, each prober reaches a verdict of its own (`verdict.rs`).
 //!
 //! A packet from a member does not show that the member receives packets, because links can fail in one direction. So a packet from a
 //! suspected member only triggers a ping, and the ack clears the suspicion. One ack also triggers pings to the other suspected members,
@@ -12,7 +13,7 @@
 
 use std::collections::HashMap;
 
-use super::probe::NO_PROBE;
+use super::probe::{NO_PROBE, ProbeKind};
 use super::timers::{EngineClock, Timer};
 use super::wire::Message;
 use super::{Accusation, Engine, Event, FailureCertificate};
@@ -46,8 +47,8 @@ pub(super) struct Suspicions {
 struct Suspicion {
     incarnation: u64,
     accusations: Vec<Accusation>,
-    /// Whether this node's own probe of the member has failed.
-    is_own: bool,
+    /// Time at which this node's own probe of the member first failed. None if only other members accuse it.
+    own_since: Option<Time>,
     /// Time of the latest ping to the member outside of the probe schedule.
     pinged_at: Option<Time>,
     started_at: Time,
@@ -72,30 +73,53 @@ impl Suspicions {
 
     /// Return whether this node's own probe of `subject` has failed.
     pub(super) fn is_own(&self, subject: &NodeId) -> bool {
-        self.by_subject.get(subject).is_some_and(|suspicion| suspicion.is_own)
+        self.own_since(subject).is_some()
+    }
+
+    /// Return the time since which this node itself suspects `subject`.
+    pub(super) fn own_since(&self, subject: &NodeId) -> Option<Time> {
+        self.by_subject.get(subject)?.own_since
+    }
+
+    /// Return whether an accusation by `accuser` against `subject` is stored.
+    pub(super) fn has_accused(&self, accuser: &NodeId, subject: &NodeId) -> bool {
+        let mut accusations = self.by_subject.get(subject).into_iter().flat_map(|suspicion| &suspicion.accusations);
+        accusations.any(|accusation| accusation.accuser() == *accuser)
     }
 
     /// Iterate over the members that this node itself suspects.
     pub(super) fn own(&self) -> impl Iterator<Item = &NodeId> {
-        self.by_subject.iter().filter(|(_, suspicion)| suspicion.is_own).map(|(subject, _)| subject)
+        self.by_subject.iter().filter(|(_, suspicion)| suspicion.own_since.is_some()).map(|(subject, _)| subject)
     }
 
     /// Return up to `count` members suspected by this node, starting with those whose latest ping is the oldest.
     fn longest_unpinged(&self, count: usize) -> Vec<NodeId> {
-        let mut suspects: Vec<NodeId> = self.own().copied().collect();
-        suspects.sort_unstable_by_key(|subject| (self.by_subject[subject].pinged_at, *subject));
-        suspects.truncate(count);
-        suspects
+        let own = self.by_subject.iter().filter(|(_, suspicion)| suspicion.own_since.is_some());
+        let mut suspects: Vec<_> = own.map(|(subject, suspicion)| (suspicion.pinged_at, *subject)).collect();
+        if suspects.len() > count {
+            suspects.select_nth_unstable(count); // after a roll call, every member may be suspected
+            suspects.truncate(count);
+        }
+        suspects.sort_unstable();
+        suspects.into_iter().map(|(_, subject)| subject).collect()
     }
 
     /// Return whether this node suspects `subject` and has not pinged it again for `interval` seconds. If so, record a ping now.
     fn may_ping(&mut self, subject: &NodeId, clock: &EngineClock, interval: f64) -> bool {
-        let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.is_own);
+        let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.own_since.is_some());
         suspicion.is_some_and(|suspicion| clock.allows(&mut suspicion.pinged_at, interval))
     }
 
-    pub(super) fn remove(&mut self, subject: &NodeId) {
-        self.by_subject.remove(subject);
+    /// Return the entry for `subject`, which is created if necessary. Return None if too many members are tracked.
+    fn entry(&mut self, subject: NodeId, incarnation: u64, now: Time) -> Option<&mut Suspicion> {
+        if self.by_subject.len() >= MAX_SUBJECTS && !self.by_subject.contains_key(&subject) {
+            return None;
+        }
+        Some(self.by_subject.entry(subject).or_insert_with(|| Suspicion {
+            incarnation,
+            started_at: now,
+            ..Suspicion::default()
+        }))
     }
 
     pub(super) fn accusers(&self, subject: &NodeId) -> usize {
@@ -110,15 +134,7 @@ impl Suspicions {
 
     /// Add an accusation with a valid signature. Return whether it is new.
     pub(super) fn add(&mut self, accusation: Accusation, now: Time) -> bool {
-        let subject = accusation.subject();
-        if self.by_subject.len() >= MAX_SUBJECTS && !self.by_subject.contains_key(&subject) {
-            return false;
-        }
-        let suspicion = self.by_subject.entry(subject).or_insert_with(|| Suspicion {
-            incarnation: accusation.incarnation(),
-            started_at: now,
-            ..Suspicion::default()
-        });
+        let Some(suspicion) = self.entry(accusation.subject(), accusation.incarnation(), now) else { return false };
         let accuser = accusation.accuser();
         let known = suspicion.accusations.iter().any(|stored| stored.accuser() == accuser);
         if known || suspicion.incarnation != accusation.incarnation() || suspicion.accusations.len() >= MAX_ACCUSERS {
@@ -135,12 +151,12 @@ impl Suspicions {
             if now.since(suspicion.started_at) < SUSPICION_AGE {
                 return true;
             }
-            if suspicion.is_own {
+            if suspicion.own_since.is_some() {
                 suspicion.accusations.retain(|accusation| accusation.accuser() == *own);
                 suspicion.started_at = now;
                 to_probe.push(*subject);
             }
-            suspicion.is_own
+            suspicion.own_since.is_some()
         });
         to_probe.sort_unstable();
         to_probe
@@ -153,12 +169,24 @@ impl Engine {
         self.config.quorum.min(self.size().div_ceil(2)).max(1)
     }
 
+    /// Suspect a member that has not answered a probe, without telling other members, and start the wait for a verdict.
+    pub(super) fn suspect_locally(&mut self, subject: &NodeId, incarnation: u64) {
+        let now = self.clock.now;
+        if let Some(suspicion) = self.suspicions.entry(*subject, incarnation, now)
+            && suspicion.own_since.is_none()
+        {
+            suspicion.own_since = Some(now);
+            self.output.events.push(Event::Suspected { node: *subject, suspect: true });
+            self.schedule_recheck(*subject, now, 0);
+        }
+    }
+
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
     pub(super) fn suspect(&mut self, subject: &NodeId, incarnation: u64) {
         if VersionedStatus::new(incarnation, Status::Suspect).is_err() {
             return; // at the maximum incarnation, the subject could not refute the accusation
         }
-        if !self.suspicions.is_own(subject) {
+        if self.is_other_protocol() || !self.suspicions.has_accused(&self.id, subject) {
             let accusation = Accusation::sign(&self.identity.keys, subject, incarnation);
             self.counters.accusations += 1;
             if self.is_other_protocol() {
@@ -166,19 +194,22 @@ impl Engine {
                 return;
             }
             self.suspicions.add(accusation, self.clock.now);
-            if let Some(suspicion) = self.suspicions.by_subject.get_mut(subject) {
-                suspicion.is_own = true;
-                self.output.events.push(Event::Suspected { node: *subject, suspect: true });
-            }
         }
+        self.suspect_locally(subject, incarnation);
         self.certify(subject, incarnation, false);
         self.notify_observers(subject);
+    }
+
+    /// Remove all accusations against a member, and this node's suspicion and verdict.
+    pub(super) fn drop_suspicion(&mut self, subject: &NodeId) {
+        self.suspicions.by_subject.remove(subject);
+        self.set_verdict(subject, Status::Alive);
     }
 
     /// End this node's suspicion against a member that has answered.
     pub(super) fn clear_suspicion(&mut self, subject: &NodeId) {
         if !self.is_other_protocol() && self.suspicions.is_own(subject) {
-            self.suspicions.remove(subject);
+            self.drop_suspicion(subject);
             self.output.events.push(Event::Suspected { node: *subject, suspect: false });
             self.ping_suspects(&self.suspicions.longest_unpinged(MAX_EXTRA_PINGS));
         }
@@ -213,10 +244,11 @@ impl Engine {
     }
 
     /// Return the members that probe `subject` when another member suspects it. These observers are the same on all nodes with equal
-    /// membership tables, and span two zones if possible.
+    /// membership tables, and span two zones if possible. Members that this node suspects are skipped, so that the accusations of a few
+    /// survivors meet.
     pub(super) fn observers(&self, subject: &NodeId) -> Vec<NodeId> {
         let members = self.peers.ids().iter().copied().chain([self.id]);
-        let candidates = members.filter(|id| id != subject && self.has_status(id, Status::Alive));
+        let candidates = members.filter(|id| id != subject && self.is_reachable(id));
         let nodes: Vec<(NodeId, u32)> = candidates.map(|id| (id, 1)).collect();
         let mut observers = rendezvous(subject.as_bytes(), &nodes, self.config.observers);
         if let Some(first) = observers.first().map(|id| self.zone_hash(id))
@@ -280,10 +312,10 @@ impl Engine {
             return Ok(());
         }
         self.certify(&subject, incarnation, false);
-        if self.suspicions.is_own(&subject) {
+        if self.suspicions.is_own(&subject) && self.suspicions.has_accused(&self.id, &subject) {
             self.notify_observers(&subject);
         } else {
-            self.probe(subject, false);
+            self.probe(subject, ProbeKind::Accused);
         }
         Ok(())
     }
@@ -391,7 +423,7 @@ impl Engine {
     pub(super) fn sweep_suspicions(&mut self) {
         if !self.is_other_protocol() {
             for subject in self.suspicions.sweep(&self.id, self.clock.now) {
-                self.probe(subject, false);
+                self.probe(subject, ProbeKind::Recheck);
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use super::flap::Evidence;
 use super::message_sending::LogKey;
 use crate::{NodeId, Time};
 
@@ -20,6 +21,10 @@ pub(super) enum Timer {
     DeathTimeout(NodeId, u64),
     /// End of the wait for accusers from a second availability zone: declare the member unreachable on the accusations of one zone.
     SecondZoneTimeout(NodeId, u64),
+    /// Next step towards a local verdict on a member, with the start of the suspicion and the number of further probes so far.
+    Recheck(NodeId, Time, u8),
+    /// Probe the next batch of members in a roll call.
+    RollCall,
     /// Contact a dead member or a seed, so that partitions heal.
     Heal,
     /// Re-sign this node's record before it expires.
@@ -33,7 +38,7 @@ pub(super) enum Timer {
     /// Retransmit the leave message, or stop the node after the leave timeout.
     Leave,
     /// End of flap damping for a recovered member: show it as alive, unless it has failed again.
-    FlapHoldEnd(NodeId, u64),
+    FlapHoldEnd(Evidence, NodeId, u64),
     /// Gossip this node's load if it has changed significantly.
     LoadReport,
     /// Start another anti-entropy exchange, after one that has transferred many records.

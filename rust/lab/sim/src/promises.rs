@@ -2,8 +2,7 @@
 //!
 //! 1. Nodes with equal views compute the same owner for each room.
 //! 2. Incarnations never decrease, neither in a view nor across a restart.
-//! 3. Soon after the faults have ended, exactly the running and reachable nodes are alive in every view. (If fewer nodes than a quorum are
-//!    left, they cannot prove a death and only avoid unresponsive members.)
+//! 3. Soon after the faults have ended, exactly the running and reachable nodes are alive in every view.
 //! 4. The application receives a broadcast at most once. All nodes receive one that is sent after the faults; nodes that stay connected
 //!    also receive one sent during them. The broadcasts and gaps of an origin cover its numbers once and in order, also if it crashes, and
 //!    beside a member of release 0.2.
@@ -257,13 +256,14 @@ impl Observations {
             {
                 return Err(format!("node {observer} thinks that banned {node} is {:?}", engine.status(&id)));
             }
-            let quorum = world.config.quorum.min(engine.size().div_ceil(2));
-            let avoided = |id: &NodeId| engine.member(id).is_some_and(|member| member.suspected);
-            // Fewer nodes than a quorum cannot prove a death, and only avoid unresponsive members.
-            let counts = |id: &NodeId| taking_part.len() >= quorum || !avoided(id);
-            let alive = engine.statuses().filter(|(id, status)| *status == Status::Alive && counts(id)).count();
+            let alive = engine.statuses().filter(|(_, status)| *status == Status::Alive).count();
             if alive != taking_part.len() {
                 return Err(format!("node {observer} sees {alive} alive, {} are", taking_part.len()));
+            }
+            let has_quorum = taking_part.len() >= world.config.quorum.min(engine.size().div_ceil(2));
+            let proven = engine.proven_statuses().filter(|(_, status)| *status == Status::Alive).count();
+            if has_quorum && proven != alive {
+                return Err(format!("node {observer} has no certificate for {} failed members", proven - alive));
             }
             if self.recipients[observer] != 1 {
                 return Err(format!("node {observer} heard the broadcast {} times", self.recipients[observer]));
