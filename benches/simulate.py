@@ -23,8 +23,9 @@ from simulated_runs import Run, Scenario, sources
 
 PAGE = ROOT / "docs/internals/gossip.md"
 ORDER = [
-    "crash-100", "crash-1000", "crash-4500", "rumour", "rumour-lossy", "blocked", "stopped", "one-way", "lossy-members",
-    "flip-flop", "semi-detached", "chaos", "partition", "mass-restart", "bootstrap", "idle",
+    "crash-100", "crash-1000", "crash-4500", "crash-most", "lone-survivor", "crash-loop", "rumour", "rumour-lossy",
+    "blocked", "stopped", "one-way", "lossy-members", "flip-flop", "semi-detached", "chaos", "partition", "mass-restart",
+    "bootstrap", "idle",
 ]  # fmt: skip
 HEAD = ["scenario", "measured", "ours", "memberlist's rules", "plain SWIM", "bar", ""]
 MEASURE_LABELS = {

@@ -24,6 +24,7 @@ MEASURES: Final = {
     "false_dead": ("", "healthy nodes declared dead"),
     "false_dead_healthy": ("", "healthy nodes declared dead by healthy nodes"),
     "false_unreachable": ("", "healthy nodes declared unreachable"),
+    "false_unreachable_healthy": ("", "healthy nodes declared unreachable by healthy nodes"),
     "handled": ("", "messages and timers of all nodes"),
     "one_view": ("s", "until all views agree permanently"),
     "out_for_good": ("s", "until 99 % know permanently"),

@@ -76,6 +76,10 @@ impl Fault {
                 moment("at", at)?;
                 restart_after.map_or(Ok(()), |after| moment("restart_after", after))
             }
+            Self::CrashLoop { at, every, until, .. } => {
+                spell(at, until)?;
+                if every <= 0.0 { Err("every is above 0".to_owned()) } else { moment("every", every) }
+            }
             Self::Block { at, seconds, pause, until, .. } => {
                 spell(at, until)?;
                 range("seconds", seconds)?;
@@ -126,6 +130,7 @@ impl Fault {
                 let cycle = (seconds[0] + seconds[1] + pause[0] + pause[1]) / 2.0;
                 some.of(nodes) as f64 * (until - at) / cycle
             }
+            Self::CrashLoop { at, nodes: some, every, until } => some.of(nodes) as f64 * (until - at) / every,
             Self::Links { nodes: some, flip: Some(flip), .. } => some.of(nodes) as f64 * 3_600.0 / flip,
             _ => 0.0,
         }

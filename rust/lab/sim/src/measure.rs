@@ -51,8 +51,8 @@ pub struct Report {
     ///   the run.
     /// - `rumour_99`, `rumour_all`: time from the start of a broadcast until 99 % or all of the nodes have received it.
     /// - `bytes_per_node`: bytes sent per second, headers included.
-    /// - `false_unreachable`, `false_dead`, `false_dead_healthy`: number of times that any node, or a healthy one, wrongly declared a
-    ///   healthy node so.
+    /// - `false_unreachable`, `false_dead`: number of times that any node wrongly declared a healthy node so. With the suffix `_healthy`,
+    ///   only healthy observers count.
     /// - `evicted`: number of healthy nodes that a majority of the healthy nodes considered dead at the same time.
     /// - `handled`: inputs of all engines.
     pub measures: BTreeMap<&'static str, f64>,
@@ -63,13 +63,14 @@ pub struct Report {
 }
 
 /// Names in [`Report::measures`], which the bars of a scenario refer to.
-pub(crate) const MEASURES: [&str; 12] = [
+pub(crate) const MEASURES: [&str; 13] = [
     "bytes_per_node",
     "dead_99",
     "evicted",
     "false_dead",
     "false_dead_healthy",
     "false_unreachable",
+    "false_unreachable_healthy",
     "handled",
     "one_view",
     "out_for_good",
@@ -108,9 +109,11 @@ impl Measure {
     pub(crate) fn new(world: &World, timeline: &Timeline, scenario: &Scenario) -> Self {
         let affected = timeline.affected.clone();
         let ids = || world.nodes.iter().enumerate().map(|(index, node)| (node.id, index));
-        let subjects: HashMap<_, _> = ids().filter(|(_, index)| affected[*index]).map(|(id, _)| (id, [0; 2])).collect();
+        let is_subject = |index: &usize| affected[*index] && !timeline.replaced.contains(index);
+        let subjects: HashMap<_, _> =
+            ids().filter(|(_, index)| is_subject(index)).map(|(id, _)| (id, [0; 2])).collect();
         let healthy_ids: HashMap<_, _> = ids().filter(|(_, index)| !affected[*index]).collect();
-        let zero = ["false_unreachable", "false_dead", "false_dead_healthy", "evicted"];
+        let zero = ["false_unreachable", "false_unreachable_healthy", "false_dead", "false_dead_healthy", "evicted"];
         Self {
             healthy: healthy_ids.len(),
             healthy_ids,
@@ -191,6 +194,9 @@ impl Measure {
             let rose = |least| stands(change.after, least) && !stands(change.before, least);
             if rose(Status::Unreachable) {
                 count("false_unreachable");
+                if observer_healthy {
+                    count("false_unreachable_healthy");
+                }
             }
             if rose(Status::Dead) {
                 count("false_dead");

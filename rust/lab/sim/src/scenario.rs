@@ -152,6 +152,14 @@ pub enum Fault {
         #[serde(default)]
         lose_disk: bool,
     },
+    /// Processes are killed repeatedly, and each time restart at once with a new identity.
+    CrashLoop {
+        at: f64,
+        nodes: Share,
+        /// Lifetime of each process, in seconds.
+        every: f64,
+        until: f64,
+    },
     /// Processes stall repeatedly, while incoming packets wait.
     Block {
         /// Whether timers continue and only messages are delayed.

@@ -22,6 +22,7 @@ pub(crate) enum Part {
 pub(crate) enum Action {
     Crash(usize),
     Restart { node: usize, lose_disk: bool },
+    Replace(usize),
     Block { node: usize, seconds: f64, timers_run: bool },
     Links { node: usize, inbound_loss: f64, outbound_loss: f64 },
     Slow { node: usize, by: f64 },
@@ -48,6 +49,10 @@ impl Action {
                     world.lose_disk(node);
                 }
                 world.join(node, 0..seeds)?;
+            }
+            Self::Replace(node) => {
+                world.crash(node);
+                Self::Restart { node, lose_disk: true }.apply(world, seeds, watch)?;
             }
             Self::Block { node, seconds, timers_run: false } => world.block(node, seconds),
             Self::Block { node, seconds, timers_run: true } => world.delay_messages(node, seconds),
@@ -86,6 +91,8 @@ pub(crate) const RUMOUR: &[u8] = b"rumour";
 pub(crate) struct Timeline {
     pub(crate) actions: Vec<(f64, Action)>,
     pub(crate) affected: Vec<bool>,
+    /// Affected nodes whose identity keeps changing. The time until their failures are detected is not measured.
+    pub(crate) replaced: Vec<usize>,
     pub(crate) last: f64,
 }
 
@@ -113,6 +120,13 @@ impl Timeline {
                     if let Some(after) = restart_after {
                         self.put(at + after, Action::Restart { node, lose_disk });
                     }
+                }
+            }
+            Fault::CrashLoop { at, nodes: some, every, until } => {
+                for node in self.draw_nodes(some, true, rng) {
+                    self.replaced.push(node);
+                    let times = (0..).map(|restart| at + every * f64::from(restart));
+                    times.take_while(|now| *now < until).for_each(|now| self.put(now, Action::Replace(node)));
                 }
             }
             Fault::Block { timers_run, at, nodes: some, seconds, pause, until } => {

@@ -30,6 +30,8 @@ fn numbers_that_could_not_be_run_are_refused_by_name() {
         (with("[[bars]]\nmeasure = \"one_view\"\nof = \"max\"\nat_most = inf"), "at_most"),
         (fault("kind = \"crash\"; at = nan; nodes = 1"), "at is"),
         (fault("kind = \"crash\"; at = 1; nodes = 1; restart_after = -1"), "restart_after"),
+        (fault("kind = \"crash-loop\"; at = 1; nodes = 1; every = 0; until = 9"), "every"),
+        (fault("kind = \"crash-loop\"; at = 1; nodes = 1; every = 1e-9; until = 9"), "too often"),
         (fault("kind = \"links\"; at = 1; nodes = 1; flip = 0"), "flip"),
         (fault("kind = \"links\"; at = 1; nodes = 1; flip = 1e-9"), "too often"),
         (fault("kind = \"links\"; at = 1; nodes = 1; outbound_loss = 1.5"), "outbound_loss"),
