@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from palaver.core import Joined, PartitionSuspected, ViewChanged
 
 from .conftest import Make, Node
@@ -49,6 +51,7 @@ def test_the_only_survivor_of_three_reports_the_others_as_unreachable(node: Make
     assert (reachability.members, reachability.partition_suspected) == (1, False)
 
 
+@pytest.mark.slow
 def test_identities_from_a_crash_loop_die_and_the_next_crash_is_proven(node: Make) -> None:
     # The long timeout for deaths lets the old identities pile up, as they do at the default intervals.
     settings = FAST | {"dead_factor": 8.0}

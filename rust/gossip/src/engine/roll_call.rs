@@ -1,8 +1,8 @@
 //! Roll call: probes of many members at once, after a sign that most of the cluster has failed.
 //!
 //! Scheduled probes find one failure per period, and the local health score slows them ninefold when nobody answers. So when a probe fails
-//! and at least half of its helpers are silent, too, the node probes the other members in batches, for as long as most of a batch is silent. If more
-//! members answer, there are enough of them to share the work.
+//! and at least half of its helpers are silent, too, the node probes the other members in batches, for as long as most of a batch is
+//! silent. If more members answer, there are enough of them to share the work.
 
 use super::Engine;
 use super::probe::ProbeKind;

@@ -99,7 +99,10 @@ fn force_leave_of_the_silent_members_is_reported_and_ends_the_partition() {
         world.command(0, Command::ForceLeave(world.nodes[node].id), &mut |seen| events.push(seen.event.clone()));
     }
     events.extend(run_for(&mut world, 10.0).into_iter().map(|(.., event)| event));
-    let deaths = |event: &Event| matches!(event, Event::View(changes) if changes.iter().filter(|change| change.after == Some(Dead)).count() == 3);
+    let deaths = |event: &Event| match event {
+        Event::View(changes) => changes.iter().filter(|change| change.after == Some(Dead)).count() == 3,
+        _ => false,
+    };
     assert!(events.len() == 2 && events.iter().any(deaths) && events.contains(&Event::PartitionEnded), "{events:?}");
     assert_eq!(statuses(&world, 0, 1), (Alive, Alive));
     assert_eq!(statuses(&world, 1, 2), (Unreachable, Alive));
