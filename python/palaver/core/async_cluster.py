@@ -82,6 +82,7 @@ class AsyncCluster:
         self._other_events = 0
         self._has_news = asyncio.Event()
         self._is_writable = asyncio.Event()
+        self._has_started = False
         self._has_stopped = False
         self._sends = 0
         self._replies: dict[int, asyncio.Future[bytes]] = {}
@@ -90,6 +91,7 @@ class AsyncCluster:
     async def __aenter__(self) -> Self:
         """Start the member, and wait for the join. Raise what `ClusterDriver.start` raises."""
         self._start()
+        self._has_started = True
         asyncio.get_running_loop().add_reader(self.driver.fd, self._drain)
         try:
             with suppress(TimeoutError):
@@ -107,13 +109,17 @@ class AsyncCluster:
 
     async def leave(self, timeout: float = 5.0) -> bool:  # noqa: ASYNC109 - a timeout is no error here
         """Flush, leave the cluster and stop. Return False if a member has not acknowledged a message in time."""
-        if self._has_stopped:
-            self._close()
-            return True
+        self._check_started()
         try:
             return await asyncio.to_thread(self.driver.leave, timeout)
         finally:
             self._close()
+            if cancelled := self._handlers - {asyncio.current_task()}:
+                await asyncio.wait(cancelled, timeout=timeout)
+
+    def _check_started(self) -> None:
+        if not self._has_started:
+            raise StoppedError("the member has not been started: enter it with `async with`")
 
     def _close(self) -> None:
         asyncio.get_running_loop().remove_reader(self.driver.fd)
@@ -162,7 +168,8 @@ class AsyncCluster:
         """
         async with asyncio.timeout(timeout):
             id = await self._with_room(self.driver.request, node_id, payload, timeout=timeout)
-            reply = self._replies[id] = asyncio.get_running_loop().create_future()
+            reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+            self._replies[id] = reply
             try:
                 return await reply
             finally:
@@ -193,6 +200,7 @@ class AsyncCluster:
         while not self._events:
             if self._has_stopped:
                 raise StopAsyncIteration
+            self._check_started()
             await self._wait_for_news()
         event = self._events.popleft()
         if isinstance(event, _MESSAGES):
@@ -266,11 +274,16 @@ class AsyncCluster:
 
     async def _run_handler(self, handler: RequestHandler, request: RequestReceived) -> None:
         origin, id = request.origin, request.request_id
+        reply = None
         try:
-            await self._with_room(self.driver.reply, origin, id, await handler(origin, request.payload))
+            reply = await handler(origin, request.payload)
+            await self._with_room(self.driver.reply, origin, id, reply)
         except Exception as error:
+            is_handler_fault = reply is None
             # Both errors mean that this member or the one that has asked is gone.
             with suppress(ArgumentError, StoppedError):
                 text = f"{type(error).__name__}: {error}"[:1000].encode(errors="replace").decode()
                 await self._with_room(self.driver.refuse, origin, id, text)
+                is_handler_fault = True  # the refusal was accepted, so the reply itself was invalid
+            if is_handler_fault:
                 log.exception("on_request has failed")

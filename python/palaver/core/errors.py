@@ -14,7 +14,7 @@ class ArgumentError(CoreError):
 
 
 class CapacityError(CoreError):
-    """A data structure has reached its maximum size."""
+    """A data structure has reached its maximum size. If a cluster member raises it for a message, `Writable` follows."""
 
 
 class DecodeError(CoreError):

@@ -1,4 +1,4 @@
-"""Native classes that refuse `pickle` and `copy`, each with the reason. Classes that are values define `__reduce__`."""
+"""Classes of the core that refuse `pickle` and `copy`, each with the reason. Classes that are values define `__reduce__`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import copyreg
 from typing import Final, NoReturn
 
 from palaver.core import _native
+from palaver.core.async_cluster import AsyncCluster
 
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
@@ -13,7 +14,7 @@ REASONS: Final[dict[type, str]] = {
         (_native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode),
         "a copy would spread secret keys and repeat nonces",
     ),
-    **dict.fromkeys((_native.ClusterDriver, _native.LoadRun), "it owns a thread and sockets"),
+    **dict.fromkeys((AsyncCluster, _native.ClusterDriver, _native.LoadRun), "it owns a thread and sockets"),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),

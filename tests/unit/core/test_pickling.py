@@ -78,6 +78,7 @@ NATIVE_VALUES: dict[type, Callable[[Path], object]] = {
     core.Merged: lambda _: table().merge_bytes(NodeRecord(ADA, 1, 5).encode() + Beat(BEN, 1, 1).encode(), now=3.0),
     core.Opened: opened,
     core.State: state,
+    core.Tags: lambda _: core.Tags({"role": "cache"}),
 }
 
 
@@ -107,7 +108,8 @@ def test_a_class_is_copied_with_all_attributes_or_has_a_reason_to_refuse(kind: t
 
 @pytest.mark.parametrize("copier", COPIERS)
 def test_objects_with_secrets_nonces_or_threads_say_why_they_refuse(copier: Callable[[Any], Any]) -> None:
-    for value, reason in [(ADA, "private key"), (PairwiseLinks(ADA), "nonces"), (core.ClusterDriver(ADA), "thread")]:
+    members = [(core.ClusterDriver(ADA), "thread"), (core.AsyncCluster(), "thread")]
+    for value, reason in [(ADA, "private key"), (PairwiseLinks(ADA), "nonces"), *members]:
         with pytest.raises(TypeError, match=f"cannot pickle or copy a {type(value).__name__}: .*{reason}"):
             copier(value)
 
