@@ -5,12 +5,14 @@ from __future__ import annotations
 import select
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
 import pytest
 
-from palaver.core import ClusterDriver, Event, KeyManager
+from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
+T = TypeVar("T")
 DEADLINE = 30.0
 """Seconds; a machine that is busy with other things must fit in."""
 
@@ -32,7 +34,7 @@ class Node:
         end = time.monotonic() + DEADLINE
         while not condition():
             left = end - time.monotonic()
-            assert left > 0, f"this has not come: {self.told}"
+            assert left > 0, f"this has not come: {str(self.told)[-4000:]}"
             select.select([self.driver.fd], [], [], min(left, 0.1))
             self.told += self.driver.drain()
 
@@ -43,12 +45,30 @@ class Node:
         self.await_(come)
         return come()[0]
 
+    def events(self, kind: type[T]) -> list[T]:
+        """Drain the driver, and return all its events of a kind so far."""
+        self.told += self.driver.drain()
+        return [event for event in self.told if isinstance(event, kind)]
+
+    def payloads(self, kind: type[BroadcastReceived | MessageReceived]) -> list[bytes]:
+        return [event.payload for event in self.events(kind)]
+
     def known(self, other: Node) -> Any:
         """What it knows of another one, of which it has heard."""
         return self.driver.member(other.driver.node_id)
 
     def sees(self, *others: Node, status: str = "alive") -> bool:
         return all(self.driver.status(other.driver.node_id) == status for other in others)
+
+
+def cluster_of(*members: Node) -> tuple[Node, ...]:
+    """Start the members, and return them when all see each other."""
+    seed = members[0].start()
+    for member in members[1:]:
+        member.start(seed)
+    for member in members:
+        member.await_(partial(member.sees, *members))
+    return members
 
 
 @pytest.fixture

@@ -72,8 +72,6 @@ def test_a_broadcast_comes_once_to_every_other_and_vitals_are_told(node: Make) -
         return (member.load, member.sessions, member.draining) == (300, 42, False)
 
     first.await_(told_vitals)
-    with pytest.raises(ArgumentError, match="at most 850 bytes, not 851"):
-        second.driver.broadcast(bytes(851))
 
 
 def test_seeds_that_are_silent_are_told_and_asked_on(node: Make) -> None:

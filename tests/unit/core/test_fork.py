@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from palaver.core import (
+    BroadcastReceived,
     ClusterDriver,
     Joined,
     KeyManager,
@@ -24,7 +25,7 @@ from palaver.core import (
     sign_ban,
 )
 
-from .conftest import DEADLINE, Make
+from .conftest import DEADLINE, Make, cluster_of
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 
@@ -97,6 +98,11 @@ def test_every_method_of_a_driver_names_the_fork_in_a_child_and_the_parent_keeps
         "start": ("127.0.0.1:0",),
         "join": ([],),
         "broadcast": (b"",),
+        "send": (seed.driver.node_id, b""),
+        "request": (seed.driver.node_id, b""),
+        "reply": (seed.driver.node_id, 1, b""),
+        "refuse": (seed.driver.node_id, 1, ""),
+        "set_tags": ({},),
         "ban": (sign_ban(seed.keys, "palaver", driver.node_id),),
         "set_metadata": ("", NodeMetadata()),
     } | dict.fromkeys(("member", "status", "rtt", "force_leave"), (driver.node_id,))
@@ -117,6 +123,16 @@ def test_every_method_of_a_driver_names_the_fork_in_a_child_and_the_parent_keeps
     while Joined() not in events:
         assert select.select([driver.fd], [], [], DEADLINE)[0]
         events += driver.drain()
+
+
+def test_the_end_of_a_with_block_in_a_child_leaves_the_parent_running(node: Make) -> None:
+    origin, reader = cluster_of(node(), node())
+    origin.driver.broadcast(b"before")
+    with forked(lambda: origin.driver.__exit__(None, None, None)) as run:
+        assert run() == "None"
+    origin.driver.broadcast(b"after")
+    assert origin.driver.flush(DEADLINE) == []
+    assert reader.payloads(BroadcastReceived) == [b"before", b"after"]
 
 
 def test_a_child_can_drop_the_inherited_driver_and_join_with_its_own() -> None:
