@@ -1,0 +1,153 @@
+"""A `ClusterDriver` of release 0.2, in its own process, in one cluster with drivers of this release.
+
+    pytest tests/soak/upgrade_core.py
+
+The test is not part of `make test-all`, because building the earlier release takes minutes. `EARLIER_CORE=…/bin/python` names
+an existing build instead.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness import core_member
+from harness.earlier_release import earlier_python
+from palaver.core import ArgumentError, BroadcastReceived, KeyManager
+from unit.core.conftest import DEADLINE, Make, Node, cluster_of
+from unit.core.conftest import node as node
+
+RELEASE_0_2 = "f638f1e6"
+TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]
+
+pytestmark = pytest.mark.timeout(1_800)
+
+
+class EarlierMember:
+    """Process with harness/core_member.py."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process = process
+        self.node_id: str = self.evaluate("driver.node_id")
+        assert not self.evaluate("hasattr(driver, 'flush')"), "this is no earlier release"
+
+    def evaluate(self, expression: str) -> Any:
+        assert self.process.stdin is not None and self.process.stdout is not None
+        print(expression, file=self.process.stdin, flush=True)
+        return ast.literal_eval(self.process.stdout.readline())
+
+    def await_agreement(self, *members: Node) -> None:
+        """Wait until all have the same view, in which this member is alive."""
+        for member in members:
+            member.await_(
+                lambda driver=member.driver: (  # type: ignore[misc]
+                    driver.status(self.node_id) == "alive" and driver.root() == self.evaluate("driver.root()")
+                )
+            )
+
+
+StartEarlier = Callable[..., EarlierMember]
+
+
+@pytest.fixture
+def earlier(tmp_path: Path) -> Iterator[StartEarlier]:
+    """Yield a function that starts a member of release 0.2, whose state directory is `tmp_path`."""
+    python = os.environ.get("EARLIER_CORE") or earlier_python(RELEASE_0_2)
+    with ExitStack() as stack:
+
+        def start(*seeds: Node, keys: KeyManager | None = None) -> EarlierMember:
+            private_key = (keys or KeyManager()).get_private_key().hex()
+            arguments = core_member.__file__, private_key, str(tmp_path), *(seed.driver.address for seed in seeds)
+            # -P keeps the modules of the harness from shadowing others.
+            process = subprocess.Popen(
+                [python, "-P", *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            )
+            return EarlierMember(stack.enter_context(process))
+
+        yield start
+
+
+def test_broadcasts_arrive_once_in_both_directions(node: Make, earlier: StartEarlier) -> None:
+    origin, reader = cluster_of(node(), node())
+    old = earlier(origin)
+    old.await_agreement(origin, reader)
+    ours, theirs = ([bytes([number]) * size for number in range(10)] for size in (850, 10))
+    for new_payload, old_payload in zip(ours, theirs, strict=True):
+        origin.driver.broadcast(new_payload)
+        old.evaluate(f"driver.broadcast({old_payload!r})")
+    assert origin.driver.flush(DEADLINE) == [old.node_id]
+    origin.await_(lambda: len(origin.events(BroadcastReceived)) >= 10 and old.evaluate("len(received)") >= 10)
+    reader.await_(lambda: len(reader.events(BroadcastReceived)) >= 20)
+    assert origin.driver.leave(DEADLINE)
+    old.await_agreement(reader)
+    assert sorted(old.evaluate("received")) == ours
+    assert sorted(origin.payloads(BroadcastReceived)) == theirs
+    received = reader.events(BroadcastReceived)
+    assert [event.payload for event in received if event.number is not None] == ours
+    assert sorted(event.payload for event in received if event.number is None) == theirs
+
+
+def test_a_broadcast_from_before_the_join_reaches_an_earlier_seed(node: Make, earlier: StartEarlier) -> None:
+    old, origin = earlier(), node()
+    origin.driver.start("127.0.0.1:0", seeds=[old.evaluate("driver.address")])
+    origin.driver.broadcast(b"early")
+    assert origin.driver.leave(DEADLINE)
+    origin.await_(lambda: old.evaluate("received") == [b"early"])
+
+
+def test_messages_and_long_broadcasts_are_refused_until_the_earlier_member_leaves(
+    node: Make, earlier: StartEarlier
+) -> None:
+    origin, reader = cluster_of(node(), node())
+    old = earlier(origin)
+    old.await_agreement(origin, reader)
+    for send in (origin.driver.send, origin.driver.request):
+        with pytest.raises(ArgumentError, match="release"):
+            send(old.node_id, b"")
+    with pytest.raises(ArgumentError, match="at most 850 bytes, not 851"):
+        origin.driver.broadcast(bytes(851))
+    assert old.evaluate(f"driver.leave({DEADLINE})")
+    origin.await_(lambda: origin.driver.status(old.node_id) == "left")
+    origin.driver.broadcast(bytes(851))
+    assert reader.await_event(BroadcastReceived).payload == bytes(851)
+
+
+@pytest.mark.parametrize("tags", TAGS, ids=["small", "large"])
+def test_tags_reach_a_member_that_joins_through_an_earlier_one(
+    node: Make, earlier: StartEarlier, tags: dict[str, str]
+) -> None:
+    owner, reader = node(tags=tags).start(), node()
+    old = earlier(owner)
+    old.await_agreement(owner)
+    reader.driver.start("127.0.0.1:0", seeds=[old.evaluate("driver.address")])
+    reader.await_(lambda: reader.sees(owner) and reader.known(owner).tags == tags)
+    owner.driver.set_tags(tags | {"version": "2"})
+    reader.await_(lambda: "version" in reader.known(owner).tags)
+    old.await_agreement(owner, reader)
+    assert old.evaluate("[member.status for member in driver.members()]") == ["alive"] * 3
+    assert old.evaluate("driver.counters()['bad_signatures']") == 0
+
+
+@pytest.mark.parametrize("tags", TAGS, ids=["small", "large"])
+def test_a_state_directory_with_tags_opens_in_the_earlier_release_and_again_in_this_one(
+    node: Make, earlier: StartEarlier, tmp_path: Path, tags: dict[str, str]
+) -> None:
+    other, first_run = cluster_of(node(tags=tags), node(tags=tags, state_dir=tmp_path))
+    first_run.await_(lambda: first_run.known(other).tags == other.known(first_run).tags == tags)
+    first_run.driver.close()
+    old = earlier(keys=first_run.keys)
+    old.await_agreement(other)
+    assert other.known(first_run).tags == {}
+    old.process.communicate()
+    last_run = node(first_run.keys, state_dir=tmp_path).start()
+    last_run.await_(lambda: last_run.sees(other) and last_run.known(other).tags == tags)
+    other.await_(lambda: other.known(last_run).incarnation >= last_run.driver.incarnation)
+    other.driver.send(last_run.driver.node_id, b"upgraded")
+    assert other.driver.flush(DEADLINE) == []
