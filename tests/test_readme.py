@@ -26,10 +26,10 @@ def test_the_two_commands_stand_first() -> None:
     assert "make test" in head
 
 
-def test_two_tables_converge_as_shown() -> None:
+def test_a_broadcast_arrives_as_shown() -> None:
     (block,) = code_blocks("README.md", "python", "Import the native core")
     run = subprocess.run([sys.executable, "-c", block], capture_output=True, text=True, check=True)
-    assert "3 members" in run.stdout
+    assert (run.stdout, run.stderr) == ("b'hello'\n", "")
 
 
 def test_each_code_block_has_a_test() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from harness.manual import code_blocks, run_example, wait_for_line
 
 PAGE = "docs/core.md"
-MEMBER = code_blocks(PAGE, "python", "A cluster")[0]
+(MEMBER,) = code_blocks(PAGE, "python", "A cluster")
 (CONVERGE,) = code_blocks(PAGE, "python", "Two tables over your own sockets")
 EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, CONVERGE)]
 
@@ -28,10 +28,11 @@ async def test_three_processes_form_a_cluster_and_tell_each_other_what_is_typed(
         members, seeds = {}, []
         for name in ("ada", "ben", "cem"):
             member = await stack.enter_async_context(run_example(MEMBER, name, "127.0.0.1:0", *seeds, folder=tmp_path))
-            seeds = [(await wait_for_line("address:", member)).split()[1]]
+            seeds = [(await wait_for_line("address:", member)).split()[1].replace("127.0.0.1", "localhost")]
             members[name] = member
-        for member in members.values():
-            await wait_for_line("cem is alive", member)
+        assert await wait_for_line("ben is process", member) == f"ben is process {members['ben'].pid}\n"
+        for name in ("ada", "ben"):
+            await wait_for_line("cem is alive", members[name])
         assert members["ben"].stdin is not None
         members["ben"].stdin.write(b"hello\n")
         assert await wait_for_line("hello", members["ada"]) == "ben: hello\n"
@@ -39,6 +40,9 @@ async def test_three_processes_form_a_cluster_and_tell_each_other_what_is_typed(
         members["ben"].send_signal(signal.SIGINT)
         await wait_for_line("ben is left", members["ada"])
         assert await members["ben"].wait() == 0
+        _, errors = await members["cem"].communicate(b"goodbye\n")
+        assert (members["cem"].returncode, errors) == (0, b"")
+        assert await wait_for_line("goodbye", members["ada"]) == "cem: goodbye\n"
 
 
 async def test_two_processes_converge_over_plain_sockets(tmp_path: Path) -> None:
@@ -55,5 +59,5 @@ async def test_two_processes_converge_over_plain_sockets(tmp_path: Path) -> None
 
 def test_the_examples_run_from_top_to_bottom() -> None:
     assert len(EXAMPLES) >= 6
-    code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "0.0.0.0:0").replace("192.0.2.8:7946", "127.0.0.1:9")
+    code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "127.0.0.1:0").replace('["ben.example:7946"]', "[]")
     exec(code, {})
