@@ -1091,7 +1091,7 @@ class ProductionNode:
     def heartbeat(self, *, now: float | None = None) -> float | None:
         """Run all due timers, such as probes. Return when to call this method again, or None if the node has stopped."""
     def broadcast(self, payload: bytes, *, urgent: bool = False, now: float | None = None) -> None:
-        """Send at most 850 bytes to every member once. Raise ArgumentError, CapacityError or StoppedError."""
+        """Send to every member, as ``ClusterDriver.broadcast`` does. Raise ArgumentError, CapacityError or StoppedError."""
     def drain(self) -> list[Event]:
         """Return the queued events in order. At most the latest 4,096 are kept."""
     def print_membership(self) -> None:
