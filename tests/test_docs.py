@@ -27,6 +27,8 @@ PAGES = [
 GROUPS = {each.group for each in all_settings()}
 SETTINGS = {each.path for each in all_settings()}
 OTHERS = {
+    "cluster.address",
+    "cluster.has_joined",
     "events.sqlite",
     "http.server",
     "log.next_seq",

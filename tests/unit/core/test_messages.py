@@ -217,7 +217,7 @@ def test_a_restarted_origin_numbers_its_broadcasts_from_zero(node: Make, tmp_pat
 
 
 def test_an_origin_without_a_state_directory_can_restart_at_once(node: Make) -> None:
-    reader, keys, payloads = node().start(), KeyManager(), numbered(3, 4)
+    reader, keys, payloads = node().start(), KeyManager(), numbered(2, 4)
     for payload in payloads:
         with node(keys).start(reader).driver as origin:
             origin.broadcast(payload)
