@@ -100,6 +100,7 @@ class Member:
     def __init__(self, driver: ClusterDriver) -> None:
         self._driver = driver
         self._poll = select.poll()
+        self._tally, self._cpu_at_start = Tally(), 0.0
 
     def start(self, seeds: Sequence[str]) -> str:
         self._driver.start("127.0.0.1:0", seeds=seeds)
@@ -114,9 +115,9 @@ class Member:
             time.sleep(count / 200)
         self._driver.drain()
 
-    def send(self, count: int, size: int, rate: float | None) -> dict[str, Any]:
-        """Broadcast at `rate` a second, or as fast as the readers allow, and wait briefly for acknowledgements."""
-        tally, cpu = Tally(began=time.monotonic()), time.process_time()
+    def send(self, count: int, size: int, rate: float | None) -> None:
+        """Broadcast at `rate` a second, or as fast as the readers allow."""
+        tally = self._begin(Tally(began=time.monotonic()))
         source = messages(count, size)
         for _ in paced(count, rate) if rate else range(count):
             message = next(source)
@@ -126,22 +127,26 @@ class Member:
                     break
                 except CapacityError:
                     self._read(tally)
-        self._driver.flush()
-        tally.count(self._driver.drain())
-        tally.cpu_seconds = time.process_time() - cpu
-        return vars(tally)
 
-    def receive(self, count: int, keeps_latencies: bool) -> dict[str, Any]:
+    def receive(self, count: int, keeps_latencies: bool) -> None:
         """Read until `count` messages have arrived or have been reported as lost."""
-        tally, cpu = Tally(keeps_latencies), time.process_time()
+        tally = self._begin(Tally(keeps_latencies))
         while tally.received + tally.lost < count:
             self._read(tally)
-        tally.cpu_seconds = time.process_time() - cpu
-        return vars(tally)
+
+    def finish(self) -> dict[str, Any]:
+        """Return the fields of the latest tally. Call when all readers are done, because the native thread works until then."""
+        self._tally.count(self._driver.drain())
+        self._tally.cpu_seconds = time.process_time() - self._cpu_at_start
+        return vars(self._tally)
 
     def memory(self, name: str) -> int:
         """Return a size of proc_pid_status(5), such as VmRSS, in bytes."""
         return int(Path("/proc/self/status").read_text().partition(f"{name}:")[2].split()[0]) * 1024
+
+    def _begin(self, tally: Tally) -> Tally:
+        self._tally, self._cpu_at_start = tally, time.process_time()
+        return tally
 
     def _read(self, tally: Tally) -> None:
         if not self._poll.poll(TIMEOUT * 1e3):
@@ -225,8 +230,11 @@ class BroadcastCluster(NamedTuple):
         """Broadcast `count` messages, and wait until all readers have read them."""
         for reader in self.readers:
             reader.begin("receive", count, keeps_latencies)
-        origin = Tally(**self.origin.call("send", count, size, rate))
-        return Run(count, origin, [Tally(**reader.result()) for reader in self.readers])
+        self.origin.call("send", count, size, rate)
+        for reader in self.readers:
+            reader.result()
+        origin, *readers = (Tally(**member.call("finish")) for member in (self.origin, *self.readers))
+        return Run(count, origin, readers)
 
     def memory(self, name: str) -> list[int]:
         return [member.call("memory", name) for member in (self.origin, *self.readers)]

@@ -87,7 +87,8 @@ def measure_stopped_reader(amount: WorkAmount) -> Iterator[Row]:
         before = cluster.memory("VmRSS")
         stopped, *others = cluster.readers
         run = BroadcastCluster(cluster.origin, others).run(count, rate=rate).verified()
-        late = Tally(**stopped.call("receive", count, False))
+        stopped.call("receive", count, False)
+        late = Tally(**stopped.call("finish"))
         growth = max(peak - start for peak, start in zip(cluster.memory("VmHWM"), before, strict=True))
     if late.misplaced or late.received + late.lost != count:
         raise RuntimeError(f"the messages and gaps of the stopped reader do not cover {count} broadcasts: {late}")
