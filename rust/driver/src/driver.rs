@@ -112,6 +112,12 @@ pub struct Driver {
     next_request: AtomicU64,
 }
 
+/// Return the first incarnation of a process. It includes the milliseconds, so that a node without a disk can restart within a second.
+fn incarnation_at(ceiling: Option<u64>, unix_millis: u64) -> Result<u64, Error> {
+    let seconds = unix_millis / 1_000;
+    Ok(first_incarnation(ceiling, seconds)?.max(first_incarnation(None, seconds)? + unix_millis % 1_000 * 64))
+}
+
 impl Driver {
     /// Bind the sockets, read the saved state and start the node. If any step fails, everything is released.
     pub fn start(settings: Settings) -> Result<Self, StartError> {
@@ -133,7 +139,7 @@ impl Driver {
             name: settings.name,
             address: advertised,
             metadata: settings.metadata,
-            incarnation: first_incarnation(restored.ceiling, clock::moment().unix_millis / 1_000)?,
+            incarnation: incarnation_at(restored.ceiling, clock::moment().unix_millis)?,
             ceiling: restored.ceiling,
             exchange_secret: random()?,
             ticket: settings.ticket,
