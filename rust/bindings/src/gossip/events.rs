@@ -8,7 +8,8 @@ use palaver_gossip::{NodeId, Status};
 use pyo3::exceptions::PyAssertionError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::{PyDict, PyTuple, PyType};
+use pyo3::{IntoPyObjectExt, ffi, intern};
 
 use crate::convert::status_text;
 use crate::exit;
@@ -22,6 +23,32 @@ fn new_object<'py>(
     static CLASSES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let classes = CLASSES.get_or_try_init(py, || py.import("palaver.core.events").map(Bound::unbind))?;
     exit::call(&classes.bind(py).getattr(class)?, args)
+}
+
+/// Create a `BroadcastReceived` by filling its slots. The `__init__` of a frozen dataclass would take most of a reader's time.
+fn broadcast_received<'py>(
+    py: Python<'py>,
+    origin: &NodeId,
+    urgent: bool,
+    payload: &[u8],
+    number: Option<u64>,
+) -> PyResult<Bound<'py, PyAny>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    let class = CLASS.import(py, "palaver.core.events", "BroadcastReceived")?;
+    // SAFETY: the thread is attached, and the result is a new reference, or null with an exception.
+    let event = unsafe { Bound::from_owned_ptr_or_err(py, ffi::PyType_GenericAlloc(class.as_type_ptr(), 0)) }?;
+    for (name, value) in [
+        (intern!(py, "origin"), id_text(py, origin).into_bound_py_any(py)?),
+        (intern!(py, "urgent"), urgent.into_bound_py_any(py)?),
+        (intern!(py, "payload"), payload.into_bound_py_any(py)?),
+        (intern!(py, "number"), number.into_bound_py_any(py)?),
+    ] {
+        // SAFETY: the thread is attached, and all three are living objects. The call takes its own reference to the value.
+        if unsafe { ffi::PyObject_GenericSetAttr(event.as_ptr(), name.as_ptr(), value.as_ptr()) } < 0 {
+            return Err(PyErr::fetch(py));
+        }
+    }
+    Ok(event)
 }
 
 fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
@@ -58,13 +85,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         }
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
         Event::Broadcast { origin, urgent, payload, number } => {
-            static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new(); // the only event that comes by the hundred thousand
-            CLASS.import(py, "palaver.core.events", "BroadcastReceived")?.call1((
-                id_text(py, &origin),
-                urgent,
-                payload,
-                number,
-            ))
+            broadcast_received(py, &origin, urgent, &payload, number)
         }
         Event::BroadcastsLost { origin, urgent, first, count } => {
             new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent))
