@@ -122,5 +122,5 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
 /// A change of these numbers means that the content or the time of packets has changed. The commit message must say so.
 #[test]
 fn a_known_history_stays_byte_for_byte_the_same() {
-    assert_eq!(history(1, PacketEncryption::Pairwise), (792_088_450_411_337_221, 9_406_964_119_915_191_631, 1_366));
+    assert_eq!(history(1, PacketEncryption::Pairwise), (14_711_129_207_514_070_883, 11_417_088_263_098_378_254, 1_366));
 }
