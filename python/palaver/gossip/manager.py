@@ -59,7 +59,7 @@ class ClusterManager:
         return None if member is None else member.proven_status
 
     def broadcast_change(self, change: bytes, *, urgent: bool = False) -> None:
-        """Send a message of up to 850 bytes to every member, exactly once. `urgent` messages are sent before others."""
+        """Send a message to every member, as `ClusterDriver.broadcast` does. `urgent` messages do not wait behind others."""
         self._driver.broadcast(change, urgent=urgent)
 
 

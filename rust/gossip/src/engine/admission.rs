@@ -109,7 +109,9 @@ mod tests {
         let alive = VersionedStatus::new(1, Status::Alive).unwrap();
         let keys = KeyManager::from_seed(&[5; 32]);
         let place = NodeMetadata::default();
-        VerifiedNodeRecord::of(&NodeRecord::sign_full(&keys, alive, 0, "", "", &place, None, ticket).unwrap())
+        VerifiedNodeRecord::of(
+            &NodeRecord::sign_full(&keys, alive, 0, "", "", &place, None, ticket, &Default::default()).unwrap(),
+        )
     }
 
     #[test]

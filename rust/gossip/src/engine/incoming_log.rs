@@ -40,6 +40,8 @@ pub(super) struct IncomingLog {
     pub(super) announced: Option<u64>,
     /// Number of the batch after those that this node has last asked another member for.
     pub(super) asked_until: u64,
+    /// Time of that request.
+    pub(super) asked_at: Option<Time>,
     pub(super) waiting_bytes: usize,
     pub(super) retained_bytes: usize,
     start: Start,
@@ -66,6 +68,7 @@ impl IncomingLog {
             unacknowledged: 0,
             announced: None,
             asked_until: 0,
+            asked_at: None,
             waiting_bytes: 0,
             retained_bytes: 0,
             start: Start::Unknown,

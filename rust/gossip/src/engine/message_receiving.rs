@@ -24,8 +24,11 @@ const MAX_RETAINED_BYTES: usize = 12 << 20;
 const RETENTION: f64 = 60.0;
 /// Interval of requests for missing batches, and of looking for lost origins, in seconds.
 const REPAIR_INTERVALS: (f64, f64) = (0.1, 0.5);
-/// Time without data from the origin after which other members are asked for missing batches, in seconds.
-const ORIGIN_SILENCE: f64 = 0.5;
+/// Time without data from the origin after which other members are asked for missing batches, in seconds: for a lost origin, and for one
+/// that still answers probes. The latter is probably only busy, and repair by others would add to the load.
+const ORIGIN_SILENCE: (f64, f64) = (0.5, 5.0);
+/// Maximum time between two requests for the same batches, in seconds.
+const MAX_REPAIR_PAUSE: f64 = 0.5;
 /// Time after which batches that nobody has sent are reported as a gap, in seconds.
 const MAX_REPAIR: f64 = 10.0;
 /// Time for which a member that has never heard from an origin looks for earlier batches than a gossiped one, in seconds.
@@ -305,7 +308,7 @@ impl Engine {
         let Some(helper) = from_there.iter().chain(before).find(can_help).copied() else { return false };
         let Some(log) = self.incoming.logs.get_mut(key) else { return false };
         let from = log.next();
-        log.asked_until = from + BATCHES_PER_REPAIR as u64;
+        (log.asked_until, log.asked_at) = (from + BATCHES_PER_REPAIR as u64, Some(self.clock.now));
         self.send(&helper, &Message::RepairRequest(RepairRequest { origin, epoch, lane, from }));
         true
     }
@@ -333,9 +336,11 @@ impl Engine {
                 }
                 continue;
             }
-            let needs_repair = log.has_hole() && log.heard_at.is_none_or(|at| now.since(at) >= ORIGIN_SILENCE);
+            let is_lost = has_restarted || !self.is_reachable(&key.0);
+            let silence = if is_lost { ORIGIN_SILENCE.0 } else { ORIGIN_SILENCE.1 };
+            let needs_repair = log.has_hole() && log.heard_at.is_none_or(|at| now.since(at) >= silence);
             self.wake_repair(if log.has_hole() { REPAIR_INTERVALS.0 } else { REPAIR_INTERVALS.1 });
-            if key.2.is_broadcast() && (has_restarted || !self.is_reachable(&key.0)) {
+            if key.2.is_broadcast() && is_lost {
                 self.announce_newest(&key);
             }
             if needs_repair {
@@ -357,6 +362,12 @@ impl Engine {
     }
 
     fn repair_hole(&mut self, key: &StreamKey, is_origin_gone: bool) {
+        let (log, now) = (&self.incoming.logs[key], self.clock.now);
+        // Each request makes a member verify and send many batches, so requests become rarer while they have no effect.
+        let pause = (now.since(log.progress_at) / 2.0).min(MAX_REPAIR_PAUSE);
+        if log.asked_at.is_some_and(|at| now.since(at) < pause) {
+            return;
+        }
         let has_asked = key.2.is_broadcast() && self.ask_for_repair(key);
         let log = &self.incoming.logs[key];
         let patience = if log.is_start_unknown() { START_SEARCH } else { MAX_REPAIR };

@@ -177,8 +177,8 @@ pub struct MemberChange {
     pub node: NodeId,
     /// Status before the batch of changes, or `None` if the member was unknown.
     pub before: Option<Status>,
-    /// Current status, or `None` if the member has been forgotten. Equal to `before` if only its address, location, name or incarnation has
-    /// changed.
+    /// Current status, or `None` if the member has been forgotten. Equal to `before` if only its address, location, name, tags, incarnation
+    /// or proven status has changed.
     pub after: Option<Status>,
     /// Current incarnation.
     pub incarnation: u64,

@@ -224,7 +224,7 @@ impl Engine {
         if self.tags.missing.get(subject).is_some_and(|missing| missing.0 == hash) {
             self.tags.missing.remove(subject);
             self.tags.known.insert(*subject, (hash, Tags::decode(bytes).unwrap_or_default()));
-            self.record_view_change(subject, self.precedence_of(subject).map(|stored| stored.status()));
+            self.record_local_change(subject);
         }
     }
 }

@@ -171,6 +171,21 @@ fn members_complete_each_other_after_the_origin_has_crashed() {
 }
 
 #[test]
+fn members_that_are_only_behind_do_not_repair_each_other() {
+    let mut cluster = Cluster::new(8, 0.0, 1);
+    cluster.broadcast(1, 100);
+    cluster.run(1.0);
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([0; 4])));
+    cluster.world.delay_messages(7, 1.5);
+    cluster.broadcast(9_000, 100);
+    cluster.run(4.0);
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([usize::MAX; 4])));
+    cluster.run(3.0);
+    cluster.assert_complete(1..8);
+    assert_eq!((1..7).map(|node| cluster.engine(node).counters().batches).sum::<u64>(), 0);
+}
+
+#[test]
 fn a_member_that_returns_from_a_long_partition_covers_all_numbers() {
     let mut cluster = Cluster::new(7, 0.01, 1);
     cluster.broadcast(1, 100);
