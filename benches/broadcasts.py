@@ -121,9 +121,9 @@ def main() -> int:
     for name in chosen.only or PARTS:
         rows += PARTS[name](QUICK if chosen.quick else WorkAmount())
         print(f"{name} done, at a load average of {os.getloadavg()[0]:.1f}", file=sys.stderr, flush=True)
-    text = table(["", "ours", "bar", "goal", ""], [list(row) for row in rows])
-    print(text)
+    print(table(["", "ours", "bar", "goal", ""], [list(row) for row in rows]))
     if chosen.write:
+        text = table(["", "result"], [list(row)[:2] for row in rows])
         write_section("broadcasts", f"{describe_origin('bench-broadcasts')}\n\n{text}")
     return 0
 
