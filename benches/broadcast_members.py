@@ -57,7 +57,7 @@ def paced(count: int, rate: float) -> Iterator[int]:
 
 @dataclass
 class Tally:
-    """What one member has seen during one run."""
+    """Counts and times of the messages that one member has received during one run."""
 
     keeps_latencies: bool = False
     received: int = 0

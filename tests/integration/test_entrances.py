@@ -302,7 +302,7 @@ FLOODS = {
         CloseCode.TOO_BIG,
     ),
 }
-"""What a client sends to exceed each limit of WebSockets, and the close code that it gets."""
+"""Input that exceeds each limit of WebSockets, and the close code that its sender gets."""
 
 
 def padded(client: Client, size: int) -> bytes:

@@ -17,7 +17,7 @@ pub(super) enum Delivery {
     Gap { first: u64, count: u64 },
 }
 
-/// What a receiver knows about the first message that is meant for it.
+/// Knowledge of a receiver about the first message that is meant for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
     /// Nothing has arrived from the origin itself, and nothing has been delivered.
