@@ -250,7 +250,8 @@ async def test_operators_change_grants_until_the_application_issues_a_new_token(
         listed = await nodes.get("a", "/v1/rooms/demo/participants?identity=alice")
         assert [participant["grants"]["canPublish"] for participant in listed["participants"]] == [can_publish]
         assert ("result" in await alice.ask("createProducer", id=f"{can_publish}", **track)) is can_publish
-        assert alice.events[-1]["params"]["grants"]["canPublish"] is can_publish
+        *_, role_event = (event for event in alice.events if event["method"] == "youRole")
+        assert role_event["params"]["grants"]["canPublish"] is can_publish
 
 
 async def test_participants_can_end_a_mute_that_is_not_lasting(nodes: Nodes) -> None:
