@@ -50,7 +50,8 @@ GOSSIP_COUNTER_HELP: Final = {
     "refutations": "Accusations against this node that it has refuted.",
     "syncs": "Synchronizations started because the views of two members differed.",
     "records": "Member records that changed the view of this node.",
-    "broadcasts_lost": "Broadcasts lost because the application read too slowly.",
+    "batches": "Batches of broadcasts and messages sent to members, including repeated ones.",
+    "broadcasts_lost": "Broadcasts lost because this node read too slowly or was unreachable.",
     "log_bytes_lost": "Bytes of the membership log lost because the disk was too slow or failed.",
 }
 
