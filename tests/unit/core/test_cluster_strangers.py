@@ -39,14 +39,13 @@ def test_datagrams_that_are_none_are_counted_and_not_answered(node: Make) -> Non
 
 
 def test_of_two_processes_with_one_key_one_is_heard_and_the_other_is_told(node: Make) -> None:
-    """The one of the later second is taken for the later life; of one second, the one that came first."""
+    """The process that has started later is taken for a restart."""
     keys, first = KeyManager(), node().start()
     one = node(keys).start(first)
     first.await_(lambda: first.sees(one))
     other = node(keys).start(first)
     assert other.driver.node_id == one.driver.node_id
-    later = other.driver.incarnation >> 16 > one.driver.incarnation >> 16  # Unix seconds of the start
-    heard, unheard = (other, one) if later else (one, other)
+    heard, unheard = other, one
     unheard.await_event(IdentityConflict)
     addresses = {member.address for member in first.driver.members()}
     assert addresses == {first.driver.address, heard.driver.address}
