@@ -68,7 +68,9 @@ class NodeRoster:
 
     def __post_init__(self) -> None:
         self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
-        self._own_status = wire.NodeStatus(1, self.client_url, name=self.name, reads_answers=True)
+        self._own_status = wire.NodeStatus(
+            1, self.client_url, name=self.name, reads_answers=True, features=wire.FEATURES
+        )
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
         self.is_settled = False
@@ -129,6 +131,11 @@ class NodeRoster:
     def legacy_members(self) -> frozenset[NodeIncarnation]:
         """Members of an older release, which accept the deduplication records of `sendMessage` only in a participant's record."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
+
+    def supports(self, member: NodeIncarnation, feature: str) -> bool:
+        """Return whether a member has announced one of `wire.FEATURES`. A member announces none until it is settled."""
+        status = self._statuses.get(member)
+        return status is not None and feature in status.features
 
     @property
     def missing(self) -> frozenset[str]:

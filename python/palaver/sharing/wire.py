@@ -17,6 +17,10 @@ from palaver.rooms.peer_to_peer import Key
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
+FEATURES: Final[frozenset[str]] = frozenset()
+"""Additions to this protocol that this release understands. A node must use one only with members that announce it, because
+earlier releases skip unknown messages silently."""
+
 
 class Message(Struct, frozen=True, tag=True, array_like=True):
     """Base class of all messages. docs/internals/rooms-across-nodes.md lists them, with the first sentence of each docstring."""
@@ -120,6 +124,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     releases need a complete `ReplicatedParticipant` instead."""
     engine_generation: int = 0
     """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
+    features: frozenset[str] = frozenset()
+    """Additions to this protocol that the sender understands: its FEATURES."""
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):
