@@ -7,6 +7,7 @@ import math
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlencode
 
 from msgspec.structs import replace
 
@@ -79,6 +80,10 @@ class NodeUnderTest(NamedTuple):
     @property
     def is_loopback(self) -> bool:
         return self.host.startswith("127.")
+
+    def path_for(self, room: str) -> str:
+        """Return the path with the hint `room=`, by which a worker passes the socket to the worker that owns the room."""
+        return f"{self.path}{'&' if '?' in self.path else '?'}{urlencode({'room': room})}"
 
 
 def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> Plan:
@@ -183,7 +188,7 @@ class _PlanBuilder:
             words = tuple(self._token(name, room, role).encode() for name in identities)
             self.clients.append(
                 Client(
-                    target=self._target.path,
+                    target=self._target.path_for(room),
                     headers="Sec-WebSocket-Protocol: palaver.v1\r\n",
                     opening=(join_step(room),),
                     goodbye=LEAVE_MESSAGE,
