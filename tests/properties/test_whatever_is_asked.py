@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import ClusterClient, MediaCluster
+from harness.cycles import no_reference_cycles
+from harness.nodes import ClusterClient, MediaCluster, Node
 from harness.random_requests import ROLES, RandomRequests
 from harness.settings import node_settings
 from harness.simulated_media import SimulatedMediaNode
@@ -47,6 +48,8 @@ class History:
         self.clients: dict[ClusterClient, str] = {}
         self.asked: dict[ClusterClient, set[int]] = {}
         self.rooms: dict[ClusterClient, str] = {}
+        self.killed: list[Node] = []
+        """Killed nodes, kept so that their objects do not count as garbage."""
 
     def step(self) -> None:
         chance, stage = self.chance, self.stage
@@ -108,6 +111,7 @@ class History:
         stage, chance = self.stage, self.chance
         how = chance.choice(["kill", "drain", "part"])
         if how == "kill":
+            self.killed.append(stage.nodes[name])
             stage.kill(name, with_machine=chance.random() < 0.3)
             stage.advance(chance.choice([0.05, 2.0]))
             stage.start(name)
@@ -157,7 +161,8 @@ def in_order(client: ClusterClient) -> None:
 @pytest.mark.parametrize("seed", range(6))
 def test_all_is_answered_and_nothing_stays(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     history = History(seed)
-    for _ in range(STEPS):
-        history.step()
-    history.finish()
+    with no_reference_cycles():
+        for _ in range(STEPS):
+            history.step()
+        history.finish()
     assert [each.getMessage() for each in caplog.records if each.levelno >= logging.ERROR] == []

@@ -134,7 +134,7 @@ class _RoomMerger(Struct, frozen=True):
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
         if (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
-                existing.reply_cache.merge(self.restorer.restore_participant(record).reply_cache)
+                existing.reply_cache.merge(self._read_participant(record).reply_cache)
                 room.mark_changed(existing.peer)
             room.set_role(existing, role, by=EXTERNAL_ACTOR)
             return None
@@ -144,6 +144,12 @@ class _RoomMerger(Struct, frozen=True):
         self._update_participant(existing, record)
         room.set_role(existing, role, by=EXTERNAL_ACTOR)
         return existing
+
+    def _read_participant(self, record: ParticipantRecord) -> Participant:
+        """Return a participant of the remote copy that is only read, and never added to the room."""
+        participant = self.restorer.restore_participant(record)
+        participant.session.room = participant.session.participant = None  # avoids a reference cycle
+        return participant
 
     def _add_participant(self, record: ParticipantRecord, role: Role) -> Participant:
         room = self.room
@@ -160,7 +166,7 @@ class _RoomMerger(Struct, frozen=True):
 
     def _update_participant(self, participant: Participant, record: ParticipantRecord) -> None:
         """Update a locally suspended participant from the remote copy, where the client reconnected during the partition."""
-        remote = self.restorer.restore_participant(record)
+        remote = self._read_participant(record)
         session = participant.session
         for name in ("claims", "decision", "ticket", "previous_ticket", "renews_at", "connected_at"):
             setattr(session, name, getattr(remote.session, name))

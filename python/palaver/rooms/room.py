@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import pairwise
@@ -296,6 +297,7 @@ class Room:
     """
 
     __slots__ = (
+        "__weakref__",
         "_observer",
         "attributes",
         "call",
@@ -350,17 +352,17 @@ class Room:
         self.has_moved = False
         """Whether the room was handed over to another node, so that this object is no longer in use."""
         self.log = log
-        self.dispatcher = EventDispatcher(
-            log, faults, on_change, lambda entry, recipients: self.media.send_lossy(entry, recipients)
-        )
+        # Parts refer to their room weakly. In a reference cycle, a closed room would wait for a full garbage collection.
+        room: Room = weakref.proxy(self)
+        self.media = RoomMedia(room, timers)
+        self.dispatcher = EventDispatcher(log, faults, on_change, self.media.send_lossy)
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of
         self.recorders = self.dispatcher.recorders
-        self.media = RoomMedia(self, timers)
-        self.negotiation = PeerNegotiation(self, timers)
+        self.negotiation = PeerNegotiation(room, timers)
         """Offer/answer state of the peer-to-peer connections between participants."""
-        self.messages = RoomChat(self, message_listeners)
-        self.recording = RecordingState(self)
+        self.messages = RoomChat(room, message_listeners)
+        self.recording = RecordingState(room)
         self.jobs: dict[str, Job] = {}
         """Jobs of the agents that were dispatched to the room, by job id."""
 
@@ -397,7 +399,7 @@ class Room:
         """Changes since the last replication; None while the room is not replicated. See `track_changes`."""
         self.incarnation = RoomIncarnation("", id, log.epoch)
         self.throttle = RoomUpdateTokenBucket()
-        self.undelivered_events = UndeliveredEvents(lambda: None if self.dirty_records is None else log.stir())
+        self.undelivered_events = UndeliveredEvents(log.stir)
         self._observer = observer
 
     def find_participant(self, identity: str) -> Participant | None:

@@ -604,6 +604,8 @@ class SessionManager:
             session = participant.session
             for transport in tuple(participant.transports.values()):
                 room.media.close_transport(participant, transport)
+            for producer in participant.producers.values():
+                producer.consumers.clear()  # producers and their consumers form reference cycles
             sink, session.sink = session.sink, None
             self.index.remove_session(session)
             session.room = session.participant = None

@@ -90,6 +90,7 @@ def test_every_field_of_a_room_is_kept_or_left_behind_for_a_reason(stage: Stage)
         "_ack_heap",
     }
     of_the_process = {
+        "__weakref__",
         "dirty_records",
         "_data_channels",
         "_listeners",

@@ -1,0 +1,31 @@
+"""Memory of a node after a wave of people: rooms, sessions and connections are freed without the garbage collector."""
+
+from __future__ import annotations
+
+import gc
+import weakref
+from contextlib import AsyncExitStack
+
+from harness.cycles import ROOM_CLASSES, no_reference_cycles
+from harness.node import running_node, wait_until
+from palaver.client import connect
+
+
+async def test_rooms_sessions_and_connections_are_freed_without_garbage_collection() -> None:
+    async with running_node(rooms={"empty_seconds": 0}) as running:
+        sessions = running.node.plane.sessions
+        with no_reference_cycles():
+            async with AsyncExitStack() as stack:
+                for number in range(6):
+                    room = f"room{number % 2}"
+                    client = await stack.enter_async_context(
+                        connect(running.url, running.token(f"guest{number}", room))
+                    )
+                    await client.join(room)
+                    await client.call("sendMessage", topic="chat", data="hello")
+                rooms = [weakref.ref(room) for room in sessions.rooms.values()]
+                assert len(rooms) == 2
+                sessions.close_room(sessions.rooms["room0"], "the event is over")
+            await wait_until(lambda: running.node.gateway.counters.connections_open == 0)
+            await wait_until(lambda: not any(room() for room in rooms))
+            assert not [instance for instance in gc.get_objects() if type(instance) in ROOM_CLASSES]
