@@ -9,7 +9,7 @@ import os
 import resource
 import socket
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from palaver.listening import Address, listen
 
@@ -155,6 +155,40 @@ class Acceptor:
             return False
         os.close(probe)
         return probe < lowest_reserved_descriptor(self.reserved_descriptors)
+
+
+def open_transport(
+    loop: asyncio.AbstractEventLoop,
+    client: socket.socket,
+    protocol: asyncio.BaseProtocol,
+    on_failure: Callable[[BaseException], None],
+    **tls: Any,
+) -> asyncio.Future[Any] | None:
+    """Connect an accepted socket to a protocol, like `loop.connect_accepted_socket`, but without the cost of a task.
+
+    Return a future whose cancellation closes the socket, or None after an immediate failure. `on_failure` gets the exception,
+    which is CancelledError after a cancellation.
+    """
+    opening = loop.connect_accepted_socket(lambda: protocol, client, **tls)
+
+    def finish(_: object) -> None:
+        try:
+            opening.send(None)
+        except StopIteration:
+            pass
+        except (Exception, asyncio.CancelledError) as error:
+            on_failure(error)
+        else:
+            raise AssertionError("asyncio and uvloop await exactly one future for an accepted socket")
+
+    try:
+        waiter: asyncio.Future[Any] = opening.send(None)
+    except Exception as error:
+        client.close()
+        on_failure(error)
+        return None
+    waiter.add_done_callback(finish)
+    return waiter
 
 
 def lowest_reserved_descriptor(reserved: int) -> int:

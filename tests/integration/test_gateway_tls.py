@@ -110,7 +110,6 @@ async def test_a_failed_tls_handshake_leaves_nothing_behind(
         writer.transport.abort()
         await until(lambda: gateway.counters.half_open == 0)
         assert len(gateway.table.wheel) == 0
-        assert [task for task in asyncio.all_tasks() if task.get_name() == "half-open socket"] == []
     (told,) = [each.message for each in caplog.records if each.levelname != "DEBUG"]
     assert "a client uses ws://, but this port requires TLS" in told
 

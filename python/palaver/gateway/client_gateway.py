@@ -6,9 +6,9 @@ import asyncio
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Final, TypeVar, cast
 
-from palaver.acceptor import Acceptor
+from palaver.acceptor import Acceptor, open_transport
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
@@ -69,13 +69,10 @@ class AdoptedSocketProtocol(asyncio.BufferedProtocol):
     ) -> None:
         self._table = table
         self._on_open = on_open
-        opening = table.loop.connect_accepted_socket(lambda: self, client)
-        self._accept_task = table.loop.create_task(opening, name="socket of another process")
-        self._accept_task.add_done_callback(self._accept_finished)
+        open_transport(table.loop, client, self, self._opening_failed)
 
-    def _accept_finished(self, task: asyncio.Task[Any]) -> None:
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.debug("a socket handed over by another process was already closed: %s", error)
+    def _opening_failed(self, error: BaseException) -> None:
+        log.debug("a socket handed over by another process was already closed: %s", error)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._on_open(cast(asyncio.Transport, transport))

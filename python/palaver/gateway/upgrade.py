@@ -10,7 +10,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
-from palaver.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor
+from palaver.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 from palaver.gateway import handshake_advice
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, log
@@ -40,11 +40,11 @@ class PendingUpgrade(asyncio.BufferedProtocol):
     """
 
     __slots__ = (
-        "_accept_task",
         "_descriptor",
         "_head",
         "_is_answered",
         "_on_connected",
+        "_opening",
         "_peer",
         "_policy",
         "_table",
@@ -62,7 +62,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._table = table
         self._peer = normal_address(peer) or ""
         self._transport: asyncio.Transport | None = None
-        self._accept_task: asyncio.Task[Any] | None = None
+        self._opening: asyncio.Future[Any] | None = None
         self._policy = policy
         self._on_connected = connected
         self._descriptor = -1
@@ -84,9 +84,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if tls:
             limits["ssl_handshake_timeout"] = 2 * table.settings.handshake_seconds
             limits["ssl_shutdown_timeout"] = table.linger_seconds
-        accept_task = table.loop.connect_accepted_socket(lambda: self, client, ssl=tls, **limits)
-        self._accept_task = table.loop.create_task(accept_task, name="half-open socket")
-        self._accept_task.add_done_callback(self._accept_finished)
+        self._opening = open_transport(table.loop, client, self, self._opening_failed, ssl=tls, **limits)
 
     def handle_request(self, transport: asyncio.Transport, head: bytes) -> None:
         """Answer an upgrade request whose request line and headers (`head`) were read at another HTTP port of this process."""
@@ -99,16 +97,14 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         else:
             self._answer_request(head, b"")
 
-    def _accept_finished(self, accept_task: asyncio.Task[Any]) -> None:
-        self._accept_task = None
-        if accept_task.cancelled():
-            self.clean_up()
-        elif (error := accept_task.exception()) is not None:
+    def _opening_failed(self, error: BaseException) -> None:
+        self._opening = None
+        if not isinstance(error, asyncio.CancelledError):
             # The TLS handshake failed, or the client has disconnected.
             log.debug("no connection to %s: %s", self._peer, error)
             if not self._is_answered:
                 self._abort_refused("TLS", handshake_advice.advice_for_tls_error(error))
-            self.clean_up()
+        self.clean_up()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -224,8 +220,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
     def _abort(self) -> None:
         if self._transport is not None:
             self._transport.abort()
-        elif self._accept_task is not None:
-            self._accept_task.cancel()
+        elif self._opening is not None:
+            self._opening.cancel()
 
 
 def record_refusal(table: ConnectionTable, refusal: HttpRefusal, peer: str, address: str = "") -> None:
