@@ -157,6 +157,12 @@ class Acceptor:
         return probe < lowest_reserved_descriptor(self.reserved_descriptors)
 
 
+def accepted_socket(descriptor: int, address: str) -> socket.socket:
+    """Return the socket for the descriptor of a connection that another process has accepted from the IP address."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    return _SOCKET_CLASSES[family](family, socket.SOCK_STREAM, 0, fileno=descriptor)
+
+
 def open_transport(
     loop: asyncio.AbstractEventLoop,
     client: socket.socket,

@@ -76,6 +76,19 @@ async def test_clients_of_a_room_meet_whichever_worker_took_them(tmp_path: Path)
             away = [metrics(worker["http"])["palaver_rooms_departed"] for worker in workers]
             assert away == [0, 0], "each client's socket is where its room is"
 
+            def upgrades() -> float:
+                return sum(metrics(worker["http"])["palaver_gateway_connections_accepted_total"] for worker in workers)
+
+            before = upgrades()
+            for worker in workers:  # A socket that moves after its handshake counts at both workers.
+                await joined(stack, node, ROOMS[0], worker["ownGateway"], f"{worker['ownGateway']}?room={ROOMS[0]}")
+                grants = {"roomJoin": True, "room": ROOMS[1]}
+                token = mint(KEY_ID, SECRET, identity=worker["http"], ttl_seconds=600, grants=grants, now=time.time())
+                await (await stack.enter_async_context(connect(worker["ownGateway"], token))).join(ROOMS[1])
+            assert upgrades() - before == 4
+            await stack.enter_async_context(connect(f"{node.url}?room=unused", node.token("hint")))
+            assert sum(metrics(worker["http"])["palaver_rooms_decided"] for worker in workers) == len(ROOMS)
+
 
 async def test_with_tls_clients_meet_too(tmp_path: Path) -> None:
     paths = certificate(tmp_path, trustme.CA())

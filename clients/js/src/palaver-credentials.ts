@@ -36,6 +36,11 @@ export class Credentials {
   #servers: readonly RTCIceServer[] | null = null;
   #renewAt = Infinity;
 
+  /** Room that the token names, without verification. Undefined for other tokens than JWTs, and for a function. */
+  get room(): string | undefined {
+    return typeof this.#token === "string" ? decodeJwtPart(this.#token.split(".")[1]).video?.room : undefined;
+  }
+
   set(token: Token): void {
     this.#supplied = this.#token = token;
   }

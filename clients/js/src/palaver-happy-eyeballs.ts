@@ -2,6 +2,7 @@
 
 import { deadline } from "./palaver-deadline.js";
 import { ConnectionLost, PalaverError } from "./palaver-errors.js";
+import { withRoomHint } from "./palaver-route.js";
 
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
@@ -28,18 +29,18 @@ export interface OpenSocket {
 }
 
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
-function createSocket(url: string, Socket: SocketClass): Socket {
+function createSocket(url: string, Socket: SocketClass, room?: string): Socket {
   try {
-    return new Socket(url, [SUBPROTOCOL]);
+    return new Socket(withRoomHint(url, room), [SUBPROTOCOL]);
   } catch (error: any) {
     throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
   }
 }
 
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<OpenSocket> {
+function open(url: string, signal: AbortSignal, Socket: SocketClass, room?: string): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
-    const socket = createSocket(url, Socket);
+    const socket = createSocket(url, Socket, room);
     const settle = () => {
       cancelTimeout();
       signal.removeEventListener("abort", abort);
@@ -63,10 +64,10 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Op
  * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
  * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `urls` must not be empty. The caller must set the listeners of the socket at once.
+ * `urls` must not be empty. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
  */
 export function openFirst(
-  urls: Iterator<string, unknown>, race: AbortController, Socket: SocketClass = WebSocket,
+  urls: Iterator<string, unknown>, race: AbortController, Socket: SocketClass = WebSocket, room?: string,
 ): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
     let running = 0;
@@ -80,7 +81,7 @@ export function openFirst(
       }
       running++;
       timer = setTimeout(next, STAGGER_MS, failure);
-      open(step.value, race.signal, Socket).then(
+      open(step.value, race.signal, Socket, room).then(
         (first) => {
           clearTimeout(timer);
           resolve(first);

@@ -48,9 +48,9 @@ export class Reconnector {
 
   /**
    * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
    */
-  async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<OpenSocket> {
+  async open(cause: Error, race: AbortController, Socket?: SocketClass, room?: string): Promise<OpenSocket> {
     const isNewRound = !this.route.untried.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
     const url = this.#next(cause, waitMs);
@@ -61,7 +61,7 @@ export class Reconnector {
         this.wake = () => (clearTimeout(timer), resolve());
       });
     }
-    return openFirst(this.#urls(url, cause), race, Socket);
+    return openFirst(this.#urls(url, cause), race, Socket, room);
   }
 
   #nextBackoffMs(): number {

@@ -1,5 +1,10 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
 
+import { toWellFormed } from "./palaver-text.js";
+
+/** Maximum length of a room's name. A longer name must fail in the join, with a clear error, not in the URL. */
+const MAX_ROOM_LENGTH = 128;
+
 /** WebSocket close code and close reason of a lost connection. */
 interface CloseCause {
   code?: number;
@@ -15,6 +20,15 @@ const allowedUrls = (urls: readonly string[], home: string): string[] =>
  */
 export function alternatives(reason: string, home: string): string[] {
   return allowedUrls(reason.split(" "), home);
+}
+
+/**
+ * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
+ * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ */
+export function withRoomHint(url: string, room: unknown): string {
+  if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url)) return url;
+  return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room))}`;
 }
 
 /**

@@ -306,7 +306,7 @@ export class Palaver extends Emitter<ClientEvents> {
     let expiresAt = Date.now() + REQUEST_MS;
     for (let redirects = 0; ; ) {
       try {
-        await this.#connect();
+        await this.#connect(room);
         this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
         await this.#joinOrResume();
         return;
@@ -331,9 +331,9 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Open the first socket, unless one is open already. */
-  async #connect(): Promise<void> {
+  async #connect(room = this.#joinParams?.room ?? this.#credentials.room): Promise<void> {
     if (this.#socket) return;
-    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket)).catch(async (lost: ConnectionLost) => {
+    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room)).catch(async (lost: ConnectionLost) => {
       throw this.state !== "closed" && lost.code === 1006 ? await diagnoseHandshake(lost, this.url) : lost;
     });
   }
@@ -392,7 +392,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#wake = () => reconnector.wake();
     for (;;) {
       try {
-        await this.#open((race) => reconnector.open(cause, race, this.#WebSocket));
+        await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
         await this.#joinOrResume();
         return;
       } catch (error: any) {

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import logging
 import math
 import re
@@ -31,6 +33,17 @@ class Credentials:
         if not isinstance(token, str):
             token = await token
         return f"{token}~{self._guest_suffix}" if _INVITATION_CODE.fullmatch(token) else token
+
+    @property
+    def room(self) -> str | None:
+        """Room that the token names, without verification. None for other tokens than JWTs, and for a function."""
+        if not isinstance(self._token, str):
+            return None
+        try:
+            room = json.loads(base64.urlsafe_b64decode(self._token.split(".")[1] + "=="))["video"]["room"]
+        except (LookupError, TypeError, ValueError):
+            return None
+        return room if isinstance(room, str) else None
 
     def update_token(self, token: str | None) -> None:
         """Store a renewed token, unless the application has provided a function that returns tokens."""

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from urllib.parse import quote
 
 from palaver.client.errors import ConnectionLost
 from palaver.protocol.close_codes import CloseCode
 
 MAX_URLS = 8
 """Maximum number of node URLs accepted from one redirect or announcement."""
+MAX_ROOM_LENGTH = 128
+"""Maximum length of a room's name, in characters. A longer name must fail in the join, with a clear error, not in the URL."""
 
 
 def redirect_urls(reason: str, home: str) -> list[str]:
@@ -18,6 +21,16 @@ def redirect_urls(reason: str, home: str) -> list[str]:
     If the original URL `home` is encrypted, unencrypted URLs are ignored, so that no node can make the client reveal its token.
     """
     return _allowed_urls(reason.split(" "), home)
+
+
+def with_room_hint(url: str, room: str | None) -> str:
+    """Return the URL with `?room=`, by which a node passes the socket to the worker that owns the room.
+
+    A URL that already has this parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+    """
+    if not room or len(room) > MAX_ROOM_LENGTH or re.search(r"[?&]room=|#", url):
+        return url
+    return f"{url}{'&' if '?' in url else '?'}room={quote(room, safe='', errors='replace')}"
 
 
 def _allowed_urls(urls: Iterable[str], home: str) -> list[str]:

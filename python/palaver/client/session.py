@@ -110,7 +110,8 @@ class Session:
 
     async def _connect(self, url: str) -> SessionSocket:
         connection = SessionSocket(url, self._on_message, self._on_socket_closed)
-        await connection.open(min(10.0, self._timeout), self._tls, self._headers)
+        room = self.join_params.get("room") or self._credentials.room
+        await connection.open(min(10.0, self._timeout), self._tls, self._headers, room)
         self._sockets.add(connection)
         return connection
 

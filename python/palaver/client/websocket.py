@@ -19,6 +19,7 @@ from typing import Final, Protocol
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
 
 from palaver.client.errors import ConnectionLost
+from palaver.client.node_selector import with_room_hint
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings.addresses import can_bind
 
@@ -101,14 +102,15 @@ class WebSocket(WSListener):
         seconds: float = 10.0,
         tls: ssl.SSLContext | None = None,
         headers: dict[str, str] | None = None,
+        room: str | None = None,
     ) -> WebSocket:
-        """Open a connection. Raise ConnectionLost."""
+        """Open a connection, with `room` as a hint in the URL. Raise ConnectionLost."""
         websocket = cls(listener)
         try:
             async with asyncio.timeout(seconds):
                 _, opened = await ws_connect(
                     lambda: websocket,
-                    url,
+                    with_room_hint(url, room),
                     ssl_context=tls,
                     websocket_handshake_timeout=seconds,
                     max_frame_size=MAX_MESSAGE_BYTES,
@@ -236,9 +238,11 @@ class SessionSocket:
         self._handle_message = handle_message
         self._handle_close = handle_close
 
-    async def open(self, seconds: float, tls: ssl.SSLContext | None, headers: dict[str, str] | None) -> None:
+    async def open(
+        self, seconds: float, tls: ssl.SSLContext | None, headers: dict[str, str] | None, room: str | None = None
+    ) -> None:
         """Connect within `seconds`. Raise ConnectionLost."""
-        self.socket = await WebSocket.connect(self.url, self, seconds=seconds, tls=tls, headers=headers)
+        self.socket = await WebSocket.connect(self.url, self, seconds=seconds, tls=tls, headers=headers, room=room)
         if self.close_error is not None:  # The socket was closed before `connect` returned.
             raise self.close_error
 

@@ -35,6 +35,10 @@ _TRY_AGAIN_LATER: Final = 1013
 
 Item = TypeVar("Item")
 
+Steering = Callable[[str, socket.socket, str], bool]
+"""Function (room, socket, peer address) that passes an unread socket to the process that probably owns the room, and closes the
+socket in this process. Returns False if the socket stays."""
+
 
 def redirect_reason(alternatives: Sequence[str], rotation: int) -> str:
     """Return a close reason, "go to URL URL …", with as many URLs as fit. `rotation` rotates the list to distribute the clients.
@@ -166,6 +170,7 @@ class ClientGateway:
         )
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(self._accepted)
+        self._steering: Steering | None = None
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
 
@@ -342,6 +347,17 @@ class ClientGateway:
 
         AdoptedSocketProtocol(self.table, client, adopt)
 
+    def steer_by_room(self, steering: Steering) -> None:
+        """Offer each new socket without TLS whose URL has `?room=` to `steering`, before anything is read."""
+        self._steering = steering
+
+    def accept_steered(self, client: socket.socket, peer: str) -> None:
+        """Start the handshake on an unread socket that has been steered, and do not steer the socket again."""
+        if self.table.closing:
+            client.close()
+        else:
+            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client)
+
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
         return self._policy.client_address(normal_address(peer) or "", split_list(",".join(forwarded_for)))
@@ -372,7 +388,12 @@ class ClientGateway:
         )
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
-        PendingUpgrade(self.table, self._policy, self._connected, address[0]).open(client, self._ssl)
+        peer, steering = address[0], self._steering
+        upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
+        if steering is None or self._ssl is not None:
+            upgrade.open(client, self._ssl)
+        else:
+            upgrade.open_or_steer(client, lambda room: steering(room, client, peer))
 
     def _connected(self, connection: WebSocketConnection) -> None:
         try:

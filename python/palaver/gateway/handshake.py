@@ -8,7 +8,7 @@ from functools import lru_cache
 from hashlib import sha1
 from http import HTTPStatus
 from typing import Final, NamedTuple
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, unquote_plus
 
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS, OLD_WEBSOCKET_VERSION, PROXY_PROTOCOL
 from palaver.gateway.policy import HandshakePolicy
@@ -19,6 +19,8 @@ MAX_HEAD_BYTES = 16 * 1024
 """Maximum size of request line and headers, in bytes. Most servers allow 8 KiB; here the headers can also contain a token
 (`bearer.<jwt>`), beside cookies and the headers of proxies."""
 MAX_HEADERS = 100
+MAX_HINT_BYTES: Final = 4096
+"""Size of the start of a request that is searched for `?room=`, in bytes. An escaped room name has up to 1,536 bytes."""
 
 SUBPROTOCOL = "palaver.v1"
 BEARER_PREFIX = "bearer."
@@ -27,6 +29,7 @@ _UPGRADE_HEADERS = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
 _ACCEPT_GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 _HEALTH_PROBE = re.compile(rb"(GET|HEAD) / HTTP/1\.[01](?:\r\n|\Z)")
+_ROOM_HINT = re.compile(rb"GET ([^ ?]*+)\?(?:(?!room=)[^ &]*+&)*+room=([^ &]++)[ &]")
 _WEBSOCKET = re.compile(rb"\r\n(?:upgrade|sec-websocket-[a-z]+):", re.IGNORECASE)
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
@@ -96,6 +99,14 @@ def _bad_request(reason: str, advice: str = "") -> HttpRefusal:
 def cannot_be_http(head: bytes | bytearray) -> bool:
     """Return whether the first byte rules out an HTTP request, as in a TLS handshake. Such a client gets no HTTP response."""
     return not head[:1].isalpha()
+
+
+def room_hint(start: bytes, path: str) -> str | None:
+    """Return the value of `?room=` in the first bytes of a request for `path`, or None. The value is not authenticated."""
+    match = _ROOM_HINT.match(start)
+    if match is None or match[1].decode("latin-1") != path:
+        return None
+    return unquote_plus(match[2].decode("latin-1"))
 
 
 def head_too_large(reason: str) -> HttpRefusal:

@@ -18,17 +18,20 @@ from palaver.gateway.discard_protocol import DiscardProtocol
 from palaver.gateway.handshake import (
     CONNECTION_ALLOWED,
     MAX_HEAD_BYTES,
+    MAX_HINT_BYTES,
     AcceptedUpgrade,
     HealthProbe,
     answer_request,
     cannot_be_http,
     client_address,
     head_too_large,
+    room_hint,
 )
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
 
 _NO_RESPONSE: Final = 0
+_PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
 DOOR_SECONDS: Final = 20.0
 """Time limit for a WHIP or other HTTP request at the gateway's port, in seconds. Exceeds the media node's time to answer."""
 
@@ -47,6 +50,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         "_opening",
         "_peer",
         "_policy",
+        "_silent_socket",
         "_table",
         "_transport",
         "wheel_slot",
@@ -63,6 +67,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._peer = normal_address(peer) or ""
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Future[Any] | None = None
+        self._silent_socket: socket.socket | None = None
+        """Socket without a transport, whose first bytes are awaited for steering."""
         self._policy = policy
         self._on_connected = connected
         self._descriptor = -1
@@ -72,13 +78,61 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     def open(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
         """Start the handshake on an accepted socket, or close the socket if too many handshakes are pending."""
+        if self._admit(client):
+            self._open(client, tls)
+
+    def open_or_steer(self, client: socket.socket, steer: Callable[[str], bool]) -> None:
+        """Offer a socket without TLS to `steer(room)` if its URL names a room. Start the handshake if the socket stays.
+
+        A socket that has sent nothing yet waits as a half-open one. TCP_DEFER_ACCEPT would hide it from the limits.
+        """
+        start = _peek(client)
+        if start is None:
+            if self._admit(client):
+                self._silent_socket = client
+                self._table.loop.add_reader(client.fileno(), self._first_bytes_arrived, steer)
+        elif not self._is_steered(start, steer):
+            self.open(client, None)
+
+    def open_steered(self, client: socket.socket) -> None:
+        """Start the handshake on a socket that another process has accepted, within the limits of this process."""
+        if client.fileno() >= lowest_reserved_descriptor(RESERVED_DESCRIPTORS):
+            self._close_refused(client, "descriptors", handshake_advice.NO_FILE_DESCRIPTORS)
+        else:
+            self.open(client, None)
+
+    def _first_bytes_arrived(self, steer: Callable[[str], bool]) -> None:
+        client = self._take_silent_socket()
+        if self._is_steered(_peek(client) or b"", steer):
+            self.clean_up()
+        else:
+            self._open(client, None)
+
+    def _take_silent_socket(self) -> socket.socket:
+        client, self._silent_socket = self._silent_socket, None
+        assert client is not None, "the socket is watched only while it is silent"
+        self._table.loop.remove_reader(client.fileno())
+        return client
+
+    def _is_steered(self, start: bytes, steer: Callable[[str], bool]) -> bool:
+        room = room_hint(start, self._policy.path)
+        return room is not None and steer(room)
+
+    def _admit(self, client: socket.socket) -> bool:
+        """Count the socket as half-open and start its time limit. Close the socket and return False if there are too many."""
+        is_admitted = self._table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer))
+        if not is_admitted:
+            self._close_refused(client, "half-open", handshake_advice.TOO_MANY_HALF_OPEN)
+        return is_admitted
+
+    def _close_refused(self, client: socket.socket, kind: str, advice: str) -> None:
+        self._table.counters.refused[_NO_RESPONSE] += 1
+        self._table.refusal_log.warn(kind, advice, self._peer)
+        client.close()
+
+    def _open(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
         self._descriptor = -1 if tls else client.fileno()
         table = self._table
-        if not table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer)):
-            table.counters.refused[_NO_RESPONSE] += 1
-            table.refusal_log.warn("half-open", handshake_advice.TOO_MANY_HALF_OPEN, self._peer)
-            client.close()
-            return
         # The timer wheel enforces the time limit, so asyncio's own timeout must be longer.
         limits = {}
         if tls:
@@ -222,6 +276,19 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._transport.abort()
         elif self._opening is not None:
             self._opening.cancel()
+        elif self._silent_socket is not None:
+            self._take_silent_socket().close()
+            self.clean_up()
+
+
+def _peek(client: socket.socket) -> bytes | None:
+    """Return the first bytes from a socket and leave them unread. Return None if nothing has arrived yet."""
+    try:
+        return client.recv(MAX_HINT_BYTES, _PEEK)
+    except BlockingIOError:
+        return None
+    except OSError:  # the transport will find the connection closed
+        return b""
 
 
 def record_refusal(table: ConnectionTable, refusal: HttpRefusal, peer: str, address: str = "") -> None:

@@ -73,6 +73,8 @@ class RoomRouterDriver:
             name=cluster.name,
         )
         self.forwarding.start(router, plane.messages)
+        if self._worker_handoff is not None:
+            gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner))
         self.announce_capacity()
         cluster.on_event(self._handle_event)
         self._knows_all_members = not cluster.may_know_others

@@ -126,6 +126,14 @@ class Ownership:
         """Return whether rendezvous hashing ranks this node first for the room, so that it becomes the owner if there is none."""
         return self._first_member(room) == self._me
 
+    def likely_owner(self, room: str) -> NodeIncarnation:
+        """Return the room's known owner, or else the member that would claim the room. Asks nobody and changes nothing.
+
+        An owner that drains is skipped, because it accepts no new connections.
+        """
+        owner = self._owner(room)
+        return owner if owner is not None and owner.node in self._weights else self._first_member(room)
+
     def term(self, room: str) -> int:
         """Return this node's ownership term for the room, which increases with each new owner, or 0 if it is not the owner."""
         return self._owned_terms.get(room, 0)

@@ -151,7 +151,7 @@ async def scripted_node() -> AsyncIterator[ScriptedNode]:
     scripted = ScriptedNode()
 
     def accept(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener | None:
-        if request.path != b"/v1":
+        if request.path.partition(b"?")[0] != b"/v1":
             return None
         response = WSUpgradeResponse.create_101_response({"Sec-WebSocket-Protocol": SUBPROTOCOL})
         return WSUpgradeResponseWithListener(response, Socket(scripted))

@@ -30,6 +30,7 @@ function sockets({ open = true } = {}) {
 
     constructor(url) {
       if (!url.startsWith("ws")) throw new DOMException("not a URL", "SyntaxError");
+      this.url = url;
       Socket.made.push(this);
       setImmediate(() => Socket.hasVideo && this.readyState === 0 && ((this.readyState = 1), this.onopen?.({})));
     }
@@ -66,6 +67,21 @@ test("a request made while the client joins is answered when it has", async () =
   await joining;
   await client.leave();
 });
+
+const tokenForRoom = `e30.${btoa(JSON.stringify({ video: { room: "of token" } }))}.signature`;
+for (const [address, room, token, expected] of [
+  ["ws://node/v1", "a&b é", "token", "ws://node/v1?room=a%26b%20%C3%A9"],
+  ["ws://node/v1?tenant=1", "r", tokenForRoom, "ws://node/v1?tenant=1&room=r"],
+  ["ws://node/v1", undefined, tokenForRoom, "ws://node/v1?room=of%20token"],
+  ["ws://node/v1?room=", "r", "token", "ws://node/v1?room="],
+])
+  test(`the room is a hint in the address: ${expected}`, async () => {
+    const WebSocket = sockets();
+    const client = new Palaver(address, { WebSocket });
+    await (room ? client.join({ room, token }) : client.authenticate(token));
+    assert.deepEqual([WebSocket.made[0].url, client.url], [expected, address]);
+    await client.leave();
+  });
 
 test("an address may begin with http", async () => {
   const client = new Palaver("HTTPS://node/v1", { WebSocket: sockets() });

@@ -15,6 +15,7 @@ from palaver.gateway.handshake import (
     answer_request,
     answer_request_slow_path,
     cannot_be_http,
+    room_hint,
 )
 from palaver.gateway.policy import HandshakePolicy
 from palaver.native import upgrade_request
@@ -263,3 +264,21 @@ def test_a_load_balancer_may_ask_for_the_root_as_it_does_by_default() -> None:
 def test_a_websocket_at_the_root_is_not_found_wherever_a_proxy_takes_headers_away(without: list[str]) -> None:
     assert status(request("/", without=without)) == 404
     assert status(request("/"), HandshakePolicy("/")) == 101
+
+
+@pytest.mark.parametrize(
+    ("start", "room"),
+    [
+        (b"GET /v1?room=a HTTP/1.1", "a"),
+        (b"GET /v1?token=t&room=a%26b+%C3%A9&x=1 HTTP/1.1", "a&b é"),
+        (b"GET /v1?room=%ff HTTP/1.1", "\ufffd"),
+        (b"GET /v1?room=incomple", None),
+        (b"GET /v1?room= HTTP/1.1", None),
+        (b"GET /v1?classroom=a HTTP/1.1", None),
+        (b"GET /rtc?room=a HTTP/1.1", None),
+        (b"GET /v1 HTTP/1.1\r\nReferer: /?room=a \r\n", None),
+        (b"", None),
+    ],
+)
+def test_the_room_hint_is_a_complete_parameter_at_the_path_of_the_gateway(start: bytes, room: str | None) -> None:
+    assert room_hint(start, "/v1") == room

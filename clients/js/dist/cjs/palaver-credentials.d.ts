@@ -9,6 +9,8 @@ export declare class Credentials {
     #private;
     /** Whether the application has replaced the token since the client last sent a token to the node. */
     isUnsent: boolean;
+    /** Room that the token names, without verification. Undefined for other tokens than JWTs, and for a function. */
+    get room(): string | undefined;
     set(token: Token): void;
     /** Use a new token for all later attempts, and send it now if the client has joined. Restore the old token if the node refuses. */
     replace(client: Palaver, token: Token): Promise<void>;

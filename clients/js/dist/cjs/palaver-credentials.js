@@ -23,6 +23,9 @@ class Credentials {
     #latest = { text: "", at: -Infinity };
     #servers = null;
     #renewAt = Infinity;
+    get room() {
+        return typeof this.#token === "string" ? (0, palaver_text_js_1.decodeJwtPart)(this.#token.split(".")[1]).video?.room : undefined;
+    }
     set(token) {
         this.#supplied = this.#token = token;
     }

@@ -19,6 +19,6 @@ export interface OpenSocket {
  * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
  * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `urls` must not be empty. The caller must set the listeners of the socket at once.
+ * `urls` must not be empty. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
  */
-export declare function openFirst(urls: Iterator<string, unknown>, race: AbortController, Socket?: SocketClass): Promise<OpenSocket>;
+export declare function openFirst(urls: Iterator<string, unknown>, race: AbortController, Socket?: SocketClass, room?: string): Promise<OpenSocket>;

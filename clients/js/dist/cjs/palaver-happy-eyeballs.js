@@ -3,20 +3,21 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.openFirst = openFirst;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
+const palaver_route_js_1 = require("./palaver-route.js");
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
 const STAGGER_MS = 300;
-function createSocket(url, Socket) {
+function createSocket(url, Socket, room) {
     try {
-        return new Socket(url, [SUBPROTOCOL]);
+        return new Socket((0, palaver_route_js_1.withRoomHint)(url, room), [SUBPROTOCOL]);
     }
     catch (error) {
         throw new palaver_errors_js_1.PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
     }
 }
-function open(url, signal, Socket) {
+function open(url, signal, Socket, room) {
     return new Promise((resolve, reject) => {
-        const socket = createSocket(url, Socket);
+        const socket = createSocket(url, Socket, room);
         const settle = () => {
             cancelTimeout();
             signal.removeEventListener("abort", abort);
@@ -35,7 +36,7 @@ function open(url, signal, Socket) {
         socket.onclose = ({ code, reason }) => fail(code, reason);
     });
 }
-function openFirst(urls, race, Socket = WebSocket) {
+function openFirst(urls, race, Socket = WebSocket, room) {
     return new Promise((resolve, reject) => {
         let running = 0;
         let timer;
@@ -49,7 +50,7 @@ function openFirst(urls, race, Socket = WebSocket) {
             }
             running++;
             timer = setTimeout(next, STAGGER_MS, failure);
-            open(step.value, race.signal, Socket).then((first) => {
+            open(step.value, race.signal, Socket, room).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

@@ -24,7 +24,7 @@ export declare class Reconnector {
     constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void);
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
      */
-    open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<OpenSocket>;
+    open(cause: Error, race: AbortController, Socket?: SocketClass, room?: string): Promise<OpenSocket>;
 }

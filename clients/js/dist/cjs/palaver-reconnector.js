@@ -29,7 +29,7 @@ class Reconnector {
         this.onAttempt = onAttempt;
         route.lost(loss);
     }
-    async open(cause, race, Socket) {
+    async open(cause, race, Socket, room) {
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -40,7 +40,7 @@ class Reconnector {
                 this.wake = () => (clearTimeout(timer), resolve());
             });
         }
-        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#urls(url, cause), race, Socket);
+        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#urls(url, cause), race, Socket, room);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

@@ -10,6 +10,11 @@ interface CloseCause {
  */
 export declare function alternatives(reason: string, home: string): string[];
 /**
+ * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
+ * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ */
+export declare function withRoomHint(url: string, room: unknown): string;
+/**
  * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,
  * then `next` before each attempt.
  *

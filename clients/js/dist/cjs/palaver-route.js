@@ -2,9 +2,17 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Route = void 0;
 exports.alternatives = alternatives;
+exports.withRoomHint = withRoomHint;
+const palaver_text_js_1 = require("./palaver-text.js");
+const MAX_ROOM_LENGTH = 128;
 const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 function alternatives(reason, home) {
     return allowedUrls(reason.split(" "), home);
+}
+function withRoomHint(url, room) {
+    if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url))
+        return url;
+    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent((0, palaver_text_js_1.toWellFormed)(room))}`;
 }
 class Route {
     home;

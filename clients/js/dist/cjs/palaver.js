@@ -192,7 +192,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         let expiresAt = Date.now() + REQUEST_MS;
         for (let redirects = 0;;) {
             try {
-                await this.#connect();
+                await this.#connect(room);
                 this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
                 await this.#joinOrResume();
                 return;
@@ -220,10 +220,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             }
         }
     }
-    async #connect() {
+    async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
         if (this.#socket)
             return;
-        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket)).catch(async (lost) => {
+        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, room)).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
@@ -281,7 +281,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#wake = () => reconnector.wake();
         for (;;) {
             try {
-                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket));
+                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
                 await this.#joinOrResume();
                 return;
             }

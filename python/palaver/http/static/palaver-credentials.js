@@ -26,6 +26,10 @@ export class Credentials {
     #latest = { text: "", at: -Infinity };
     #servers = null;
     #renewAt = Infinity;
+    /** Room that the token names, without verification. Undefined for other tokens than JWTs, and for a function. */
+    get room() {
+        return typeof this.#token === "string" ? decodeJwtPart(this.#token.split(".")[1]).video?.room : undefined;
+    }
     set(token) {
         this.#supplied = this.#token = token;
     }

@@ -1,23 +1,24 @@
 /** Connection attempts to several WebSocket addresses, of which the first to answer wins (as in RFC 8305 § 5, "Happy Eyeballs"). */
 import { deadline } from "./palaver-deadline.js";
 import { ConnectionLost, PalaverError } from "./palaver-errors.js";
+import { withRoomHint } from "./palaver-route.js";
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
 /** Delay before the next connection attempt starts in parallel, in ms. A reachable server usually answers sooner. */
 const STAGGER_MS = 300;
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
-function createSocket(url, Socket) {
+function createSocket(url, Socket, room) {
     try {
-        return new Socket(url, [SUBPROTOCOL]);
+        return new Socket(withRoomHint(url, room), [SUBPROTOCOL]);
     }
     catch (error) {
         throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
     }
 }
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url, signal, Socket) {
+function open(url, signal, Socket, room) {
     return new Promise((resolve, reject) => {
-        const socket = createSocket(url, Socket);
+        const socket = createSocket(url, Socket, room);
         const settle = () => {
             cancelTimeout();
             signal.removeEventListener("abort", abort);
@@ -40,9 +41,9 @@ function open(url, signal, Socket) {
  * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
  * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `urls` must not be empty. The caller must set the listeners of the socket at once.
+ * `urls` must not be empty. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
  */
-export function openFirst(urls, race, Socket = WebSocket) {
+export function openFirst(urls, race, Socket = WebSocket, room) {
     return new Promise((resolve, reject) => {
         let running = 0;
         let timer;
@@ -56,7 +57,7 @@ export function openFirst(urls, race, Socket = WebSocket) {
             }
             running++;
             timer = setTimeout(next, STAGGER_MS, failure);
-            open(step.value, race.signal, Socket).then((first) => {
+            open(step.value, race.signal, Socket, room).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

@@ -39,9 +39,9 @@ export class Reconnector {
     }
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
      */
-    async open(cause, race, Socket) {
+    async open(cause, race, Socket, room) {
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -52,7 +52,7 @@ export class Reconnector {
                 this.wake = () => (clearTimeout(timer), resolve());
             });
         }
-        return openFirst(this.#urls(url, cause), race, Socket);
+        return openFirst(this.#urls(url, cause), race, Socket, room);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

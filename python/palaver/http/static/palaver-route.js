@@ -1,4 +1,7 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
+import { toWellFormed } from "./palaver-text.js";
+/** Maximum length of a room's name. A longer name must fail in the join, with a clear error, not in the URL. */
+const MAX_ROOM_LENGTH = 128;
 const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 /**
  * Parse the node addresses in the reason of a close with code 4001 (shutdown), best first. If the configured address `home` is encrypted,
@@ -6,6 +9,15 @@ const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:"
  */
 export function alternatives(reason, home) {
     return allowedUrls(reason.split(" "), home);
+}
+/**
+ * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
+ * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ */
+export function withRoomHint(url, room) {
+    if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url))
+        return url;
+    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room))}`;
 }
 /**
  * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,

@@ -248,7 +248,7 @@ export class Palaver extends Emitter {
         let expiresAt = Date.now() + REQUEST_MS;
         for (let redirects = 0;;) {
             try {
-                await this.#connect();
+                await this.#connect(room);
                 this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
                 await this.#joinOrResume();
                 return;
@@ -278,10 +278,10 @@ export class Palaver extends Emitter {
         }
     }
     /** Open the first socket, unless one is open already. */
-    async #connect() {
+    async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
         if (this.#socket)
             return;
-        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket)).catch(async (lost) => {
+        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room)).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 ? await diagnoseHandshake(lost, this.url) : lost;
         });
     }
@@ -342,7 +342,7 @@ export class Palaver extends Emitter {
         this.#wake = () => reconnector.wake();
         for (;;) {
             try {
-                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket));
+                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
                 await this.#joinOrResume();
                 return;
             }

@@ -1,0 +1,134 @@
+"""Steering by `?room=`: two gateways in one process pass unread sockets to each other, as workers do."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from harness.clock import Clock
+from palaver.gateway import ClientGateway, upgrade
+from palaver.links.port import NodeIncarnation
+from palaver.node.worker_handoff import MAX_CLIENTS_PER_TURN, WorkerHandoff
+from palaver.settings import Worker
+from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving, until
+
+pytestmark = pytest.mark.uvloop
+
+FIRST, SECOND = NodeIncarnation("first", 1), NodeIncarnation("second", 1)
+
+
+@dataclass
+class Workers:
+    """Two workers, of which the second owns the room "far"."""
+
+    gateways: list[ClientGateway] = field(default_factory=list)
+    handoffs: list[WorkerHandoff] = field(default_factory=list)
+
+    @property
+    def upgrades(self) -> list[int]:
+        return [gateway.counters.connections_total for gateway in self.gateways]
+
+
+@asynccontextmanager
+async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncIterator[Workers]:
+    workers = Workers()
+    async with AsyncExitStack() as stack:
+        pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(2)]
+        for number, member in enumerate((FIRST, SECOND), 1):
+            gateway = await stack.enter_async_context(serving(Recorder(), clock, **settings))
+            inboxes = tuple(pair[index != number].detach() for index, pair in enumerate(pairs, 1))
+            handoff = WorkerHandoff(Worker(number, 0, (), (), inboxes=inboxes), gateway.settings)
+            for inbox in handoff._inboxes.values():
+                stack.enter_context(inbox)
+            handoff.start(member, gateway, Mock())
+            stack.callback(handoff.stop)
+            gateway.steer_by_room(partial(handoff.steer, lambda room: SECOND if room == "far" else FIRST))
+            workers.gateways.append(gateway)
+            workers.handoffs.append(handoff)
+        await until(lambda: all(handoff._workers for handoff in workers.handoffs))
+        yield workers
+
+
+@pytest.mark.parametrize(("target", "upgrades"), [("/v1?room=far", [0, 1]), ("/v1?room=near", [1, 0]), ("/v1", [1, 0])])
+async def test_the_owner_of_the_hinted_room_answers_the_handshake(target: str, upgrades: list[int]) -> None:
+    async with two_workers() as workers:
+        async with RawWebSocket.open(workers.gateways[0], request(target), frame(TEXT, b"hello")) as client:
+            assert await client.message() == b"hello"
+        assert workers.upgrades == upgrades
+        assert [gateway.counters.half_open for gateway in workers.gateways] == [0, 0]
+
+
+async def test_a_burst_of_sockets_arrives_completely() -> None:
+    async with two_workers() as workers, AsyncExitStack() as stack:
+        count = MAX_CLIENTS_PER_TURN + 10
+        for _ in range(count):  # blocking, so that all requests wait before the first is accepted
+            stack.enter_context(socket.create_connection(workers.gateways[0].address)).sendall(request("/v1?room=far"))
+        await until(lambda: workers.upgrades == [0, count])
+
+
+async def test_a_silent_socket_is_half_open_until_it_names_its_room() -> None:
+    async with two_workers(max_half_open=1) as workers:
+        first = workers.gateways[0]
+        reader, writer = await asyncio.open_connection(*first.address)
+        await until(lambda: first.counters.half_open == 1)
+        assert (await ask(first, b"")).status == 0
+        writer.write(request("/v1?room=far"))
+        assert await reader.readline() == b"HTTP/1.1 101 Switching Protocols\r\n"
+        assert (workers.upgrades, first.counters.half_open, len(first.table.wheel)) == ([0, 1], 0, 0)
+        writer.close()
+
+
+async def test_a_silent_socket_is_closed_at_the_deadline_of_its_handshake() -> None:
+    clock = Clock()
+    async with two_workers(clock) as workers:
+        first = workers.gateways[0]
+        answer = asyncio.ensure_future(ask(first, b""))
+        await until(lambda: first.counters.half_open == 1)
+        clock.now += first.settings.handshake_seconds + 1
+        first.table.tick()
+        assert ((await answer).status, first.counters.half_open) == (0, 0)
+
+
+async def test_the_receiver_applies_its_limit_of_half_open_sockets() -> None:
+    async with two_workers(max_half_open=1) as workers:
+        first, second = workers.gateways
+        _, writer = await asyncio.open_connection(*first.address)
+        writer.write(request("/v1?room=far")[:-2])
+        await until(lambda: second.counters.half_open == 1)
+        assert (await ask(first, request("/v1?room=far"))).status == 0
+        assert (first.counters.refused[0], second.counters.refused[0]) == (0, 1)
+        writer.close()
+
+
+async def test_the_receiver_keeps_its_reserved_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with two_workers() as workers:
+        monkeypatch.setattr(upgrade, "lowest_reserved_descriptor", lambda reserved: 1)
+        assert (await ask(workers.gateways[0], request("/v1?room=far"))).status == 0
+        assert workers.gateways[1].counters.refused[0] == 1
+
+
+async def test_a_socket_stays_if_the_inbox_of_the_owner_is_full() -> None:
+    async with two_workers() as workers:
+        workers.handoffs[1].stop()
+        with suppress(BlockingIOError):
+            while True:
+                workers.handoffs[0]._inboxes[2].send(bytes(1000))
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
+            assert workers.upgrades == [1, 0]
+
+
+async def test_no_socket_is_steered_to_a_worker_of_an_earlier_release() -> None:
+    async with two_workers() as workers:
+        workers.handoffs[1]._inboxes[1].send(msgspec.msgpack.encode(["Hello", 2, SECOND, True]))
+        await until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
+            assert workers.upgrades == [1, 0]
