@@ -20,6 +20,7 @@ from palaver.rooms.rights import RANK
 from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane
 from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
+from unit.sharing.test_replica_slices import slice_every_room
 
 NAMES = ("a", "b", "c")
 STEPS = 52
@@ -347,3 +348,9 @@ def test_nobody_notices_more_than_a_lost_socket(part: int) -> None:
     seldom = ("carried", "part", "flap", "link", "stop")
     for each in ("killed owner", "handed over", "resumed", "missed events", "went on", *seldom):
         assert seen[each] > 0, "the histories have what they are for"
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_replicas_in_slices_keep_the_same_promises(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    slice_every_room(monkeypatch)
+    assert history(seed)["resumed"] > 0

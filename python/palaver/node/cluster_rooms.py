@@ -108,6 +108,10 @@ class RoomRouterDriver:
         rooms = [*self.router.open_rooms] if self.has_started else []
         moved = 0
         for room in rooms:
+            while self.router.replica_sender.is_transferring(room):  # `hand_over` would send the rest in one turn
+                ended: asyncio.Future[None] = asyncio.Future()
+                self.router.replica_sender.after_transfer(room, partial(resolve_future, ended, None))
+                await ended
             moved += self.router.hand_over(room)
             await asyncio.sleep(seconds / len(rooms))
         return moved > 0
@@ -117,7 +121,7 @@ class RoomRouterDriver:
         """Rooms with a replica on another node, which continues them when this node stops."""
         if not self.has_started:
             return frozenset()
-        return frozenset(room for room in self.router.open_rooms if self.router.replica_sender.successor(room))
+        return frozenset(room for room in self.router.open_rooms if self.router.replica_sender.holder(room))
 
     async def is_elsewhere(self, room: str) -> bool:
         """Return whether another node owns the room. Waits until the owner is known."""

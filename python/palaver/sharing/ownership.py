@@ -91,6 +91,8 @@ class Ownership:
     later: CallLater
     clock: Callable[[], float]
     """Function that returns monotonic seconds."""
+    supports: Callable[[NodeIncarnation, str], bool]
+    """Function that returns whether a member has announced a feature."""
 
     def __post_init__(self) -> None:
         self._me = self.links.me
@@ -318,7 +320,11 @@ class Ownership:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self.replicas.pop(room, None)
         if replica is not None:
-            wire.send_change(self.links, member, [*replica.transfer_messages(room, self.clock())])
+            in_slices = bool(replica.participants) and self.supports(member, wire.REPLICA_SLICES)
+            for participants in replica.slices(room) if in_slices else ():
+                wire.send(self.links, member, participants)
+            messages = replica.transfer_messages(room, self.clock(), follows_slices=in_slices)
+            wire.send_change(self.links, member, [*messages])
         self._send(member, wire.ReplicaTransferEnd(room))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:

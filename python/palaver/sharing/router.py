@@ -112,7 +112,7 @@ class RoomRouter:
 
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.limits, clock)
-        self.ownership = Ownership(links, self, self.replicas, later, clock)
+        self.ownership = Ownership(links, self, self.replicas, later, clock, self._supports)
         self.client_links = ClientTrafficLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(
             links=links,
@@ -121,6 +121,7 @@ class RoomRouter:
             clock=clock,
             soon=soon,
             term_of=self.ownership.term,
+            supports=self._supports,
         )
         self.roster = NodeRoster(
             links=links,
@@ -194,6 +195,9 @@ class RoomRouter:
         if self.roster.recover():
             self.remote_clients.close_fast_paths()
             self._buffered = self._buffered or []
+
+    def _supports(self, member: NodeIncarnation, feature: str) -> bool:
+        return self.roster.supports(member, feature)
 
     def _is_in_sync(self) -> bool:
         return self.bans.is_in_sync and self.room_setup.is_in_sync
@@ -358,6 +362,7 @@ class RoomRouter:
         if local_room is None or not self.owns(room):
             return False
         self.replica_sender.begin(local_room)
+        self.replica_sender.finish_transfer(room)
         successor = self.replica_sender.successor(room)
         if successor is None:
             return False
@@ -500,6 +505,7 @@ class RoomRouter:
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.MergeOffer: self.partition_merger.receive,
             wire.MergeDone: self.partition_merger.confirmed,
+            wire.ReplicaSlice: self.replicas.add_slice,
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
             wire.ReplicationAckRequest: lambda member, message: self._reply(
                 member, wire.ReplicationAck(message.number)

@@ -17,7 +17,9 @@ from palaver.rooms.peer_to_peer import Key
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
-FEATURES: Final[frozenset[str]] = frozenset()
+REPLICA_SLICES: Final = "replica-slices"
+"""Feature of nodes that understand `ReplicaSlice`."""
+FEATURES: Final[frozenset[str]] = frozenset({REPLICA_SLICES})
 """Additions to this protocol that this release understands. A node must use one only with members that announce it, because
 earlier releases skip unknown messages silently."""
 
@@ -278,6 +280,17 @@ class ReplicaChange(Message, frozen=True, tag="Change"):
     count: int
 
 
+class ReplicaSlice(Message, frozen=True, tag="Slice"):
+    """Some participants of a large room, which become a replica only with a `ReplicatedRoom` that `follows_slices`."""
+
+    route = "owner", "successor"
+    room: str
+    is_first: bool
+    """Whether the receiver must drop the room's earlier slices. A first slice without participants cancels the transfer."""
+    participants: dict[str, bytes | None]
+    """Encoded participants by peer id; None: the participant has left since an earlier slice."""
+
+
 class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     """State of a room without its participants, messages and events, sent to the node that keeps the room's replica."""
 
@@ -290,6 +303,8 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     """Whether this message starts a complete new replica of the room, rather than updating the existing replica."""
     record: bytes
     """Encoded state of the room without its participants, messages and events (a RoomRecord)."""
+    follows_slices: bool = False
+    """Whether the new replica starts with the participants of the preceding `ReplicaSlice` messages."""
 
 
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):

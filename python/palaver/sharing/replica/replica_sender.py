@@ -3,6 +3,10 @@
 The changes of a loop iteration are sent together, before clients see them: `send_changes` must be called before writing to
 sockets. So a crashed process has never sent a client anything that the successor lacks. Relayed SDP and ICE candidates are nearly
 all of the traffic; the native core collects them as they arrive. Other changes are collected once per iteration.
+
+The complete replica of a large room is a *transfer* over several iterations, like the pre-copy phase of a live migration: the
+participants are sent in slices, and again if they change. The last change adds the rest of the room and makes the slices a
+replica. Until then the previous successor gets all changes; if there is none, confirmations wait.
 """
 
 from __future__ import annotations
@@ -29,6 +33,12 @@ log = logging.getLogger(__name__)
 
 PIECE_BYTES: Final = 1 << 20
 """Approximate size of the events in one message, in bytes."""
+SLICE_BYTES: Final = 96 << 10
+"""Approximate size of the participants' records that transfers send in one iteration, in bytes: about 5 ms of work."""
+LARGE_ROOM_RECORDS: Final = 300
+"""Number of participants and consumers above which a complete replica is sent in slices."""
+RELEASED_PER_ACK: Final = 50
+"""Number of callbacks that share one acknowledgement after they have waited for a transfer. Each may have to encode a reply."""
 
 ConfirmedCallback = Callable[[], None]
 
@@ -36,25 +46,33 @@ ConfirmedCallback = Callable[[], None]
 class PendingReplicationAcks:
     """Callbacks that wait until a successor has applied the changes of a room, such as the sending of a reply to a client."""
 
-    def __init__(self, links: Links) -> None:
+    def __init__(self, links: Links, send_soon: Callable[[], None]) -> None:
         self._links = links
+        self._send_soon = send_soon
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
         """Rooms and callbacks for which no acknowledgement has been requested yet."""
         self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
         """Rooms and callbacks that wait for a requested acknowledgement, by successor and request number."""
+        self._held: dict[str, list[ConfirmedCallback]] = {}
+        """Callbacks that wait for the end of a transfer, by room."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
         self.waiting.append((room, confirmed))
 
-    def send(self, successor_of: Callable[[str], NodeIncarnation | None]) -> None:
-        """Ask each room's successor to acknowledge the changes sent so far. Callbacks of rooms without one run immediately."""
+    def send(self, successor_of: Callable[[str], NodeIncarnation | None], is_held: Callable[[str], bool]) -> None:
+        """Ask each room's successor to acknowledge the changes sent so far. Callbacks of rooms without one run immediately.
+
+        Callbacks of a room for which `is_held` is true wait for `release`.
+        """
         waiting, self.waiting = self.waiting, []
         by_successor: dict[NodeIncarnation, list[tuple[str, ConfirmedCallback]]] = {}
         for room, confirmed in waiting:
             successor = successor_of(room)
             if successor is None:
                 confirmed()
+            elif is_held(room):
+                self._held.setdefault(room, []).append(confirmed)
             else:
                 by_successor.setdefault(successor, []).append((room, confirmed))
         for successor, callbacks in by_successor.items():
@@ -62,12 +80,24 @@ class PendingReplicationAcks:
             self._sent.setdefault(successor, {})[self._last_number] = callbacks
             self._links.send(successor, wire.encode(wire.ReplicationAckRequest(self._last_number)))
 
+    def release(self, room: str) -> None:
+        """Request acknowledgements for the callbacks that have waited for a transfer, one group after the other."""
+        held = self._held.pop(room, None)
+        if held is None:
+            return
+        self.waiting += [(room, confirmed) for confirmed in held[:RELEASED_PER_ACK]]
+        if len(held) > RELEASED_PER_ACK:
+            self._held[room] = held[RELEASED_PER_ACK:]
+            self.wait(room, partial(self.release, room))
+        self._send_soon()
+
     def handle_confirmation(self, successor: NodeIncarnation, number: int) -> None:
         for _, confirmed in self._sent.get(successor, {}).pop(number, ()):
             confirmed()
 
     def confirm_all(self, room: str) -> None:
         """Run all callbacks of a room that was handed over, because the successor receives the changes before the ownership."""
+        self.waiting += [(room, confirmed) for confirmed in self._held.pop(room, ())]
         for waiting in (self.waiting, *(rooms for sent in self._sent.values() for rooms in sent.values())):
             done = [confirmed for waiting_room, confirmed in waiting if waiting_room == room]
             waiting[:] = [entry for entry in waiting if entry[0] != room]
@@ -95,8 +125,42 @@ class _ReplicationState(Struct):
         return self.former_successors | {self.successor}
 
 
+class _Transfer(Struct):
+    """Complete replica of a large room that is being sent in slices."""
+
+    target: NodeIncarnation
+    peers: dict[str, object]
+    """Participants whose current state the target lacks, in the order of the room. Only the keys count."""
+    overdue: int = 0
+    """Number of entries added to `peers` since the last slice. The next slice has as many more, so that the transfer ends."""
+    has_started: bool = False
+    on_end: list[Callable[[], None]] = []
+
+    def mark_changed(self, peers: Iterable[str]) -> None:
+        before = len(self.peers)
+        self.peers.update(dict.fromkeys(filter(None, peers)))
+        self.overdue += len(self.peers) - before
+
+    def next_slice(self, room: Room) -> wire.ReplicaSlice:
+        records: dict[str, bytes | None] = {}
+        size = 0
+        for peer in self.peers:
+            record = records[peer] = _encode_participant(room, peer)
+            if len(records) > self.overdue:
+                size += len(record or peer)
+                if size >= SLICE_BYTES:
+                    break
+        for peer in records:
+            del self.peers[peer]
+        is_first, self.has_started, self.overdue = not self.has_started, True, 0
+        return wire.ReplicaSlice(room.id, is_first, records)
+
+
 class ReplicaSender:
-    """Sender of the changes of this node's rooms to their successors. `term_of(room)` returns the room's ownership term."""
+    """Sender of the changes of this node's rooms to their successors.
+
+    `term_of(room)` returns the room's ownership term, and `supports(member, feature)` is `NodeRoster.supports`.
+    """
 
     def __init__(
         self,
@@ -107,6 +171,7 @@ class ReplicaSender:
         clock: Callable[[], float],
         soon: CallSoon,
         term_of: Callable[[str], int],
+        supports: Callable[[NodeIncarnation, str], bool],
     ) -> None:
         self._links = links
         self._client_links = client_links
@@ -114,12 +179,16 @@ class ReplicaSender:
         self._clock = clock
         self._soon = soon
         self._term_of = term_of
-        self.confirmations = PendingReplicationAcks(links)
+        self._supports = supports
+        self.confirmations = PendingReplicationAcks(links, lambda: soon(self.send_changes))
+        self._members: frozenset[NodeIncarnation] = frozenset()
         self._weights: dict[str, int] = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
         self._legacy_members: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
+        self._transfers: dict[str, _Transfer] = {}
+        self._is_slice_scheduled = False
         self._relays: dict[NodeIncarnation, RelayReplicationQueue] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[NodeIncarnation] = set()
@@ -135,7 +204,7 @@ class ReplicaSender:
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], legacy_members: frozenset[NodeIncarnation]
     ) -> None:
         """Choose each room's successor among the members that may own rooms. See `NodeRoster.legacy_members`."""
-        self._legacy_members = legacy_members
+        self._members, self._legacy_members = members, legacy_members
         self._members_by_node = {member.node: member for member in members}
         self._weights = {node: weight for node, weight in weights.items() if node in self._members_by_node}
         self.blocked &= members
@@ -143,28 +212,56 @@ class ReplicaSender:
         self.confirmations.set_members(members)
         for room in self._sessions.rooms.values():
             self.begin(room)
+        self._schedule_slice()
         if self._changed:  # not at the next tick, because a room without a replica is lost if this node fails
             self._soon(self.send_changes)
 
     def begin(self, room: Room) -> None:
         """Start to replicate a room. If its successor has changed, send a complete replica."""
         successor = self.next_successor(room.id)
-        if successor == self.successor(room.id):
+        state, transfer = self._states.get(room.id), self._transfers.get(room.id)
+        if state is None:
+            if successor is not None:
+                self._switch_successor(room, successor, frozenset(), may_slice=True)
             return
-        room.track_changes(None if successor is None else self._changed)
-        room.log.follow(None, room.id)
+        is_linked = state.successor in self._members
+        if is_linked and successor == (state.successor if transfer is None else transfer.target):
+            return
+        self._cancel_transfer(room.id)
         if successor is None:
+            room.track_changes(None)
+            room.log.follow(None, room.id)
             self.drop_replicas(room.id)
+        elif successor == state.successor:  # the target of the transfer has left
+            if not state.is_accepted:
+                self.send_complete(room)
+        elif is_linked and state.room and self._needs_slices(room, successor):
+            self._start_transfer(room, successor)
         else:
-            state = self._states.get(room.id)
-            former_successors = frozenset[NodeIncarnation]() if state is None else state.holders - {successor}
-            self._states[room.id] = _ReplicationState(successor, former_successors)
-            room.log.stir()
+            holders = state.holders if state.room or transfer is None else state.former_successors
+            # A linked holder would take over from its outdated replica if this process were killed during a transfer.
+            self._switch_successor(room, successor, holders, may_slice=holders.isdisjoint(self._members))
+
+    def _switch_successor(
+        self, room: Room, successor: NodeIncarnation, holders: frozenset[NodeIncarnation], *, may_slice: bool
+    ) -> None:
+        """Send no more changes to the `holders` of the room's replica, and schedule a complete replica for `successor`."""
+        room.track_changes(self._changed)
+        room.log.follow(None, room.id)
+        room.log.stir()
+        self._states[room.id] = _ReplicationState(successor, holders - {successor})
+        if may_slice and self._needs_slices(room, successor):
+            self._start_transfer(room, successor)
 
     def send_complete(self, room: Room) -> None:
-        """Send the room's whole state to its successor at the next replication, instead of only the changes."""
-        if room.id in self._states:
-            self._states[room.id].is_accepted = True
+        """Send the room's whole state to its successor, instead of only the changes."""
+        state = self._states.get(room.id)
+        if state is None:
+            return
+        if room.id not in self._transfers and self._needs_slices(room, state.successor):
+            self._start_transfer(room, state.successor)
+        state.is_accepted = room.id not in self._transfers
+        if state.is_accepted:
             room.log.follow(None, room.id)
             room.log.stir()
 
@@ -197,11 +294,13 @@ class ReplicaSender:
 
     def stop(self, room: str) -> None:
         """Stop replicating a room that was handed over to its successor."""
+        self._cancel_transfer(room)
         self.confirmations.confirm_all(room)
         self._states.pop(room, None)
 
     def drop_replicas(self, room: str) -> None:
         """Stop replicating a room, and ask its current and former successors to delete their replicas."""
+        self._cancel_transfer(room)
         state = self._states.pop(room, None)
         self._send_drops(room, () if state is None else state.holders)
 
@@ -216,6 +315,76 @@ class ReplicaSender:
     def _send_drops(self, room: str, members: Iterable[NodeIncarnation]) -> None:
         for member in members:
             self._links.send(member, wire.encode(wire.ReplicaDropped(room)))
+
+    # --- transfers of large rooms ---
+
+    def is_transferring(self, room: str) -> bool:
+        return room in self._transfers
+
+    def after_transfer(self, room: str, callback: Callable[[], None]) -> None:
+        """Call `callback` soon after the room's transfer is complete or cancelled. The room must have a transfer."""
+        self._transfers[room].on_end.append(callback)
+
+    def finish_transfer(self, room: str) -> None:
+        """Send all remaining slices of a room now, for a caller that cannot wait."""
+        while room in self._transfers:
+            self._send_slice(room)
+
+    def _needs_slices(self, room: Room, target: NodeIncarnation) -> bool:
+        participants = room.participants
+        is_large = len(participants) > LARGE_ROOM_RECORDS or (
+            sum(1 + len(participant.consumers) for participant in participants.values()) > LARGE_ROOM_RECORDS
+        )
+        return is_large and self._supports(target, wire.REPLICA_SLICES)
+
+    def _lacks_replica(self, room: str) -> bool:
+        """Return whether the room's successor cannot take over before the end of a transfer."""
+        return room in self._transfers and not (self._states[room].room and self._states[room].is_accepted)
+
+    def _start_transfer(self, room: Room, target: NodeIncarnation) -> None:
+        self._transfers[room.id] = _Transfer(target, dict(room.participants))  # copies faster than `fromkeys`
+        self._schedule_slice()
+
+    def _cancel_transfer(self, room: str) -> None:
+        if room in self._transfers:
+            self._links.send(self._transfers[room].target, wire.encode(wire.ReplicaSlice(room, True, {})))
+            self._remove_transfer(room)
+
+    def _remove_transfer(self, room: str) -> None:
+        for callback in self._transfers.pop(room).on_end:
+            self._soon(callback)
+        self.confirmations.release(room)
+
+    def _schedule_slice(self) -> None:
+        if self._transfers and not self._is_slice_scheduled:
+            self._is_slice_scheduled = True
+            self._soon(self._send_next_slice)
+
+    def _send_next_slice(self) -> None:
+        """Send one slice of the oldest transfer whose link is not full. `drained` continues the others."""
+        self._is_slice_scheduled = False
+        room = next((room for room, transfer in self._transfers.items() if transfer.target not in self.blocked), None)
+        if room is not None:
+            self._send_slice(room)
+            self.send_changes()
+            self._schedule_slice()
+
+    def _send_slice(self, name: str) -> None:
+        self.queue_changes()
+        room, transfer = self._sessions.rooms.get(name), self._transfers.get(name)
+        if room is None or transfer is None:
+            self._cancel_transfer(name)
+            return
+        self._unflushed.add(transfer.target)
+        try:
+            wire.send(self._links, transfer.target, transfer.next_slice(room))
+            if not transfer.peers:
+                self._remove_transfer(name)
+                self._switch_successor(room, transfer.target, self._states[name].holders, may_slice=False)
+                self._replicate(room, self._states[name], follows_slices=True)
+        except Exception:
+            self._cancel_transfer(name)
+            self._handle_error(room)
 
     # --- replication ---
 
@@ -252,7 +421,7 @@ class ReplicaSender:
                 if room.id in self._states:
                     self._try_replicate(room, self._states[room.id])
         if self.confirmations.waiting:
-            self.confirmations.send(self.successor)
+            self.confirmations.send(self.successor, self._lacks_replica)
 
     def flush(self) -> bool:
         """Write the queued messages to the sockets. Return False if the link to a successor is full."""
@@ -264,6 +433,7 @@ class ReplicaSender:
 
     def drained(self, member: NodeIncarnation) -> None:
         self.blocked.discard(member)
+        self._schedule_slice()
 
     def _try_replicate(self, room: Room, state: _ReplicationState) -> None:
         """Replicate a room and log any internal error, so that the error affects only this replica and no clients."""
@@ -271,21 +441,29 @@ class ReplicaSender:
         try:
             self._replicate(room, state)
         except Exception:
-            room.log.follow(None, room.id)  # The next change triggers a complete replica.
-            if self._tracebacks.admit(self._clock()) == 0:
-                log.exception("a room cannot be replicated", extra={"room": room.id})
+            self._handle_error(room)
 
-    def _replicate(self, room: Room, state: _ReplicationState) -> None:
+    def _handle_error(self, room: Room) -> None:
+        room.log.follow(None, room.id)  # The next change triggers a complete replica.
+        if self._tracebacks.admit(self._clock()) == 0:
+            log.exception("a room cannot be replicated", extra={"room": room.id})
+
+    def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:
         log = room.log
         log.settle()
         assert room.dirty_records is not None, "changes are tracked since `begin`"
         peers, connections, message_numbers, replies = room.dirty_records.take()
+        transfer = self._transfers.get(room.id)
+        if transfer is not None:
+            transfer.mark_changed([*peers, *(peer for peer, _, _ in replies)])
+            if not state.room:
+                return
         if replies and state.successor in self._legacy_members:
             peers = [*dict.fromkeys([*peers, *(peer for peer, _, _ in replies)])]
         retained = room.messages.retained.messages
         is_new = log.copied is None
         if is_new:
-            peers = list(room.participants)
+            peers = [] if follows_slices else list(room.participants)
             connections = list(room.negotiation.connections.values())
             message_numbers = list(retained)
         messages: list[wire.Message] = []
@@ -293,11 +471,10 @@ class ReplicaSender:
             record = wire.encode(replica.room_record(room))
             if is_new or record != state.room:
                 state.room = record
-                messages.append(wire.ReplicatedRoom(room.id, self._term_of(room.id), self._clock(), is_new, record))
+                term = self._term_of(room.id)
+                messages.append(wire.ReplicatedRoom(room.id, term, self._clock(), is_new, record, follows_slices))
         for peer in filter(None, peers):
-            participant = room.participants.get(peer)
-            encoded = None if participant is None else wire.encode(replica.participant_record(participant))
-            messages.append(wire.ReplicatedParticipant(room.id, peer, encoded))
+            messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
         for connection in connections:
             encoded = None if connection.is_over else wire.encode(replica.connection_record(connection))
             messages.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
@@ -320,6 +497,11 @@ class ReplicaSender:
         log.follow(relays, room.id)
         if is_new and state.former_successors:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
+
+
+def _encode_participant(room: Room, peer: str) -> bytes | None:
+    participant = room.participants.get(peer)
+    return None if participant is None else wire.encode(replica.participant_record(participant))
 
 
 def _events(room: Room, seq: int) -> Iterator[wire.ReplicatedEvents]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any
+from itertools import islice
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -24,6 +25,9 @@ from palaver.rooms.replica import (
 from palaver.rooms.room import TAKEOVER_SEQ_GAP, add_takeover
 from palaver.settings import LimitSettings
 from palaver.sharing import wire
+
+RECORDS_PER_SLICE: Final = 1000
+"""Number of encoded participants in each slice of a replica that a new owner has requested."""
 
 
 class Replica:
@@ -105,14 +109,21 @@ class Replica:
         term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{last_seq}", last_seq)
         self.room = wire.encode(replace(room, term_history=term_history))
 
-    def transfer_messages(self, room: str, now: float) -> Iterator[wire.Message]:
-        """Yield the messages that recreate this replica at another member, of any release.
+    def slices(self, room: str) -> Iterator[wire.ReplicaSlice]:
+        """Yield the participants in slices, which cost far less than a message for each participant."""
+        records, is_first = iter(self.participants.items()), True
+        while participants := dict[str, bytes | None](islice(records, RECORDS_PER_SLICE)):
+            yield wire.ReplicaSlice(room, is_first, participants)
+            is_first = False
+
+    def transfer_messages(self, room: str, now: float, *, follows_slices: bool = False) -> Iterator[wire.Message]:
+        """Yield the messages that recreate this replica at another member: of any release, or one that has got the `slices`.
 
         `now` is this node's monotonic time.
         """
-        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room)
-        for peer, participant in self.participants.items():
-            record = wire.encode(self._participant(peer)) if peer in self.replies else participant
+        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room, follows_slices)
+        for peer in filter(self.participants.__contains__, self.replies) if follows_slices else self.participants:
+            record = wire.encode(self._participant(peer)) if peer in self.replies else self.participants[peer]
             yield wire.ReplicatedParticipant(room, peer, record)
         for number, message in self.messages.items():
             yield wire.ReplicatedMessage(room, number, message)
@@ -168,6 +179,8 @@ class ReplicaStore(dict[str, Replica]):
         self._changes: dict[NodeIncarnation, tuple[int, list[wire.ReplicaUpdate]]] = {}
         """Atomic changes that have arrived in part, by sender: the expected number of messages, and the messages received so
         far."""
+        self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
+        """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
 
     def store(self, me: NodeIncarnation, snapshot: Snapshot, term: int) -> None:
         """Keep a replica of a room that this node has closed because it is on the smaller side of a partition."""
@@ -185,6 +198,7 @@ class ReplicaStore(dict[str, Replica]):
     def unlinked(self, owner: NodeIncarnation, has_ended: bool) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
+        self._slices.pop(owner, None)
         if not has_ended:
             self.mark_incomplete(owner)
 
@@ -205,9 +219,18 @@ class ReplicaStore(dict[str, Replica]):
             for part in change:
                 self._apply(owner, part)
 
+    def add_slice(self, owner: NodeIncarnation, message: wire.ReplicaSlice) -> None:
+        rooms = self._slices.setdefault(owner, {})
+        if message.is_first:
+            rooms.pop(message.room, None)
+        if message.participants:
+            participants = rooms.setdefault(message.room, {})
+            for peer, record in message.participants.items():
+                _put(participants, peer, record)
+
     def _apply(self, owner: NodeIncarnation, message: wire.ReplicaUpdate) -> None:
         if isinstance(message, wire.ReplicatedRoom) and message.is_new:
-            self._start_replica(owner, message.room, message.term)
+            self._start_replica(owner, message)
         replica = self.get(message.room)
         if replica is None or replica.owner != owner:
             return
@@ -226,18 +249,21 @@ class ReplicaStore(dict[str, Replica]):
             case wire.ReplicaDropped():
                 del self[message.room]
 
-    def _start_replica(self, owner: NodeIncarnation, room: str, term: int) -> None:
-        """Replace a room's replica by an empty one, unless the existing replica has a higher ownership term.
+    def _start_replica(self, owner: NodeIncarnation, message: wire.ReplicatedRoom) -> None:
+        """Replace a room's replica by a new one, unless the existing replica has a higher ownership term.
 
         Of two owners, the one with the higher term keeps the room (`resolve_conflicts`). The other owner may not have noticed
         the conflict yet, and is notified.
         """
+        room, term = message.room, message.term
+        participants = self._slices.get(owner, {}).pop(room, {}) if message.follows_slices else {}
         existing = self.get(room)
         is_higher = existing is None or (existing.term, existing.owner) <= (term, owner)
         if existing is not None and existing.owner != owner:
             self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
         if is_higher:
-            self[room] = Replica(owner, self._limits())
+            replica = self[room] = Replica(owner, self._limits())
+            replica.participants = participants
 
 
 def _put(records: dict[Any, bytes], key: str | int | Key, record: bytes | None) -> None:
