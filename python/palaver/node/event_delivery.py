@@ -36,6 +36,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         events=settings.events,
         left=abandoned_journals(settings, worker),
         convert=livekit_event if settings.webhooks.format == "livekit" else None,
+        is_replicated=settings.cluster.enabled,
     )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import copy
-from typing import Any, Final
+from itertools import count
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -28,6 +29,7 @@ from palaver.protocol.webhooks import (
 )
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 
+ID_BYTES: Final = 9
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
 _FIELDS: Final[dict[object, str]] = {
     WebhookLock: "lock",
@@ -70,6 +72,9 @@ class EventEncoder:
         self._node = node
         self._wall = wall
         self._entropy = entropy
+        self._sid_numbers = count(int.from_bytes(entropy(ID_BYTES)) // 2)
+        """Numbers for the ids of room incarnations, counted up from a random start. The journal's indexes then grow at one place,
+        whereas each random id would change a page of its own."""
         self._incarnations: dict[str, RoomIncarnation] = {}
         self._with_metadata = with_metadata
         self._metadata: dict[str, str] = {}
@@ -85,7 +90,7 @@ class EventEncoder:
         elif observed.incarnation is not None and observed.incarnation.sid not in ("", incarnation.sid):
             # A partition has created two incarnations of the room, and the other one ends.
             return self.record_end(observed.incarnation, observed.reason)
-        incarnation.sid = incarnation.sid or self._new_id("RM")
+        incarnation.sid = incarnation.sid or f"RM_{next(self._sid_numbers).to_bytes(ID_BYTES).hex()}"
         ends = observed.event in ("room_finished", "moved_away")
         metadata = observed.attributes.get(LIVEKIT_METADATA, "") if self._with_metadata else ""
         if ends:
@@ -139,33 +144,34 @@ class EventEncoder:
         self, incarnation: RoomIncarnation, observed: RoomChangeEvent, event: EventName, ends: bool, metadata: str
     ) -> JournalRecord:
         room = WebhookRoom(incarnation.sid, observed.room, incarnation.epoch, metadata=metadata)
-        if isinstance(observed.details, RoomProperties):
-            room.attributes, room.max_peers = observed.details.attributes, observed.details.max_peers or None
-        field = _FIELDS.get(type(observed.details))
-        details: dict[str, Any] = {} if field is None else {field: observed.details}
         self.last += 1
         incarnation.seq += 1
         created = self._wall()
         webhook_event = WebhookEvent(
-            event=event,
-            id=self._new_id("EV"),
-            created_at=int(created),
-            number=self.last,
-            seq=incarnation.seq,
-            node=self._node,
-            room=room,
-            participant=None if observed.participant is None else _participant(observed.participant),
-            track=None if observed.track is None else _track(observed.track),
-            reason=observed.reason,
-            by=observed.by,
-            note=observed.note,
-            changes=observed.changes,
-            **details,
+            event,
+            self._new_id("EV"),
+            int(created),
+            self.last,
+            incarnation.seq,
+            self._node,
+            room,
+            None if observed.participant is None else _participant(observed.participant),
+            None if observed.track is None else _track(observed.track),
+            observed.reason,
+            observed.by,
+            observed.note,
+            observed.changes,
         )
-        return JournalRecord(self.last, copy(incarnation), created, msgspec.json.encode(webhook_event), ends)
+        if (details := observed.details) is not None:
+            if isinstance(details, RoomProperties):
+                room.attributes, room.max_peers = details.attributes, details.max_peers or None
+            else:
+                setattr(webhook_event, _FIELDS[type(details)], details)
+        current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)
+        return JournalRecord(self.last, current, created, msgspec.json.encode(webhook_event), ends)
 
     def _new_id(self, prefix: str) -> str:
-        return f"{prefix}_{self._entropy(9).hex()}"
+        return f"{prefix}_{self._entropy(ID_BYTES).hex()}"
 
 
 def _participant(peer: PeerInfo) -> WebhookParticipant:

@@ -12,6 +12,7 @@ import sqlite3
 from bisect import bisect_left
 from collections.abc import Sequence
 from contextlib import closing
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,8 @@ CREATE INDEX IF NOT EXISTS events_of_life ON events (life, number);
 CREATE TABLE IF NOT EXISTS ended (room TEXT PRIMARY KEY, life TEXT NOT NULL, number INTEGER NOT NULL);
 CREATE INDEX IF NOT EXISTS ended_first ON ended (number);
 """
+ROWS_PER_STATEMENT: Final = 100
+"""Maximum number of rows in one SQL statement. SQLite before 3.32 binds at most 999 values."""
 
 
 class _EventSeq(msgspec.Struct):
@@ -58,6 +61,10 @@ def has_pending(path: Path) -> bool:
     except (OSError, sqlite3.Error, StartError) as error:
         log.warning("events of a former worker cannot be read: %s", error, extra={"file": str(path)})
         return False
+
+
+def _row_of(incarnation: RoomIncarnation) -> tuple[str, str, int, int]:
+    return incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq
 
 
 class Journal:
@@ -152,31 +159,44 @@ class Journal:
 
     def _write(self, records: Sequence[JournalRecord], delivered: Sequence[DeliveredEvent]) -> None:
         database = self._database
-        for record in records:
-            incarnation = record.incarnation
-            if record.body:
-                database.execute(
-                    "INSERT OR IGNORE INTO events VALUES (?, ?, ?, ?)",
-                    (record.number, incarnation.sid, record.created, record.body),
-                )
-                database.executemany(
-                    "INSERT OR IGNORE INTO pending VALUES (?, ?)", [(url, record.number) for url in self._urls]
-                )
-            if record.is_last:
-                database.execute("DELETE FROM lives WHERE sid = ?", (incarnation.sid,))
-                database.execute(
-                    "INSERT OR REPLACE INTO ended VALUES (?, ?, ?)", (incarnation.room, incarnation.sid, record.number)
-                )
-            else:
-                row = (incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)
-                database.execute("INSERT OR REPLACE INTO lives VALUES (?, ?, ?, ?)", row)
-        database.executemany("DELETE FROM pending WHERE url = ? AND number = ?", delivered)
+        events = [
+            (record.number, record.incarnation.sid, record.created, record.body) for record in records if record.body
+        ]
+        self._execute_for_rows("INSERT OR IGNORE INTO events VALUES {}", events)
+        for url in self._urls:
+            self._execute_for_rows("INSERT OR IGNORE INTO pending VALUES {}", [(url, event[0]) for event in events])
+        self._write_incarnations(records)
+        for url in self._urls:
+            numbers = [(number,) for receiver, number in delivered if receiver == url]
+            self._execute_for_rows("DELETE FROM pending WHERE url = ? AND number IN ({})", numbers, url)
         if records:
             oldest = records[-1].number - self._keep
             database.execute("DELETE FROM events WHERE number <= ?", (oldest,))
             database.execute("DELETE FROM ended WHERE number <= ?", (oldest,))
             for url in self._urls:
                 database.execute("DELETE FROM pending WHERE url = ? AND number <= ?", (url, oldest))
+
+    def _write_incarnations(self, records: Sequence[JournalRecord]) -> None:
+        """Store which room incarnations are open and which have ended. Only the newest record of each one matters."""
+        newest = {record.incarnation.sid: record for record in records}
+        still_open = [_row_of(record.incarnation) for record in newest.values() if not record.is_last]
+        self._execute_for_rows("INSERT OR REPLACE INTO lives VALUES {}", still_open)
+        closed = [(sid,) for sid, record in newest.items() if record.is_last]
+        self._execute_for_rows("DELETE FROM lives WHERE sid IN ({})", closed)
+        ends = [
+            (record.incarnation.room, record.incarnation.sid, record.number) for record in records if record.is_last
+        ]
+        self._execute_for_rows("INSERT OR REPLACE INTO ended VALUES {}", ends)
+
+    def _execute_for_rows(self, statement: str, rows: Sequence[tuple[object, ...]], *parameters: object) -> None:
+        """Execute a statement whose `{}` stands for a list of rows. `parameters` are bound before those of the rows.
+
+        `executemany` would release the interpreter lock for each row, and each time compete for it with the event loop.
+        """
+        for start in range(0, len(rows), ROWS_PER_STATEMENT):
+            chunk = rows[start : start + ROWS_PER_STATEMENT]
+            row = f"({','.join('?' * len(chunk[0]))})"
+            self._database.execute(statement.format(",".join([row] * len(chunk))), [*parameters, *chain(*chunk)])
 
     def close(self) -> None:
         self._database.close()

@@ -17,7 +17,12 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 MAX_BATCH: Final = 1000
-"""Maximum number of events per transaction. All events that arrive during one transaction share the fsync of the next."""
+"""Maximum number of events per transaction."""
+PAUSE_SECONDS: Final = 0.02
+"""Pause after a transaction, in seconds. A transaction costs as much CPU time as a join, so the events of a busy node share one.
+An event that arrives outside of a pause is written at once."""
+MIN_BOUND_FOR_PAUSES: Final = 10_000
+"""Smallest bound of the buffer at which the writer pauses, in events. A smaller buffer could overflow during a pause."""
 RETRY_SECONDS: Final = 1.0
 
 
@@ -45,8 +50,9 @@ class JournalWriter:
         if len(self._buffer) >= self._bound:
             self.lost += 1
             return
+        if not self._buffer:
+            self._wake.set()
         self._buffer.append(record)
-        self._wake.set()
 
     def mark_done(self, delivered: DeliveredEvent) -> None:
         self._delivered.append(delivered)
@@ -63,6 +69,8 @@ class JournalWriter:
             while self._buffer or self._delivered:
                 if not await self._write():
                     await asyncio.sleep(RETRY_SECONDS)
+                elif len(self._buffer) < MAX_BATCH and self._bound >= MIN_BOUND_FOR_PAUSES:
+                    await asyncio.sleep(PAUSE_SECONDS)
 
     async def _write(self) -> bool:
         batch = list(islice(self._buffer, MAX_BATCH))

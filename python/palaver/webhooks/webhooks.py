@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -18,6 +17,7 @@ from msgspec import Struct
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
+from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
@@ -133,10 +133,12 @@ class WebhookService:
         events: EventSettings,
         left: Sequence[str] = (),
         convert: EventConverter | None = None,
+        is_replicated: bool = True,
     ) -> None:
         """Open the journal. `left` lists state directories of former worker processes, whose unsent events are sent, too.
 
-        Without `convert`, webhook receivers get events in the format of the journal.
+        Without `convert`, webhook receivers get events in the format of the journal. `is_replicated` says whether other nodes may
+        take over this node's rooms, which must then carry their undelivered events.
         """
         receivers = (*settings.urls, NATS_RECEIVER) if events.nats else settings.urls
         journal = Journal(Path(state_dir) / JOURNAL_FILE if state_dir else None, receivers, settings.queue_events)
@@ -145,7 +147,7 @@ class WebhookService:
         self._journal_writer = JournalWriter(journal, settings.queue_events, self._written)
         self.newest = journal.last()
         """Number of the newest room event in this node's journal. Events are numbered consecutively."""
-        self._encoder = EventEncoder(node, self.newest, time.time, os.urandom, settings.format == "livekit")
+        self._encoder = EventEncoder(node, self.newest, time.time, RandomBytePool(), settings.format == "livekit")
         self._events_stored = asyncio.Event()
         self._http_deliveries = [
             HttpEventSender(
@@ -175,6 +177,7 @@ class WebhookService:
             for number, sid, created in journal.pending(delivery.receiver):
                 self._unconfirmed.setdefault(sid, []).append((delivery, number, created))
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
+        self._is_replicated = is_replicated
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
             WebhookService(
@@ -198,7 +201,7 @@ class WebhookService:
         self._store(self._encoder.encode(observed), room)
 
     def _store(self, record: JournalRecord, room: UndeliveredEvents | None) -> None:
-        if room is not None and record.body:
+        if self._is_replicated and room is not None and record.body:
             self._retention.add(record.number, record.incarnation.seq, record.body, room)
         self._journal_writer.add(record)
 
@@ -368,8 +371,9 @@ class WebhookService:
         self._retention.confirm(event[1])
 
     def _written(self, records: list[JournalRecord]) -> None:
-        for record in records:
-            self._retention.confirm(record.number)
+        if self._is_replicated:
+            for record in records:
+                self._retention.confirm(record.number)
         if records:
             self.newest = records[-1].number
             self._events_stored.set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +11,7 @@ import pytest
 
 from palaver.errors import StartError
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
-from palaver.webhooks.journal import Journal
+from palaver.webhooks.journal import ROWS_PER_STATEMENT, Journal
 
 URLS = ("http://one", "http://two")
 
@@ -72,6 +73,24 @@ def test_lives_that_did_not_end_are_known() -> None:
     journal.write([record(1, "RM_a", 1), record(2, "RM_b", 1), record(3, "RM_a", 2)], [])
     journal.write([record(4, "RM_b", 2, ends=True)], [])
     assert journal.unfinished() == [RoomIncarnation("RM_a", "room", 1, 2)]
+
+
+def test_one_batch_stores_the_same_as_a_transaction_for_each_record() -> None:
+    chance = random.Random(1)
+    records = []
+    for number in range(1, 5 * ROWS_PER_STATEMENT):
+        life = chance.randrange(3 * ROWS_PER_STATEMENT)
+        incarnation = RoomIncarnation(f"RM_{life}", f"room{life % 150}", life, number)
+        records.append(
+            JournalRecord(number, incarnation, 1.0, chance.choice([b"{}", b"{}", b""]), chance.random() < 0.5)
+        )
+    delivered = [(chance.choice(URLS), record.number) for record in records]
+    batched, single = Journal(None, URLS, 1000), Journal(None, URLS, 1000)
+    batched.write(records[:100], [])
+    batched.write(records[100:], delivered)
+    for one_record, delivery in zip(records, delivered, strict=True):
+        single.write([one_record], [delivery])
+    assert sorted(batched._database.iterdump()) == sorted(single._database.iterdump())
 
 
 def test_a_receiver_that_is_no_longer_named_is_forgotten(tmp_path: Path) -> None:

@@ -7,10 +7,11 @@ from collections.abc import Sequence
 
 import pytest
 
+from palaver.tasks import cancel_and_wait
 from palaver.webhooks import recorder as module
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 from palaver.webhooks.journal import DeliveredEvent, Journal
-from palaver.webhooks.journal_writer import JournalWriter
+from palaver.webhooks.journal_writer import MIN_BOUND_FOR_PAUSES, JournalWriter
 
 
 class Disk(Journal):
@@ -60,6 +61,26 @@ async def test_a_full_disk_is_said_and_got_over(monkeypatch: pytest.MonkeyPatch)
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
     await recorder.close()
+
+
+async def test_events_during_a_pause_share_a_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    batches: asyncio.Queue[list[int]] = asyncio.Queue()
+    pause_ends = asyncio.Event()
+    monkeypatch.setattr(asyncio, "sleep", lambda seconds: pause_ends.wait())
+    writer = JournalWriter(
+        Journal(None, (), 10), MIN_BOUND_FOR_PAUSES, lambda records: batches.put_nowait([row.number for row in records])
+    )
+    task = asyncio.create_task(writer.run())
+    async with asyncio.timeout(30):
+        writer.add(record(1))
+        assert await batches.get() == [1], "an idle writer does not wait"
+        for number in (2, 3, 4):
+            writer.add(record(number))
+            assert await writer.read(Journal.last) == 1
+        pause_ends.set()
+        assert await batches.get() == [2, 3, 4]
+    await cancel_and_wait(task)
+    await writer.close()
 
 
 async def test_what_waits_in_memory_is_bounded() -> None:
