@@ -54,6 +54,8 @@ class SqliteDatabase:
 
     def __init__(self, path: Path) -> None:
         """Open or create the file. Raises StartError if it is unusable, damaged, or locked by another process."""
+        self.is_exclusive = False
+        """Whether no other process writes to the file, so that there are no changes to look for."""
         self._path = path
         self._last_error: str | None = None
         self._next_probe = 0.0
@@ -222,7 +224,13 @@ class SqliteBanStorage:
             for table in TABLES:
                 database.execute(f"DELETE FROM {table} WHERE {condition}", (value,))
 
+    def mark_exclusive(self) -> None:
+        """Stop looking for changes of other processes, which costs each join a query. The caller must be the only writer."""
+        self._file.is_exclusive = True
+
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
+        if self._file.is_exclusive:
+            return {}
         database = self._database
         try:
             version = self._file.data_version
@@ -301,6 +309,8 @@ class SqliteRoomSetupStore:
             database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", [entry.key for entry in entries])
 
     def read_changes(self) -> Sequence[VersionedEntry]:
+        if self._file.is_exclusive:
+            return ()
         try:
             version = self._file.data_version
             if version == self._data_version:  # no other process has written

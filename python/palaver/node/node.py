@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final
 
+from palaver.ledger import SqliteBanStorage
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.reload import ReloadContext
@@ -91,6 +92,8 @@ class SignalingNode:
             if parts.lock is not None:
                 parts.lock.reserve_for(self)
                 self.plane.catch_up()  # the previous holder of the lock may have changed the stored state
+                if parts.worker is None and isinstance(parts.ledger, SqliteBanStorage):
+                    parts.ledger.mark_exclusive()
             await parts.key_sets.start()
             worker = parts.worker
             own_port = worker.own_ports[worker.number - 1] if worker else None

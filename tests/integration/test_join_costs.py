@@ -1,10 +1,11 @@
-"""Memory of a node after a wave of people: rooms, sessions and connections are freed without the garbage collector."""
+"""Costs of joins at a real node: no database query, and no memory that only the garbage collector could free."""
 
 from __future__ import annotations
 
 import gc
 import weakref
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 from harness.cycles import ROOM_CLASSES, no_reference_cycles
 from harness.node import running_node, wait_until
@@ -29,3 +30,12 @@ async def test_rooms_sessions_and_connections_are_freed_without_garbage_collecti
             await wait_until(lambda: running.node.gateway.counters.connections_open == 0)
             await wait_until(lambda: not any(room() for room in rooms))
             assert not [instance for instance in gc.get_objects() if type(instance) in ROOM_CLASSES]
+
+
+async def test_a_join_at_a_single_process_does_not_query_the_ledger(tmp_path: Path) -> None:
+    async with running_node(node={"state_dir": str(tmp_path)}) as running:
+        statements: list[str] = []
+        running.node._parts.ledger._database.set_trace_callback(statements.append)
+        async with connect(running.url, running.token("alice", "room")) as client:
+            await client.join("room")
+        assert statements == []
