@@ -28,3 +28,11 @@ def test_keys_are_in_order_and_found_by_the_one_before(most: int) -> None:
     for each in expected:
         ordered.remove(each)
     assert not ordered
+
+
+def test_keys_stay_in_order_when_each_is_read_at_once() -> None:
+    ordered, keys = SortedKeys[int](), random.Random(1).sample(range(10**6), 3 * MAX_RUN_KEYS)
+    for key in keys:
+        ordered.add(key)
+        assert next(ordered.after(key - 1)) == key
+    assert [*ordered] == sorted(keys)
