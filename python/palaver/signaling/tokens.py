@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache, partial
-from typing import Annotated, Any, Final, Literal, NamedTuple, TypeVar, get_args
+from typing import Annotated, Any, Final, Literal, TypeVar, get_args
 
 import jwt
 import msgspec
@@ -55,7 +55,7 @@ _SLOW_PATH_HEADERS: Final = (*REFUSED_HEADERS, "kid", "b64")
 """JWT header parameters for which PyJWT must parse the token instead of the native parser."""
 
 
-class TokenParts(NamedTuple):
+class TokenParts(Struct, frozen=True, gc=False):
     """Unverified parts of a token."""
 
     header: dict[str, Any]
@@ -213,6 +213,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     Optional claims stay raw JSON, so that unusable values do not invalidate the token.
     """
 
+    iss: object = None
     sub: Annotated[str, Meta(max_length=128)] | None = None
     exp: Seconds
     nbf: Seconds | NotSet = None
@@ -254,6 +255,8 @@ _role_name: Final[Callable[[Raw], Role]] = msgspec.json.Decoder(Role).decode
 _call_kind: Final[Callable[[Raw], CallKind]] = msgspec.json.Decoder(CallKind).decode
 _job_number: Final = msgspec.json.Decoder(Count).decode
 _text: Final = msgspec.json.Decoder(str).decode
+_display_name: Final = msgspec.json.Decoder(Text).decode
+_attribute_table: Final = msgspec.json.Decoder(Attributes).decode
 _entries: Final = msgspec.json.Decoder(dict[str, Raw]).decode
 _room_config: Final = msgspec.json.Decoder(RoomConfigClaim).decode
 _audiences: Final = msgspec.json.Decoder(str | list[str]).decode
@@ -270,10 +273,11 @@ def read_payload(text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload
         else:
             rule = _CLAIM_ERRORS.get(path.partition("[")[0], rule)
         raise _invalid_claims(rule, path) from None
-    room = payload.video.room if isinstance(payload.video, VideoGrants) else None
-    for path, name in (("$.sub", payload.sub or ""), ("$.video.room", room or "")):
-        if (violation := broken_rule(name)) is not None:
-            raise _invalid_claims(violation, path)
+    if payload.sub and (violation := broken_rule(payload.sub)):
+        raise _invalid_claims(violation, "$.sub")
+    video = payload.video
+    if isinstance(video, VideoGrants) and video.room and (violation := broken_rule(video.room)):
+        raise _invalid_claims(violation, "$.video.room")
     return payload
 
 
@@ -292,39 +296,47 @@ def claims_of(
     can_publish = video.can_publish is not False
     if video.can_update_own_metadata is not None:
         can_update_own_metadata = video.can_update_own_metadata
+    sources = video.can_publish_sources
     grants = Grants(
         room=video.room or "",
-        room_join=bool(video.room_join),
-        room_admin=bool(video.room_admin),
-        room_list=bool(video.room_list),
-        room_create=bool(video.room_create),
+        room_join=video.room_join is True,
+        room_admin=video.room_admin is True,
+        room_list=video.room_list is True,
+        room_create=video.room_create is True,
         can_publish=can_publish,
         can_subscribe=video.can_subscribe is not False,
-        can_publish_sources=tuple(dict.fromkeys(map(SOURCE_NAMES.__getitem__, video.can_publish_sources or ()))),
+        can_publish_sources=tuple(dict.fromkeys(map(SOURCE_NAMES.__getitem__, sources))) if sources else (),
         can_publish_data=can_publish if video.can_publish_data is None else video.can_publish_data,
-        hidden=bool(video.hidden),
+        hidden=video.hidden is True,
         chaos=payload.chaos == _TRUE,
         diag=payload.diag == _TRUE,
         can_update_own_metadata=can_update_own_metadata,
-        recorder=bool(video.recorder),
-        agent=bool(video.agent),
+        recorder=video.recorder is True,
+        agent=video.agent is True,
     )
-    issued_at = _issued_at(payload, max_lifetime)
-    decided_at = _decode_optional(payload.orig_iat, _seconds)
+    role = _decode_optional(payload.role, _role_name) or "participant"
+    if grants.room_admin and RANK[role] < RANK["moderator"]:
+        role = "moderator"
+    issued_at = _decode_optional(payload.iat, _seconds) or _issued_at_by_nbf(payload, max_lifetime)
+    # Most tokens have few optional claims, and a call for each missing one would double the time of this function.
+    decided_at = None if payload.orig_iat is _NULL else _decode_optional(payload.orig_iat, _seconds)
+    attributes = {} if payload.attributes is _NULL else _attributes(payload.attributes)
+    if video.agent or payload.kind is not _NULL or payload.metadata is not _NULL:
+        attributes |= _livekit_attributes(payload, video)
     return Claims(
         identity=payload.sub or "",
         expires_at=payload.exp,
         key_id=key_id,
         grants=grants,
-        role=_role(payload.role, grants.room_admin),
-        name=_name(payload.name),
-        attributes=_attributes(payload.attributes) | _livekit_attributes(payload, video),
+        role=role,
+        name="" if payload.name is _NULL else _name(payload.name),
+        attributes=attributes,
         issued_at=issued_at,
-        token_id=_decode_optional(payload.jti, _token_id) or "",
+        token_id="" if payload.jti is _NULL else _decode_optional(payload.jti, _token_id) or "",
         decided_at=issued_at if decided_at is None else decided_at,
-        decided_end=_decode_optional(payload.orig_exp, _seconds),
-        call=_decode_optional(payload.call, _call_kind),
-        room_config=_decode_optional(payload.room_config, _room_config),
+        decided_end=None if payload.orig_exp is _NULL else _decode_optional(payload.orig_exp, _seconds),
+        call=None if payload.call is _NULL else _decode_optional(payload.call, _call_kind),
+        room_config=None if payload.room_config is _NULL else _decode_optional(payload.room_config, _room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
         has_default_metadata_grant=video.can_update_own_metadata is None,
@@ -341,19 +353,12 @@ def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:
         return None
 
 
-def _issued_at(payload: BaseJwtPayload, max_lifetime: float) -> float | None:
-    """Return the issue time of a token: `iat`, or else `nbf`, or None.
+def _issued_at_by_nbf(payload: BaseJwtPayload, max_lifetime: float) -> float | None:
+    """Return `nbf` as the issue time of a token without `iat`, or None.
 
     Some issuers set `nbf` to a date long ago. Such a value is ignored if the token would exceed `max_lifetime` with it.
     """
-    fallback = payload.nbf if payload.nbf and payload.exp - payload.nbf <= max_lifetime else None
-    return _decode_optional(payload.iat, _seconds) or fallback
-
-
-def _role(claim: Raw, room_admin: bool) -> Role:
-    """Return the role. `roomAdmin` grants at least the role of a moderator."""
-    role = _decode_optional(claim, _role_name) or "participant"
-    return "moderator" if room_admin and RANK[role] < RANK["moderator"] else role
+    return payload.nbf if payload.nbf and payload.exp - payload.nbf <= max_lifetime else None
 
 
 def _name(claim: Raw) -> str:
@@ -361,7 +366,7 @@ def _name(claim: Raw) -> str:
     name = in_nfc(_decode_optional(claim, _text) or "")
     if broken_rule(name) is not None:
         name = " ".join(name.split())
-    return name if broken_rule(name) is None and _is_valid(name, Text) else ""
+    return name if broken_rule(name) is None and _is_valid(name, _display_name) else ""
 
 
 def _attributes(claim: Raw) -> dict[str, str]:
@@ -371,7 +376,7 @@ def _attributes(claim: Raw) -> dict[str, str]:
         text = _decode_optional(value, _text)
         if text is not None:
             entry = {in_nfc(key): in_nfc(text)}
-            if broken_rule(*entry) is None and _is_valid(entry, Attributes):
+            if broken_rule(*entry) is None and _is_valid(entry, _attribute_table):
                 valid |= entry
     return valid
 
@@ -385,9 +390,10 @@ def _livekit_attributes(payload: BaseJwtPayload, video: VideoGrants) -> dict[str
     return {name: value for name, value in attributes.items() if value}
 
 
-def _is_valid(value: object, kind: Any) -> bool:
+def _is_valid(value: object, decode: Callable[[bytes], object]) -> bool:
+    """Return whether a decoder accepts a value. `msgspec.convert` would analyze the type again in each call."""
     try:
-        msgspec.convert(value, kind)
+        decode(msgspec.json.encode(value))
     except msgspec.ValidationError:
         return False
     return True
@@ -433,6 +439,7 @@ class TokenVerifier:
         """Replace settings and configured keys. Tokens signed with a removed key are rejected from now on."""
         self._settings = settings
         self._keys = keys
+        self._max_lifetime = settings.max_ttl_seconds + settings.leeway_seconds
         self._verified: OrderedDict[bytes, tuple[Claims, float]] = OrderedDict()
 
     def set_published_keys(self, published: Keys) -> None:
@@ -443,7 +450,9 @@ class TokenVerifier:
 
     def verify(self, token: str) -> Claims:
         """Return the claims of a valid token. Raise ProtocolError token_invalid or token_expired, naming the violated rule."""
-        bare, viewer_id = split_viewer_id(_strip_bounded(token))
+        bare, viewer_id = _strip_bounded(token), ""
+        if "~" in bare:
+            bare, viewer_id = split_viewer_id(bare)
         text = bare.encode()
         digest = _digest(text)
         cached = self._verified.get(digest)
@@ -451,7 +460,8 @@ class TokenVerifier:
             cached = self._verified[digest] = self._verify_uncached(text, ParticipantJwtPayload)
             if len(self._verified) > CACHED_TOKENS:
                 self._verified.popitem(last=False)
-        claims = self._check_time(*cached)
+        claims, not_before = cached
+        self._check_time(claims, not_before)
         return viewer_claims(claims, viewer_id) if viewer_id else claims
 
     def verify_server(self, token: str) -> Claims:
@@ -525,45 +535,56 @@ class TokenVerifier:
 
     def _verify_uncached(self, token: bytes, kind: type[BaseJwtPayload]) -> tuple[Claims, float]:
         """Verify a token that is not cached. Return its claims and `nbf`. Raise ProtocolError token_invalid."""
-        text, key_id = self._verify_signature(token)
-        payload = read_payload(text, kind)
-        claims = claims_of(payload, key_id, self._max_lifetime, self._settings.can_update_own_metadata)
-        self._check_lifetime_and_audience(claims, payload.audiences)
-        return claims, payload.nbf or 0.0
-
-    def _verify_signature(self, token: bytes) -> tuple[bytes, str]:
-        """Return the signed payload, and the id of its key if it is a configured one. Raise ProtocolError token_invalid."""
         try:
             # `jwt.decode` would parse the token twice and prepare the key each time, which takes 90 of 116 µs.
-            header, payload, signature = parts_of(token)
-            payload = replace_lone_surrogates(payload, False)
-            issuer = _read_issuer(payload).iss
+            parts = parts_of(token)
+            text = replace_lone_surrogates(parts.payload, False)
+            try:
+                payload = read_payload(text, kind)
+                issuer = payload.iss
+            except ProtocolError:  # an invalid signature is reported before invalid claims
+                payload, issuer = None, _read_issuer(text).iss
         except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
             explanation = explain_malformed_token(token.decode())
             raise ProtocolError("token_invalid", f"the token is not a JWT: {explanation}") from None
-        for name in REFUSED_HEADERS:
-            if name in header:
+        key_id = self._verify_signature(token, parts, issuer)
+        if payload is None:
+            payload = read_payload(text, kind)
+        settings = self._settings
+        claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata)
+        if self._lifetime(claims) > self._max_lifetime:
+            raise self._lifetime_error(claims)
+        if settings.audience and settings.audience not in payload.audiences:
+            raise ProtocolError("token_invalid", "the token is for another audience (aud)")
+        return claims, payload.nbf or 0.0
+
+    def _verify_signature(self, token: bytes, parts: TokenParts, issuer: object) -> str:
+        """Return the id of the token's key if that is a configured one, or else "". Raise ProtocolError token_invalid."""
+        header, signature = parts.header, parts.signature
+        for name in header:
+            if name in REFUSED_HEADERS:
                 raise ProtocolError("token_invalid", f"the header of the token must not contain {name}")
         kid, algorithm = header.get("kid") or None, header.get("alg")
         named = self._key_of(kid, issuer)
         if named is None:
             self._check_unnamed(token, signature, kid, algorithm)
-            return payload, ""
+            return ""
         key, key_id = named
-        if not key.signs_with(algorithm):
+        if algorithm != key.algorithm and not key.signs_with(algorithm):
             raise ProtocolError("token_invalid", f"this key can only sign with {key.algorithm}")
         signed = token.rpartition(b".")[0]
         if not self._is_signed_by(signed, signature, key):
             explanation = explain_bad_signature(signed, signature, key.material) if key.algorithm == "HS256" else ""
             raise ProtocolError("token_invalid", f"the signature of the token is invalid{explanation}")
-        return payload, key_id
+        return key_id
 
     @staticmethod
     def _is_signed_by(signed: bytes, signature: bytes, key: VerificationKey) -> bool:
         """Return whether the signature is valid for the key's own algorithm; the header's `alg` is ignored (RFC 8725 § 3.1)."""
         if key.algorithm == "HS256":
-            secrets = (key.prepared,) if key.raw_secret is None else (key.prepared, key.raw_secret)
-            return any(hmac.compare_digest(hs256(signed, secret), signature) for secret in secrets)
+            if hmac.compare_digest(hs256(signed, key.prepared), signature):
+                return True
+            return key.raw_secret is not None and hmac.compare_digest(hs256(signed, key.raw_secret), signature)
         return bool(jwt.get_algorithm_by_name(key.algorithm).verify(signed, key.prepared, signature))
 
     def _key_of(self, kid: object, issuer: object) -> tuple[VerificationKey, str] | None:
@@ -598,42 +619,43 @@ class TokenVerifier:
             message += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
         raise UnknownKey(message, may_be_published=kid is not None or algorithm != "HS256")
 
-    @property
-    def _max_lifetime(self) -> float:
-        return self._settings.max_ttl_seconds + self._settings.leeway_seconds
-
     def _lifetime(self, claims: Claims) -> float:
         """Return the total lifetime of a token in seconds, or its remaining lifetime if the token has no issue time."""
         now = self._wall()
-        return claims.expires_at - (now if claims.issued_at is None else min(claims.issued_at, now))
+        issued_at = claims.issued_at
+        return claims.expires_at - (now if issued_at is None or issued_at > now else issued_at)
 
     def _renewal_limit(self, claims: Claims) -> float:
         """Return the time beyond which renewals cannot extend a token: its original expiry plus any `auth.renewal_seconds`."""
         return claims.original_expiry + (self._settings.renewal_seconds or math.inf)
 
-    def _check_lifetime_and_audience(self, claims: Claims, audiences: list[str]) -> None:
-        settings = self._settings
-        if self._lifetime(claims) > self._max_lifetime:
-            now, issued = self._wall(), claims.issued_at or 0.0
-            if issued > now + settings.leeway_seconds:
-                when = describe_time(issued - now, now)
-                raise TokenTimeError("token_invalid", f"the token was issued (iat) {when}; {CLOCK_HINT}")
-            raise ProtocolError(
-                "token_invalid", f"the lifetime of a token can be at most {settings.max_ttl_seconds:.0f} s"
-            )
-        if settings.audience and settings.audience not in audiences:
-            raise ProtocolError("token_invalid", "the token is for another audience (aud)")
+    def _lifetime_error(self, claims: Claims) -> ProtocolError:
+        """Return the error for a token that lasts too long, which may be due to a wrong clock."""
+        settings, now, issued = self._settings, self._wall(), claims.issued_at or 0.0
+        if issued > now + settings.leeway_seconds:
+            when = describe_time(issued - now, now)
+            return TokenTimeError("token_invalid", f"the token was issued (iat) {when}; {CLOCK_HINT}")
+        return ProtocolError(
+            "token_invalid", f"the lifetime of a token can be at most {settings.max_ttl_seconds:.0f} s"
+        )
 
 
 def _strip_bounded(token: str) -> str:
     """Remove quotes, blanks and `Bearer` around a token. Raise ProtocolError token_invalid if the text is too long."""
     if len(token) > MAX_TOKEN_BYTES:
         raise ProtocolError("token_invalid", f"a token can have at most {MAX_TOKEN_BYTES} bytes")
-    return strip_token(token)
+    is_bare = token[:1] == "e" and not token[-1].isspace()  # "e" begins the encoded `{` of a header
+    return token if is_bare else strip_token(token)
+
+
+_EMPTY_DIGEST: Final = hashlib.blake2b(digest_size=16)
+"""Initial state of a token's hash, which is faster to copy than to create."""
 
 
 def _digest(token: bytes) -> bytes:
-    return hashlib.blake2b(token, digest_size=16).digest()
+    digest = _EMPTY_DIGEST.copy()
+    digest.update(token)
+    return digest.digest()
 
 
 def mint(
