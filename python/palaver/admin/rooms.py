@@ -66,7 +66,7 @@ async def search_names(text: str, names: Iterable[str]) -> list[str]:
 def recipients_of(room: Room, body: MessageBody) -> frozenset[str]:
     """Return the peer ids of the participants who receive a message."""
     if body.to == "moderators":
-        return frozenset(peer for peer, participant in room.participants.items() if participant.is_moderator)
+        return room.dispatcher.moderators()
     if body.to is None and body.identities is None:
         return frozenset(room.participants)
     addressed = {room.peer_of.get(identity, "") for identity in body.identities or ()}.union(body.to or ())
@@ -184,7 +184,7 @@ class RoomsApi:
             return self._administration.prepared.change(call.path["room"], call.body)
         # Changes by moderators last until the room closes. The prepared settings are the operator's.
         room, body = self._find_room(call), call.body
-        update = UpdateRoom(body.attributes, body.max_peers, body.if_version)
+        update = UpdateRoom(body.attributes, body.max_peers, body.if_version, body.listed_peers)
         return self._administration.update_room(room, update, moderator_of(call.caller, room))
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:
@@ -202,7 +202,9 @@ class RoomsApi:
 
     def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenRoomBody()
-        plan = PreparedRoomSettings(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
+        plan = PreparedRoomSettings(
+            body.attributes, body.max_peers or None, empty_seconds=body.empty_s, listed_peers=body.listed_peers or None
+        )
         self._administration.prepared.open(id, plan, body.wait_s, principal_of(call.caller))
         return self._view(id)
 

@@ -12,7 +12,7 @@ from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.prepared import ChangeRoomSettings, EmptyS, PrepareRoom
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.room_admin import Ban, KickUser, LockRoom, UnlockRoom
-from palaver.protocol.types import Attributes, CallKind, Count, Name, Params, Result, Role, Source, Text
+from palaver.protocol.types import Attributes, CallKind, Count, ListedPeers, Name, Params, Result, Role, Source, Text
 from palaver.rooms.session_manager import RoomOrder
 
 PAGE: int = 100
@@ -114,6 +114,7 @@ class OpenRoomBody(Params, forbid_unknown_fields=True):
         Meta(description="Time that the room waits for the first participant, in seconds."),
     ] = 300
     empty_s: EmptyS = None
+    listed_peers: ListedPeers = None
 
 
 class UnlockBody(UnlockRoom, forbid_unknown_fields=True):
@@ -192,6 +193,7 @@ class PreparedRoomView(Result):
     opens_at: float | None = None
     ends_at: float | None = None
     empty_s: float | None = None
+    listed_peers: int | None = None
 
 
 class JobView(Result):
@@ -232,6 +234,8 @@ class RoomView(Result):
     recorded: Annotated[bool, Meta(description="Whether the call is being recorded.")] = False
     recording: Annotated[str, Meta(description="Folder of the recording, below `recording.folder`.")] = ""
     agents: Annotated[list[JobView], Meta(description="Requested agents.")] = []
+    listed_peers: Annotated[int | None, Meta(description="Size of the list. Omitted: the node's setting.")] = None
+    audience: Annotated[int, Meta(description="Number of unlisted participants, who are among `participants`.")] = 0
 
 
 class RoomPage(ListPage):
@@ -274,6 +278,7 @@ class ParticipantView(Result):
     worker: Annotated[
         AgentWorkerView | None, Meta(description="Load of a worker for agents, in the room where it is registered.")
     ] = None
+    unlisted: Annotated[bool, Meta(description="Whether the participant is in the room's audience.")] = False
 
 
 class MessageResult(SendMessageResult):

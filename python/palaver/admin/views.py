@@ -76,6 +76,7 @@ def prepared_view(room: PreparedRoom) -> PreparedRoomView:
         plan.opens_at,
         plan.ends_at,
         plan.empty_seconds,
+        plan.listed_peers,
     )
 
 
@@ -92,6 +93,7 @@ def unopened_view(room: PreparedRoom) -> RoomView:
         lock=prepared.lock,
         attributes=prepared.attributes,
         max_peers=prepared.max_peers,
+        listed_peers=prepared.listed_peers,
         call=prepared.call,
         prepared=prepared,
     )
@@ -112,6 +114,8 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         lock=_lock_view(room.lock),
         attributes=room.attributes,
         max_peers=room.max_peers,
+        listed_peers=room.listed_peers,
+        audience=room.dispatcher.audience_size,
         media_node=room.media.media_node,
         suspended=len(room.dispatcher.disconnected),
         muted=list(room.mutes.for_all),
@@ -154,6 +158,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
         name=participant.name,
         attributes=participant.attributes,
         hidden=participant.hidden,
+        unlisted=participant.is_unlisted,
         node=None if nodes is None else nodes.connected_node(participant.session),
         address=_address(participant.session),
         muted=room.mutes.muted_sources(participant.identity),

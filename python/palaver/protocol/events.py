@@ -67,6 +67,16 @@ class PeerResumed(Event):
     peer: str
 
 
+class AudienceSize(Event):
+    """Event with the number of participants who are counted and not listed. Sent at most every two seconds."""
+
+    droppable: ClassVar[bool] = True
+
+    size: int
+    listed: int
+    """Number of listed participants at the same moment."""
+
+
 class ProducerAdded(Event):
     of_producers: ClassVar[bool] = True
 
@@ -247,7 +257,7 @@ class Message(Event):
     at: int
     """Time when the node accepted the message, in milliseconds since the Unix epoch."""
     name: str = ""
-    """Display name of the sender. Only set in messages that are retained for participants who join later."""
+    """Display name of the sender. Only set if the message is retained for later participants, or the sender is unlisted."""
 
 
 class LossyMessage(Message):
@@ -257,11 +267,12 @@ class LossyMessage(Message):
 
 
 class RoomUpdated(Event):
-    """Event with the changed attributes and participant limit of the room. Empty fields are omitted."""
+    """Event with the changed attributes and participant limits of the room. Empty fields are omitted."""
 
     by: str
     attributes: dict[str, str] = {}
     max_peers: int | None = None
+    listed_peers: int | None = None
 
 
 class RoomLocked(Event):

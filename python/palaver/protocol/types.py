@@ -30,6 +30,10 @@ Mid = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT)]
 LineIndex = Annotated[int, Meta(ge=0, le=65535)]
 UsernameFragment = Annotated[str, Meta(max_length=256, extra_json_schema=_TEXT)]
 Count = Annotated[int, Meta(ge=0, le=2**53 - 1)]
+ListedPeers = Annotated[
+    Count | None,
+    Meta(description="Number of listed participants from which newcomers join the audience; 0: the node's setting."),
+]
 Generation = Annotated[int, Meta(ge=0, le=2**31 - 1)]
 Millis = Annotated[float, Meta(ge=0, le=1e9)]
 Ratio = Annotated[float, Meta(ge=0, le=1)]

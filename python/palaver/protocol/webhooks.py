@@ -60,6 +60,9 @@ class WebhookRoom(Result):
     metadata: Annotated[
         str, Meta(description="The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`.")
     ] = ""
+    listed_peers: Annotated[
+        int | UnsetType, Meta(description="Number of listed participants, if the room sets it. Only in `room_updated`.")
+    ] = UNSET
 
 
 class WebhookParticipant(Result):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -11,6 +11,7 @@ import msgspec
 from palaver.native import broadcast_event
 from palaver.protocol.codec import JSON, Codec
 from palaver.protocol.events import Event, LossyMessage, Message, ProducerClosed
+from palaver.rooms.audience import Audience, DeliveryContext
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
@@ -64,6 +65,10 @@ WRITES_PER_REQUEST: Final = 20
 a participant at the rate limit uses a quarter of a core, in a room of any size."""
 EVENTS_PER_REQUEST: Final = 200
 """Number of a broadcast's recipients that count as one request against the sender's rate limit, on top of the socket writes."""
+MAX_TRIM_STEPS: Final = 2000
+"""Maximum number of participants that one attempt to trim the log examines. The next attempt continues with the others."""
+MIN_BROADCAST_RECIPIENTS: Final = 16
+"""Number of an event's recipients from which it pays to look for equal frames among those for the clients of another node."""
 
 
 class EventDispatcher:
@@ -73,12 +78,14 @@ class EventDispatcher:
     that caused the event. `on_change` is called for the first queued event.
 
     Delivering an event takes one native call, regardless of the number of recipients. Never loop over recipients in Python.
+    Unlisted participants get their events through the `audience`, which nothing on the path of a request may walk.
     """
 
     def __init__(
         self,
         log: RoomLog,
         faults: FaultInjector,
+        context: DeliveryContext,
         on_change: Callable[[EventDispatcher], None],
         send_lossy: Callable[[LogEntry, list[SignalingSession]], list[SignalingSession]],
     ) -> None:
@@ -87,6 +94,10 @@ class EventDispatcher:
         self.faults = faults
         self.participants: dict[str, Participant] = {}
         """Participants by peer id. Only `add` and `remove` may change the dictionary."""
+        self.listed: dict[str, Participant] = {}
+        """Participants whom the others see, by peer id: all who are neither hidden nor in the audience."""
+        self.audience: Audience | None = None
+        """Unlisted participants; None until the first one joins."""
         self.peer_of: dict[str, str] = {}
         """Peer ids by identity. Only `add` and `remove` may change the dictionary."""
         self.recorders: set[str] = set()
@@ -95,9 +106,11 @@ class EventDispatcher:
         """Peer ids of participants who have lost their WebSocket and may still resume."""
         self.subscribers = ProducerSubscribers()
         """Index of the participants who receive events only about the producers that they consume."""
+        self._context = context
         self._sessions: dict[str, SignalingSession] = {}
+        """Sessions of the participants outside the audience, by peer id."""
         self._auto_subscribed: dict[str, SignalingSession] = {}
-        """Sessions that receive the events of all producers, by peer id."""
+        """Sessions outside the audience that receive the events of all producers, by peer id."""
         self._ack_heap: list[tuple[int, str]] = []
         """Min-heap of (acknowledged sequence number, peer id), updated lazily, to find how much of the log can be dropped."""
         self.work = 0
@@ -111,29 +124,64 @@ class EventDispatcher:
 
     def add(self, participant: Participant) -> None:
         """Add a participant, who receives all events from now on."""
-        peer, session = participant.peer, participant.session
+        peer = participant.peer
         self.participants[peer] = participant
         self.peer_of[participant.identity] = peer
-        self._sessions[peer] = session
-        if participant.subscribe != "none":
-            self._auto_subscribed[peer] = session
+        if participant.is_unlisted:
+            self.audience = self.audience or Audience(self._context)
+            self.audience.add(self, participant)
+        else:
+            self._add_outside_audience(participant)
         if participant.grants.recorder:
             self.recorders.add(peer)
         heapq.heappush(self._ack_heap, (0, peer))
-        if len(self._ack_heap) > 2 * len(self._sessions):  # most entries belong to peers that have left
-            self._ack_heap = sorted((0, id) for id in self._sessions)
+        if len(self._ack_heap) > 2 * len(self.participants):  # most entries belong to peers that have left
+            self._ack_heap = [entry for entry in self._ack_heap if entry[1] in self.participants]
+            heapq.heapify(self._ack_heap)
+
+    def _add_outside_audience(self, participant: Participant) -> None:
+        self._sessions[participant.peer] = participant.session
+        if participant.subscribe != "none":
+            self._auto_subscribed[participant.peer] = participant.session
+        if not participant.hidden:
+            self.listed[participant.peer] = participant
+
+    def take_out_of_audience(self, participant: Participant) -> None:
+        """Send an unlisted participant the events that wait for the audience, and all later ones without delay."""
+        assert self.audience is not None, "the participant is in the audience"
+        self.audience.catch_up(self, participant)
+        self.audience.remove(self, participant)
+        participant.is_unlisted = False
+        self._add_outside_audience(participant)
 
     def remove(self, participant: Participant) -> None:
         peer = participant.peer
-        del self.participants[peer], self._sessions[peer]
+        del self.participants[peer]
+        if participant.is_unlisted and self.audience is not None:
+            self.audience.remove(self, participant)
+        self._sessions.pop(peer, None)
+        self.listed.pop(peer, None)
         self._auto_subscribed.pop(peer, None)
         self.disconnected.discard(peer)
         self.recorders.discard(peer)
         if self.peer_of.get(participant.identity) == peer:
             del self.peer_of[participant.identity]
 
-    def visible_participants(self) -> list[Participant]:
-        return [participant for participant in self.participants.values() if not participant.hidden]
+    def outside_audience(self) -> Iterator[Participant]:
+        """Return the participants who are not in the audience. Only they can moderate, publish, or have direct connections."""
+        return map(self.participants.__getitem__, self._sessions)
+
+    @property
+    def count_outside_audience(self) -> int:
+        """Number of participants who count towards `limits.room_participants`: all except the audience and recorders."""
+        return len(self._sessions) - len(self.recorders)
+
+    @property
+    def audience_size(self) -> int:
+        return 0 if self.audience is None else self.audience.size
+
+    def moderators(self) -> frozenset[str]:
+        return frozenset(participant.peer for participant in self.outside_audience() if participant.is_moderator)
 
     def is_visible(self, entry: LogEntry, participant: Participant) -> bool:
         """Return whether a participant is among the recipients of a logged event."""
@@ -165,9 +213,11 @@ class EventDispatcher:
         self.work += 1
         if type(to) is not str:
             recipients = len(self.participants if to is None else to)
-            new_writes = max(0, recipients - self._queued_writes)
+            new_writes = max(0, (len(self._sessions) if to is None else recipients) - self._queued_writes)
             self.work += new_writes // WRITES_PER_REQUEST + recipients // EVENTS_PER_REQUEST
             self._queued_writes += new_writes
+            if self.audience is not None and self.audience.needs_own_writes(pending[-1]):
+                self.work += len(self.audience.participants) // WRITES_PER_REQUEST
 
     def deliver(self) -> None:
         pending, self._pending = self._pending, []
@@ -177,34 +227,72 @@ class EventDispatcher:
             if type(to) is str:
                 target = self.participants.get(to)
                 if target is not None:
+                    if target.is_unlisted:
+                        self.catch_up(target)
                     target.session.push(entry)
             else:
                 self._send_to_many(entry)
+                if self.audience is not None and self.audience.participants:
+                    self.audience.send(self, entry)
         self.subscribers.forget_closed()
 
+    def catch_up(self, participant: Participant) -> None:
+        """Send a participant the events that wait for the audience's next batch, if the participant is in the audience."""
+        if participant.is_unlisted and self.audience is not None:
+            self.audience.catch_up(self, participant)
+
+    def close_audience(self) -> None:
+        """Send the audience all events that wait for a batch, before the room closes or moves to another node."""
+        if self.audience is not None:
+            self.audience.flush(self)
+            self.audience.close()
+
     def _send_to_many(self, entry: LogEntry) -> None:
-        participants = self.participants
-        if not participants or (len(participants) == 1 and entry.but in participants):
+        """Send an event to its recipients outside the audience."""
+        sessions = self._sessions
+        if not sessions or (len(sessions) == 1 and entry.but in sessions):
             return
         if self.faults.active:
-            for participant in participants.values():
-                if self.is_visible(entry, participant):
-                    participant.session.push(entry)
+            self._push_each(entry, [*self.outside_audience()])
         else:
-            excluded = None if entry.but is None else self._sessions.get(entry.but)
-            recipients = self._recipients(entry)
-            broadcast_event(
-                self._send_lossy(entry, recipients) if entry.kind is LossyMessage else recipients,
-                excluded,
-                entry.seq,
-                entry.frame_in_sequence,
-                entry.kind.droppable,
-                entry.frame_after,
-            )
+            self._broadcast(entry, self._recipients(entry))
+
+    def send_to(self, participants: list[Participant], entries: list[LogEntry]) -> None:
+        """Send events with several recipients to those among `participants`, who are a part of the audience."""
+        everybody = [participant.session for participant in participants]
+        for entry in entries:
+            if self.faults.active:
+                self._push_each(entry, participants)
+            elif entry.to is None and not entry.kind.of_producers:  # `for_others` events are never about the unlisted
+                self._broadcast(entry, everybody)
+            else:
+                recipients = [participant for participant in participants if self.is_visible(entry, participant)]
+                if entry.kind.of_producers:  # a later subscription does not make an earlier event visible
+                    recipients = [participant for participant in recipients if participant.caught_up_seq < entry.seq]
+                self._broadcast(entry, [participant.session for participant in recipients])
+
+    def _push_each(self, entry: LogEntry, participants: list[Participant]) -> None:
+        for participant in participants:
+            if self.is_visible(entry, participant):
+                participant.session.push(entry)
         entry.drop_frames()
 
+    def _broadcast(self, entry: LogEntry, recipients: list[SignalingSession]) -> None:
+        excluded = self.participants.get(entry.but or "")
+        broadcast_event(
+            self._send_lossy(entry, recipients) if entry.kind is LossyMessage else recipients,
+            None if excluded is None else excluded.session,
+            entry.seq,
+            entry.frame_in_sequence,
+            entry.kind.droppable,
+            entry.frame_after,
+        )
+        entry.drop_frames()
+        if len(recipients) >= MIN_BROADCAST_RECIPIENTS:
+            self._context.has_broadcast = True
+
     def _recipients(self, entry: LogEntry) -> list[SignalingSession]:
-        """Return the sessions that must receive an event. The caller still has to skip the event's excluded peer, `entry.but`."""
+        """Return the sessions outside the audience that must receive an event. The caller still has to skip `entry.but`."""
         sessions, kind = self._sessions, entry.kind
         if kind.of_producers and len(sessions) > len(self._auto_subscribed):
             consuming = self.subscribers.peers_for(entry.event)
@@ -225,6 +313,7 @@ class EventDispatcher:
             return
         if session.sink is None:
             return
+        self.catch_up(participant)
         for entry in self._pending:
             if self.is_visible(entry, participant):
                 session.push(entry)
@@ -232,13 +321,15 @@ class EventDispatcher:
     def trim_log(self) -> None:
         """Drop the entries of the event log that all participants have acknowledged."""
         heap = self._ack_heap
-        while heap:
+        for _ in range(MAX_TRIM_STEPS):
+            if not heap:
+                return
             seq, peer = heap[0]
-            session = self._sessions.get(peer)
-            if session is None:
+            participant = self.participants.get(peer)
+            if participant is None:
                 heapq.heappop(heap)
-            elif session.seq_done > seq:
-                heapq.heapreplace(heap, (session.seq_done, peer))
+            elif participant.session.seq_done > seq:
+                heapq.heapreplace(heap, (participant.session.seq_done, peer))
             else:
                 self.log.trim(seq)
                 return
@@ -254,7 +345,7 @@ class EventDispatcher:
         return "hidden" if actor is not None and actor.hidden else by
 
     def notify_moderators(self, event: Event) -> None:
-        self.notify(event, to=frozenset(p.peer for p in self.participants.values() if p.is_moderator))
+        self.notify(event, to=self.moderators())
 
 
 Recipients = frozenset[str] | str | None

@@ -627,6 +627,10 @@ class Participant(Struct, eq=False):
     peer_connections_opened: int = 0
     """Number of peer-to-peer connections that this participant initiated. Only these count against the participant's limit, so
     that other peers cannot exhaust the limit."""
+    is_unlisted: bool = False
+    """Whether the participant is in the room's audience. Only `Room.list_participant` may change the value after the join."""
+    caught_up_seq: int = 0
+    """Number of the last event that was examined for the unlisted participant ahead of the audience's batch."""
 
     @property
     def rank(self) -> int:
@@ -654,6 +658,11 @@ class Participant(Struct, eq=False):
     def hidden(self) -> bool:
         """Whether the participant is invisible to others. Constant from join to leave."""
         return self.grants.hidden
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the others know of the participant, and are told of its changes."""
+        return not (self.is_unlisted or self.grants.hidden)
 
     @property
     def info(self) -> PeerInfo:

@@ -230,6 +230,8 @@ class PeerNegotiation:
         return None if other is None or connection is None else (connection, other.session)
 
     def connect(self, transport: str, one: Participant, other: Participant) -> PeerConnection:
+        self._room.list_participant(one)
+        self._room.list_participant(other)
         connection = self.connections.open(transport, one, other)
         self._update_slow_path(connection, one, other)
         return connection
@@ -319,7 +321,7 @@ class PeerNegotiation:
         The partners of a muted peer are notified, unless producer events inform them already. `by` is the moderator's peer id.
         """
         room = self._room
-        connected = [participant for participant in room.participants.values() if participant.peer_connections]
+        connected = [participant for participant in room.dispatcher.outside_audience() if participant.peer_connections]
         before = [frozenset(room.mutes.muted_sources(participant.identity)) for participant in connected]
         yield
         for owner, old in zip(connected, before, strict=True):

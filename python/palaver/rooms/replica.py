@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, TypeVar
 from msgspec import Struct, field
 
 from palaver.protocol.codec import JSON, MSGPACK
-from palaver.protocol.events import Event, Message
+from palaver.protocol.events import ActiveSpeakers, AudienceSize, Event, Message
 from palaver.protocol.methods.consumer import CreateConsumerResult
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProducerResult
@@ -163,6 +163,7 @@ class ParticipantRecord(Record, frozen=True):
     changed: dict[str, RoomVersionResult] = {}
     unreported_changes: int = 0
     encodings: dict[str, ChangeEncodingResult] = {}
+    is_unlisted: bool = False
 
 
 class PeerConnectionRecord(Record, frozen=True):
@@ -212,6 +213,7 @@ class RoomRecord(Record, frozen=True):
     recording: str = ""
     media_at: str = ""
     jobs: dict[str, Job] = {}
+    listed_peers: int | None = None
 
 
 class Snapshot(Record, frozen=True):
@@ -317,7 +319,16 @@ def relayed_event(to: str, frame: bytes) -> EventRecord:
     return EventRecord("", to, None, "", frame)
 
 
+_EVENT_FOR_NOBODY: Final = EventRecord(
+    ActiveSpeakers.method, frozenset(), None, JSON.name, JSON.body(ActiveSpeakers([]))
+)
+"""Record that takes the place of an `audienceSize` event. An earlier release would discard the log up to an unknown event, and a
+new owner announces the size anyway."""
+
+
 def _event_record(entry: LogEntry) -> EventRecord:
+    if entry.kind is AudienceSize:
+        return _EVENT_FOR_NOBODY
     return EventRecord(entry.kind.method, entry.to, entry.but, entry.codec.name, entry.body)
 
 

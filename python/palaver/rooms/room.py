@@ -19,6 +19,7 @@ from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
+from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job, keep_messages
@@ -36,11 +37,11 @@ from palaver.rooms.observer import (
 )
 from palaver.rooms.participant import Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
-from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleDemotions
+from palaver.rooms.rights import RANK, Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
-from palaver.rooms.timers import RoomUpdateTokenBucket, Timer, TimerQueue
+from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
 
 
 class RecordingState:
@@ -281,6 +282,7 @@ class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
     ends_at: float | None = None
     empty_seconds: float | None = None
     """Time that the room stays open after the last participant has left, in seconds."""
+    listed_peers: int | None = None
 
 
 LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
@@ -298,6 +300,7 @@ class Room:
 
     __slots__ = (
         "__weakref__",
+        "_listed_info",
         "_observer",
         "attributes",
         "call",
@@ -312,6 +315,7 @@ class Room:
         "knocks",
         "last_leave_reason",
         "leases",
+        "listed_peers",
         "lock",
         "log",
         "max_peers",
@@ -342,12 +346,12 @@ class Room:
         id: str,
         log: RoomLog,
         faults: FaultInjector,
-        timers: TimerQueue,
+        context: DeliveryContext,
         on_change: Callable[[EventDispatcher], None],
         observer: Observer | None,
         message_listeners: Sequence[MessageListener] = (),
     ) -> None:
-        """Create an empty room. `timers` are shared by all sessions of the node."""
+        timers = context.timers
         self.id = id
         self.has_moved = False
         """Whether the room was handed over to another node, so that this object is no longer in use."""
@@ -355,7 +359,7 @@ class Room:
         # Parts refer to their room weakly. In a reference cycle, a closed room would wait for a full garbage collection.
         room: Room = weakref.proxy(self)
         self.media = RoomMedia(room, timers)
-        self.dispatcher = EventDispatcher(log, faults, on_change, self.media.send_lossy)
+        self.dispatcher = EventDispatcher(log, faults, context, on_change, self.media.send_lossy)
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of
         self.recorders = self.dispatcher.recorders
@@ -372,6 +376,10 @@ class Room:
         self.attributes: dict[str, str] = {}
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
+        self.listed_peers: int | None = None
+        """Number of listed participants from which newcomers join the audience. None: the node's setting."""
+        self._listed_info: tuple[int, list[PeerInfo]] | None = None
+        """Listed participants as a join result shows them, with the version of the room that the list belongs to."""
         self.call: CallKind = "node"
         self.plan: PreparedRoomSettings | None = None
         """Settings that were configured for the room before its first join, if any."""
@@ -428,6 +436,8 @@ class Room:
             self.call,
             dict(self.leases.held) or UNSET,
             bool(self.recorders) or UNSET,
+            self.listed_peers or UNSET,
+            self.dispatcher.audience_size or UNSET,
         )
 
     def track_changes(self, dirty_rooms: list[str] | None) -> None:
@@ -505,24 +515,28 @@ class Room:
     # --- public state ---
 
     def bump_version(self, participant: Participant) -> None:
-        """Increment the room's version after a change to a participant, unless the participant is hidden from others."""
-        if not participant.hidden:
+        """Increment the room's version after a change to a participant, unless the others do not see the participant."""
+        if participant.is_listed:
             self.version += 1
 
-    def update_settings(self, attributes: dict[str, str], max_peers: int | None, by: str) -> None:
-        self.attributes, self.max_peers = attributes, max_peers
+    def update_settings(
+        self, attributes: dict[str, str], max_peers: int | None, listed_peers: int | None, by: str
+    ) -> None:
+        self.attributes, self.max_peers, self.listed_peers = attributes, max_peers, listed_peers
         self.version += 1
         self.mark_changed(by)
-        self.notify(events.RoomUpdated(self.dispatcher.visible_actor(by), attributes, max_peers), but=by)
+        self.notify(events.RoomUpdated(self.dispatcher.visible_actor(by), attributes, max_peers, listed_peers), but=by)
         self.observe("room_updated", by=by, details=self.head)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
         """Change the name and attributes of a participant, and notify the others."""
+        if by == participant.peer and not participant.hidden:
+            self.list_participant(participant)
         participant.name, participant.attributes = name, attributes
         self.bump_version(participant)
         self.mark_changed(participant.peer)
         event = events.PeerUpdated(participant.peer, self.dispatcher.visible_actor(by), name, attributes)
-        if not participant.hidden:
+        if participant.is_listed:
             self.notify(event, but=by)
         elif participant.peer != by:
             self.notify(event, to=participant.peer)
@@ -530,7 +544,16 @@ class Room:
     def announce_speakers(self) -> None:
         self.notify(events.ActiveSpeakers(self.speakers.loudest))
 
-    def info_for_newcomers(self, participant: Participant) -> PeerInfo:
+    def peers_for(self, newcomer: Participant) -> list[PeerInfo]:
+        """Return the listed participants except `newcomer`, for a join result. The caller must not change the list."""
+        listed = self.dispatcher.listed.values()
+        if newcomer.is_listed:
+            return [self._info_for_newcomers(other) for other in listed if other is not newcomer]
+        if self._listed_info is None or self._listed_info[0] != self.version:  # such joins keep the version
+            self._listed_info = self.version, [*map(self._info_for_newcomers, listed)]
+        return self._listed_info[1]
+
+    def _info_for_newcomers(self, participant: Participant) -> PeerInfo:
         info = participant.info
         info.muted = self.mutes.muted_sources(participant.identity)
         return info
@@ -559,7 +582,7 @@ class Room:
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
-        if self.attributes or self.max_peers is not None:
+        if self.attributes or self.max_peers is not None or self.listed_peers is not None:
             self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)
@@ -568,6 +591,7 @@ class Room:
     def muting(self, by: str) -> Iterator[None]:
         """Wrap changes to `mutes`. At the end of the `with` block, they are reported to webhooks and peer-to-peer partners."""
         before = None if self._observer is None else self.mutes.copy()
+        self._listed_info = None
         with self.negotiation.muting(by):
             yield
         if before is None:
@@ -580,12 +604,14 @@ class Room:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
         if participant.role == role:
             return False
+        if RANK[role] > participant.rank:
+            self.list_participant(participant)
         participant.role = role
         self.mark_changed(participant.peer)
         self.bump_version(participant)
         self.observe("role_changed", participant, by=by)
         actor = self.dispatcher.visible_actor(by)
-        if not participant.hidden:
+        if participant.is_listed:
             self.notify(events.PeerRole(participant.peer, role, actor), but=by)
         if participant.peer != by:
             self.notify(events.YouRole(role, participant.effective_grants, actor), to=participant.peer)
@@ -630,6 +656,7 @@ class Room:
 
     def lease(self, name: str, peer: str, by: str | None = None) -> Lease:
         """Grant a free lease to a peer, with a new fencing token."""
+        self.list_participant(self.participants[peer])
         lease = self.leases.held[name] = Lease(peer, self.next_number())
         self.version += 1
         self.mark_changed(peer)
@@ -655,18 +682,35 @@ class Room:
         self.mark_changed(participant.peer)
         self.bump_version(participant)
         self.observe("participant_joined", participant)
-        if not participant.hidden:
+        self._announce_join(participant)
+        self.recording.on_join(participant)
+
+    def _announce_join(self, participant: Participant) -> None:
+        if participant.is_listed:
             joined = events.PeerJoined(
                 participant.peer, participant.identity, participant.role, participant.name, participant.attributes
             )
             self.notify(joined, but=participant.peer)
-        self.recording.on_join(participant)
+
+    def list_participant(self, participant: Participant) -> None:
+        """Take a participant out of the audience, if it is there, before an event names the participant.
+
+        The others see an ordinary join. The caller must have checked the room's limit with `SessionManager.check_listing`.
+        """
+        if not participant.is_unlisted:
+            return
+        self.dispatcher.take_out_of_audience(participant)
+        self.mark_changed(participant.peer)
+        self.bump_version(participant)
+        self._announce_join(participant)
+        if participant.session.suspended_shown:
+            self.announce_suspension(participant)
 
     def announce_suspension(self, participant: Participant) -> None:
         """Announce that a participant has lost their connection or has reconnected."""
         self.mark_changed(participant.peer)
         self.bump_version(participant)
-        if not participant.hidden:
+        if participant.is_listed:
             kind = events.PeerSuspended if participant.session.suspended_shown else events.PeerResumed
             self.notify(kind(participant.peer), but=participant.peer)
 
@@ -703,7 +747,7 @@ class Room:
             self.jobs.pop(participant.identity, None)
         elif (job := self.jobs.get(participant.identity)) is not None:
             keep_messages(self, job, self.log.seq)
-        if not participant.hidden:
+        if participant.is_listed:
             visible_by = by and self.dispatcher.visible_actor(by)
             self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity), but=peer)
         if reason != "left":  # a participant who leaves voluntarily gets a reply and needs no events

@@ -168,6 +168,7 @@ class RoomMedia:
         ]
 
     def add_producer(self, owner: Participant, producer: Producer) -> None:
+        self._room.list_participant(owner)
         producer.paused_by_moderator = self._room.mutes.covers(owner.identity, producer.source)
         self.producers.add(producer)
         owner.producers[producer.id] = producer

@@ -390,6 +390,8 @@ class SignalingSession(RoomEventListener):
     def cork(self) -> None:
         """Hold back the session's events until `uncork`, so that a reply goes first. The room must have no queued events."""
         if self.room is not None:
+            if self.participant is not None:
+                self.room.dispatcher.catch_up(self.participant)
             self.corked, self.corked_at = True, self.room.log.seq
 
     def uncork(self) -> None:

@@ -15,12 +15,13 @@ from msgspec import Struct
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
+from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, check_not_reserved, has_callers, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim
+from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim, is_moderator
 from palaver.rooms.room import (
     DISCONNECTED_LEASE_SECONDS,
     LeaveReason,
@@ -263,6 +264,8 @@ class JoinRequest(Struct, frozen=True):
     """Topology of the call (SFU or peer to peer) if this request creates the room."""
     decision: ClaimOverrides | None = None
     """Overrides of role and grants by the application's server, already applied to `claims`."""
+    publishes: bool = False
+    """Whether the join creates producers."""
 
     @property
     def token_claims(self) -> Claims:
@@ -293,6 +296,7 @@ class SessionManager:
         observer: Observer | None = None,
         closed: Callable[[str], None] = lambda room: None,
         has_successor: Callable[[str], bool] = lambda room: False,
+        may_unlist: Callable[[str], bool] = lambda room: True,
         apply_plan: Callable[[Room], None] = lambda room: None,
         failure_detection_seconds: float = 0.0,
     ) -> None:
@@ -300,6 +304,7 @@ class SessionManager:
 
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
         `has_successor(room)` returns whether another node can take a room over, so that joins are accepted during a drain.
+        `may_unlist(room)` returns False if that node is of a release without audiences, and would list everybody.
         `apply_plan` applies prepared settings to a new room. `failure_detection_seconds` is the time that a client may need to
         detect that its node no longer responds.
         """
@@ -328,9 +333,11 @@ class SessionManager:
         self.undelivered: list[EventDispatcher] = []
         """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
+        self.delivery = DeliveryContext(self.timers, clock, lambda: self.limits)
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
         self._has_successor = has_successor
+        self._may_unlist = may_unlist
         self._apply_plan = apply_plan
         self._failure_detection_seconds = failure_detection_seconds
 
@@ -366,26 +373,71 @@ class SessionManager:
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
-        self.check_capacity(request.claims, request.room)
+        self.check_capacity(request.claims, request.room, publishes=request.publishes)
         if request.on_duplicate == "reject" and self._session_of(request.room, request.claims.identity) is not None:
             raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
 
-    def check_capacity(self, claims: Claims, id: str) -> None:
+    def check_capacity(self, claims: Claims, id: str, *, publishes: bool = False) -> None:
         """Raise ProtocolError node_draining, room_full or limit if the room or the node has no place for a token's holder."""
         self._check_not_draining(id)
         room = self.rooms.get(id)
-        if room is not None and claims.identity in room.peer_of:
-            return  # replaces a participant, so no limit applies
         if room is None:
             self._check_room_limit()
-        elif not claims.grants.recorder:
-            max_peers = self.limits.room_participants
-            if room.max_peers is not None:
-                max_peers = min(max_peers, room.max_peers)
-            if len(room.participants) - len(room.recorders) >= max_peers:
-                raise ProtocolError("room_full", f"the room holds at most {max_peers} participants")
+        else:
+            replaced = room.find_participant(claims.identity)
+            if replaced is not None and not replaced.is_unlisted:
+                return  # takes the place of that participant, so no limit applies
+            if not claims.grants.recorder:
+                self._check_room_size(room, replaced is None, self._joins_audience(room, claims, publishes))
+            if replaced is not None:
+                return
         if len(self.sessions) >= self.limits.sessions:
             raise ProtocolError("limit", f"this node holds at most {self.limits.sessions} sessions")
+
+    def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
+        if (
+            is_additional
+            and room.max_peers is not None
+            and len(room.participants) - len(room.recorders) >= room.max_peers
+        ):
+            raise ProtocolError("room_full", f"the room holds at most {room.max_peers} participants")
+        if not is_unlisted and room.dispatcher.count_outside_audience >= self.limits.room_participants:
+            raise ProtocolError("room_full", f"the room holds at most {self.limits.room_participants} participants")
+
+    def _joins_audience(self, room: Room, claims: Claims, publishes: bool) -> bool:
+        """Return whether the holder of a token would join a room as an unlisted participant."""
+        listed_peers, grants, dispatcher = (
+            room.listed_peers or self.settings.listed_peers,
+            claims.grants,
+            room.dispatcher,
+        )
+        if (
+            not listed_peers
+            or publishes
+            or grants.recorder
+            or grants.agent
+            or claims.job
+            or room.id.startswith(REGISTRY)
+        ):
+            return False
+        replaced = room.find_participant(claims.identity)
+        if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
+            return False
+        has_place = (
+            len(dispatcher.listed) < listed_peers and dispatcher.count_outside_audience < self._unreserved_places
+        )
+        return (grants.hidden or not has_place) and self._may_unlist(room.id)
+
+    @property
+    def _unreserved_places(self) -> int:
+        """Number of places outside an audience that anybody may take. The others are kept for moderators and promotions."""
+        return self.limits.room_participants - self.limits.room_participants // 10
+
+    def check_listing(self, room: Room, participant: Participant, *, by_moderator: bool = False) -> None:
+        """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
+        limit = self.limits.room_participants if by_moderator else self._unreserved_places
+        if participant.is_unlisted and room.dispatcher.count_outside_audience >= limit:
+            raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
 
     def _check_not_draining(self, id: str) -> None:
         """Raise ProtocolError node_draining if this node drains and no other node could take the room over."""
@@ -417,6 +469,7 @@ class SessionManager:
         session, claims = request.session, request.claims
         config = None if request.room.startswith(REGISTRY) else claims.room_config
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
+        is_unlisted = self._joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
             self.replace_session(duplicate)
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
@@ -432,6 +485,7 @@ class SessionManager:
             role=room.role_revocations.role_of(claims),
             grants=claims.grants,
             subscribe=request.subscribe,
+            is_unlisted=is_unlisted,
         )
         session.transition("join")
         session.room, session.participant = room, participant
@@ -606,6 +660,7 @@ class SessionManager:
         """Disconnect all participants with close code 4506 and close the room. Return the number of participants."""
         leaving = [participant.session for participant in room.participants.values()]
         room.deliver()
+        room.dispatcher.close_audience()
         sinks = [session.sink for session in leaving]
         for session in leaving:
             session.sink = None  # no PeerLeft events, which would be n² for n participants
@@ -623,6 +678,7 @@ class SessionManager:
         room = self.rooms.pop(id)
         self.index.close(room)
         room.has_moved = True
+        room.dispatcher.close_audience()
         room.observe("moved_away")
         room.cancel_timers()
         for participant in room.participants.values():
@@ -650,6 +706,7 @@ class SessionManager:
         self._apply_plan(room)
         if plan is not None and room.plan is None:
             room.plan, room.attributes, room.max_peers = plan, plan.attributes, plan.max_peers
+            room.listed_peers = plan.listed_peers
         room.report_start()
         if self.settings.max_seconds:
             self.set_timer(room, "end", self._clock() + self.settings.max_seconds)
@@ -675,7 +732,7 @@ class SessionManager:
             id=id,
             log=log,
             faults=self.faults,
-            timers=self.timers,
+            context=self.delivery,
             on_change=self.undelivered.append,
             observer=self._observer,
             message_listeners=self.message_listeners,
@@ -741,6 +798,7 @@ class SessionManager:
 
     def _discard_room(self, room: Room, cause: RemovalCause | None = None) -> None:
         room.cancel_timers()
+        room.dispatcher.close_audience()
         del self.rooms[room.id]
         self.index.close(room)
         self._on_closed(room.id)
@@ -794,20 +852,24 @@ class SessionManager:
 
     def acknowledge(self, session: SignalingSession, seq: int) -> None:
         """Process a client's acknowledgment of all events up to `seq`, and drop events that all clients have acknowledged."""
-        room = session.room
-        if room is None or not session.seq_seen <= seq <= session.last_seq:
+        room, participant = session.room, session.participant
+        if room is None or participant is None or not session.seq_seen <= seq <= session.last_seq:
             return
         if seq > session.seq_seen:
             session.seq_seen = seq
-            session.mark_changed()
+            if not participant.is_unlisted:
+                session.mark_changed()
         room.deliver()
+        room.dispatcher.catch_up(participant)
         if session.is_up_to_date:
             seq = room.log.seq
         if seq > session.seq_done:
             if room.jobs and (job := room.jobs.get(session.client_id or "")) is not None:
                 keep_messages(room, job, seq)
             session.seq_done = seq
-            session.mark_changed()
+            # A client tells a successor which events it has received, but not which later ones had other recipients.
+            if not participant.is_unlisted or seq > session.last_seq:
+                session.mark_changed()
             room.dispatcher.trim_log()
 
     def advance(self, now: float) -> None:

@@ -233,7 +233,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     rooms: Annotated[Count, "Maximum number of open rooms on this node."] = 50_000
     sessions: Annotated[Count, "Maximum number of sessions on this node, joined or suspended."] = 100_000
     room_participants: Annotated[
-        Count, "Maximum number of participants in one room. Each event of a room is sent to all of them."
+        Count,
+        "Maximum number of participants in one room, besides its audience. Each event of a room is sent to all of them.",
     ] = 1000
     producers_per_peer: Annotated[Count, "Maximum number of producers of one participant."] = 20
     consumers_per_peer: Annotated[Count, "Maximum number of consumers of one participant."] = 1000
@@ -387,6 +388,11 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     agents: Annotated[
         Annotated[tuple[AgentName, ...], Meta(max_length=32)], "Names of the agents that join every room."
     ] = ()
+    listed_peers: Annotated[
+        Annotated[int, Meta(ge=0, le=10_000_000)],
+        "Number of listed participants from which newcomers join a room's audience, where they are only counted. A room's "
+        "`listedPeers` takes precedence. 0: everybody is listed.",
+    ] = 0
 
 
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):

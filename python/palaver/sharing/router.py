@@ -139,6 +139,7 @@ class RoomRouter:
             soon=soon,
             next_id=next_id,
             write=self.may_write,
+            reads_shared_frames=lambda home: self.roster.supports(home, wire.SHARED_FRAMES),
         )
         caches = HeartbeatReplyContext(
             lambda: self.roster.client_urls,
@@ -489,6 +490,7 @@ class RoomRouter:
             wire.MessageFragment: self._handle_piece,
             wire.MessagesFromClient: remote_clients.received,
             wire.FramesToClient: proxies.send_frames,
+            wire.FramesToClients: proxies.send_shared_frames,
             wire.ClientAttached: self._attach_client,
             wire.ClientDetached: remote_clients.detach,
             wire.ClientBackpressure: remote_clients.set_slow,
@@ -603,6 +605,10 @@ class DeferredRoomRouter:
 
     def has_successor(self, room: str) -> bool:
         return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+
+    def may_unlist(self, room: str) -> bool:
+        successor = None if self.router is None else self.router.replica_sender.successor(room)
+        return self.router is None or successor is None or self.router.roster.supports(successor, wire.AUDIENCE)
 
     @property
     def is_minority(self) -> bool:

@@ -19,7 +19,11 @@ PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 
 REPLICA_SLICES: Final = "replica-slices"
 """Feature of nodes that understand `ReplicaSlice`."""
-FEATURES: Final[frozenset[str]] = frozenset({REPLICA_SLICES})
+AUDIENCE: Final = "audience"
+"""Feature of a node that keeps unlisted participants unlisted when it takes over their room."""
+SHARED_FRAMES: Final = "shared-frames"
+"""Feature of a node that understands `FramesToClients`."""
+FEATURES: Final = frozenset({AUDIENCE, REPLICA_SLICES, SHARED_FRAMES})
 """Additions to this protocol that this release understands. A node must use one only with members that announce it, because
 earlier releases skip unknown messages silently."""
 
@@ -58,6 +62,15 @@ class FramesToClient(Message, frozen=True, tag="Told"):
     client: int
     frames: bytes
     """Complete WebSocket frames (RFC 6455 § 5.2), concatenated."""
+
+
+class FramesToClients(Message, frozen=True):
+    """WebSocket frames that the receiver writes to the sockets of several clients, such as the events of a large room."""
+
+    route = "owner", "home"
+    client_gaps: list[int]
+    """Ids of the clients in ascending order, each as the difference from the previous one, which mostly takes one byte."""
+    frames: bytes
 
 
 class ClientAttached(Message, frozen=True, tag="Arrived"):

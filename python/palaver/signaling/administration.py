@@ -145,18 +145,19 @@ class ModerationService:
         return self.set_lock(room, lock_with_exception, actor).changed
 
     def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> RoomVersionResult:
-        """Change the attributes and maximum size of a room. Participants stay. Raise ProtocolError conflict or too_large."""
+        """Change the attributes and size limits of a room. Participants stay. Raise ProtocolError conflict or too_large."""
         _check_may_change(room, actor)
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
         max_peers = room.max_peers if params.max_peers is None else params.max_peers or None
-        if (attributes, max_peers) == (room.attributes, room.max_peers):
+        listed_peers = room.listed_peers if params.listed_peers is None else params.listed_peers or None
+        if (attributes, max_peers, listed_peers) == (room.attributes, room.max_peers, room.listed_peers):
             return RoomVersionResult(room.version, False)
-        room.update_settings(attributes, max_peers, actor.peer)
+        room.update_settings(attributes, max_peers, listed_peers, actor.peer)
         return RoomVersionResult(room.version, True)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
-        """Change the name and attributes of a participant. Raise ProtocolError forbidden or too_large."""
+        """Change the name and attributes of a participant. Raise ProtocolError forbidden, too_large or limit."""
         if target.peer != actor.peer and target.rank > actor.rank:
             raise ProtocolError(
                 "forbidden", "you cannot rename participants with a higher role than your own", need="role"
@@ -166,6 +167,8 @@ class ModerationService:
         name = target.name if params.name is None else params.name
         attributes = changed_attributes(target.attributes, params.attributes)
         if (name, attributes) != (target.name, target.attributes):
+            if target.peer == actor.peer and not target.hidden:
+                self.sessions.check_listing(room, target)
             room.update_participant(target, name, attributes, actor.peer)
             self.sessions.updates.report(room, target, actor.peer)
         return UpdatePeerResult(room.version, name, attributes)
@@ -206,7 +209,7 @@ class ModerationService:
         """Assign a role to a participant.
 
         If it is lower than the role in the participant's token, it also applies when the participant joins again. Raise
-        ProtocolError not_found, forbidden or conflict.
+        ProtocolError not_found, forbidden, conflict or limit.
         """
         target = room.participants.get(params.peer)
         if target is None:
@@ -218,9 +221,11 @@ class ModerationService:
             raise ProtocolError(
                 "forbidden", "you can only change the role of participants below your own role", need="role"
             )
-        others = (participant for participant in room.participants.values() if participant is not target)
+        others = (participant for participant in room.dispatcher.outside_audience() if participant is not target)
         if target.role == "owner" != params.role and all(participant.role != "owner" for participant in others):
             raise ProtocolError("conflict", "the last owner of a room cannot lose this role", path="$.role")
+        if RANK[params.role] > target.rank:
+            self.sessions.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
             room.set_role(target, params.role, by=actor.peer)
             if target.session.claims is not None:
@@ -565,7 +570,7 @@ def _room_and_principal(message: Message, params: Mute) -> tuple[Room, Principal
     room, participant = message.room_and_participant
     actor = participant_as_principal(participant)
     if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
-        message.work = len(room.participants) + len(room.media.producers)
+        message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
     return room, actor
 
 
@@ -675,14 +680,14 @@ def _resolve_targets(
         return [_MuteScope(owner, _producers_of_source(owner, target.source), sources_of(target.source))]
     _require_control(actor, None)
     peers = set(target.all_except or ())
-    excepted = {participant.identity for participant in room.participants.values() if participant.peer in peers} | peers
+    excepted = {room.participants[peer].identity for peer in peers if peer in room.participants} | peers
     if actor.peer in room.participants:
         excepted.add(actor.identity)
     if is_lasting:
         (room.mutes.mute_all if muting else room.mutes.unmute_all)(target.source, excepted)
     return [
         _MuteScope(owner, _producers_of_source(owner, target.source))
-        for owner in room.participants.values()
+        for owner in room.dispatcher.outside_audience()
         if owner.identity not in excepted
     ]
 

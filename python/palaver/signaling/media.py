@@ -352,6 +352,7 @@ class ProducerManager:
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
         allowed_identities = sum(len(published.allow or ()) for published in owner.producers.values())
         self._check_limits(len(owner.producers) + 1, allowed_identities + len(params.allow or ()))
+        self.sessions.check_listing(room, owner)
         self.transport(room, owner, params.transport).is_referenced = True
         producer = Producer(
             id=params.id or self.sessions.new_id("pr"),

@@ -112,6 +112,7 @@ class SignalingPlane:
             observer=observer,
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
+            may_unlist=(lambda room: True) if forwarding is None else forwarding.may_unlist,
             apply_plan=lambda room: self.prepared.apply_to_new_room(room),
             failure_detection_seconds=failure_detection_seconds(settings.gateway),
         )

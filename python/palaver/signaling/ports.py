@@ -353,6 +353,9 @@ class ClientForwarder(Protocol):
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 
+    def may_unlist(self, room: str) -> bool:
+        """Return whether a room may have an audience, which is not so if its successor is of a release without audiences."""
+
     @property
     def is_minority(self) -> bool:
         """Whether this node reaches fewer than half of the cluster's nodes, itself included."""

@@ -86,6 +86,7 @@ class PreparedRooms:
             request.opens_at,
             request.ends_at,
             request.empty_s,
+            request.listed_peers or None,
         )
         return self._put(request.id, plan)
 
@@ -96,7 +97,7 @@ class PreparedRooms:
         have, invalid_params, too_large or unavailable.
         """
         room, prepared = self.sessions.rooms.get(id), self.get(id)
-        update = UpdateRoom(request.attributes, request.max_peers, request.if_version)
+        update = UpdateRoom(request.attributes, request.max_peers, request.if_version, request.listed_peers)
         if prepared is None:
             room = self.administration.find_room(id)
             prepared_only = request.lock, request.call, request.opens_at, request.ends_at, request.empty_s
@@ -136,7 +137,7 @@ class PreparedRooms:
     def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float, actor: Principal = OPERATOR) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
-        If the room is already open or was configured in advance, only the attributes and maximum size of `plan` apply. Raise
+        If the room is already open or was configured in advance, only the attributes and sizes of `plan` apply. Raise
         ProtocolError forbidden, room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
@@ -148,7 +149,8 @@ class PreparedRooms:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
             if not is_prepared:
                 return room
-        self.administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), actor)
+        update = UpdateRoom({**plan.attributes}, plan.max_peers, listed_peers=plan.listed_peers)
+        self.administration.update_room(room, update, actor)
         return room
 
     def _put(self, id: str, plan: PreparedRoomSettings) -> PreparedRoom:
@@ -186,6 +188,7 @@ class PreparedRooms:
         if prepared is not None:
             room.plan = plan = prepared.plan
             room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
+            room.listed_peers = plan.listed_peers
             room.call = self.streams.kind_of_call(plan.call or room.call)
             self._schedule_end(room)
 
@@ -205,8 +208,9 @@ class PreparedRooms:
                 if before.attributes.get(name) != plan.attributes.get(name)
             }
             max_peers = None if plan.max_peers == before.max_peers else plan.max_peers or 0
+            listed_peers = None if plan.listed_peers == before.listed_peers else plan.listed_peers or 0
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self.administration.update_room(room, UpdateRoom(changes, max_peers), OPERATOR)
+                self.administration.update_room(room, UpdateRoom(changes, max_peers, None, listed_peers), OPERATOR)
             if plan.lock != before.lock:
                 self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
@@ -253,6 +257,7 @@ def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> P
     lock = request.lock
     requested = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,
+        "listed_peers": UNSET if request.listed_peers is None else request.listed_peers or None,
         "lock": lock if lock is UNSET or lock is None else new_lock(lock, plan.lock),
         "call": request.call,
         "opens_at": request.opens_at,

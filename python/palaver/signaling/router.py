@@ -66,6 +66,8 @@ class SignalingRouter:
             message.params = message.codec.decode_params(message.raw, METHODS[method].params)
         room = message.session.room
         before = 0 if room is None else room.dispatcher.work
+        if room is not None and room.dispatcher.audience is not None and message.session.participant is not None:
+            room.dispatcher.catch_up(message.session.participant)  # the reply may depend on these events
         outcome = self.call_handler(message)
         if room is not None:
             message.work += room.dispatcher.work - before

@@ -165,6 +165,7 @@ class EventEncoder:
         if (details := observed.details) is not None:
             if isinstance(details, RoomProperties):
                 room.attributes, room.max_peers = details.attributes, details.max_peers or None
+                room.listed_peers = details.listed_peers
             else:
                 setattr(webhook_event, _FIELDS[type(details)], details)
         current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)

@@ -57,6 +57,8 @@ class DataPacketRouter:
         """Create the handler. `send_message` checks a participant's rights and sends a message in the participant's name."""
         self._send_message = send_message
         self._agent_sessions = AgentSessions()
+        self._is_converting = False
+        """Whether a packet that the data channels have carried already is being sent as a message."""
 
     def opened(self, room: Room, participant: Participant, label: str) -> None: ...
 
@@ -71,7 +73,15 @@ class DataPacketRouter:
         kind = packet.WhichOneof("value")
         if kind in UNFORWARDED_KINDS or (kind == "transcription" and not _is_agent(participant)):
             return
-        peers = [peer for peer in _recipients(room, packet) if peer != participant.peer]
+        audience, addressed = room.dispatcher.audience, _recipients(room, packet)
+        if addressed is not room.participants or audience is None or not audience.participants:
+            audience = None
+        elif participant.is_unlisted and audience.message_delay(participant):
+            log.debug("a data packet exceeds the budget of a room with an audience", extra={"room": room.id})
+            return
+        else:
+            addressed = room.media.data_channels(label)
+        peers = [peer for peer in addressed if peer != participant.peer]
         if self._agent_sessions.read(room, participant, packet) and not participant.is_moderator:
             # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
             peers = [peer for peer in peers if room.participants[peer].is_moderator]
@@ -81,10 +91,19 @@ class DataPacketRouter:
         packet.kind = _kind_of(label)
         _name_sender(packet, participant)
         others = room.media.send_data(label, peers, packet.SerializeToString(), sender=participant.peer)
-        if others and kind == "user" and len(packet.user.payload) <= MAX_DATA:
-            topic = packet.user.topic or DEFAULT_TOPIC
-            message = SendMessage(topic, data_of(packet.user.payload), to=others, lossy=label == LOSSY)
-            self._send_message(participant.session, message)
+        if (others or audience is not None) and kind == "user" and len(packet.user.payload) <= MAX_DATA:
+            topic, to = packet.user.topic or DEFAULT_TOPIC, others if audience is None else None
+            self._convert(participant, SendMessage(topic, data_of(packet.user.payload), to=to, lossy=label == LOSSY))
+        elif audience is not None and participant.is_unlisted:
+            audience.charge_message(participant, len(data))
+
+    def _convert(self, sender: Participant, message: SendMessage) -> None:
+        """Send a user packet as a message to the participants who have no data channel of LiveKit."""
+        self._is_converting = True
+        try:
+            self._send_message(sender.session, message)
+        finally:
+            self._is_converting = False
 
     def send(self, room: Room, message: Message, to: Recipients) -> None:
         """Send an application message from the signaling protocol to LiveKit clients, as a `UserPacket` on their data channels.
@@ -92,7 +111,7 @@ class DataPacketRouter:
         Implements MessageListener.
         """
         channels = room.media.data_channels(_label_of(message))
-        if not channels:
+        if not channels or self._is_converting:
             return
         recipients = {to} if isinstance(to, str) else to
         peers = [peer for peer in channels if peer != message.from_ and (recipients is None or peer in recipients)]

@@ -164,6 +164,10 @@ class RoomView:
             metadata=joined.room.attributes.get(LIVEKIT_METADATA, ""),
             active_recording=joined.room.recorded is True,
         )
+        if (
+            joined.room.audience
+        ):  # from this number an application learns the size of an audience, which it does not see
+            self.room.num_participants = len(self.participants) + joined.room.audience - joined.you.unlisted
         self.joined_at = joined_at or int(time.time())
         self.last_version = first_version - 1
         self._speakers: list[str] = []
@@ -307,6 +311,9 @@ class RoomView:
                 yield self.update([track.peer])
             case events.RoomUpdated():
                 self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
+                yield SignalResponse(room_update=RoomUpdate(room=self.room))
+            case events.AudienceSize():
+                self.room.num_participants = event.size + event.listed
                 yield SignalResponse(room_update=RoomUpdate(room=self.room))
             case events.RecordingStarted() | events.RecordingEnded():
                 self.room.active_recording = isinstance(event, events.RecordingStarted)

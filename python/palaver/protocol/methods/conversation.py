@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from palaver.protocol.types import AttributeValue, Count, Label, Name, Params, Result
+from palaver.protocol.types import AttributeValue, Count, Label, ListedPeers, Name, Params, Result
 
 MAX_DATA: Final = 16 * 1024
 """Maximum size of a message's data as JSON, in bytes."""
@@ -50,3 +50,4 @@ class UpdateRoom(Params):
     attributes: Changes = {}
     max_peers: Annotated[Count | None, Meta(description="Maximum number of participants; 0: the node's limit.")] = None
     if_version: Count | None = None
+    listed_peers: ListedPeers = None

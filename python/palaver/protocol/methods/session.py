@@ -90,6 +90,7 @@ class OwnPeerInfo(Result):
     producers: Annotated[list[OwnProducerInfo], Meta(description="Your own producers, the oldest first.")]
     name: str = ""
     attributes: dict[str, str] = {}
+    unlisted: Annotated[bool, Meta(description="Whether you are counted in the room's audience right now.")] = False
 
 
 class PeerInfo(Result):
@@ -121,6 +122,10 @@ class RoomProperties(Result, omit_defaults=False):
     leases: dict[str, Lease] | UnsetType = UNSET
     """Holders of the room's leases (named locks), by lease name."""
     recorded: Annotated[bool | UnsetType, Meta(description="Whether the call is being recorded.")] = UNSET
+    listed_peers: int | UnsetType = UNSET
+    audience: Annotated[
+        int | UnsetType, Meta(description="Number of unlisted participants, if any. It changes without a new version.")
+    ] = UNSET
 
 
 class JoinSdpAnswer(Result):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
+from itertools import accumulate
 from typing import Final
 
 from msgspec import UNSET
@@ -20,7 +21,7 @@ from palaver.protocol.codec import JSON, MSGPACK, split_frames
 from palaver.protocol.errors import ProtocolError, Retry
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
-from palaver.sharing.clients.resume_point import ResumePoint
+from palaver.sharing.clients.resume_point import ResumePoint, tracked_frames
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import Connection, ForwardedClient
@@ -212,12 +213,26 @@ class ClientProxies:
         proxy = self._proxies.get(message.client)
         if proxy is None or proxy.owner != member:
             return
-        connection = proxy.connection
         for frame in split_frames(message.frames):
             proxy.resume_point.record_frame(frame)
-            connection.send_frame(frame)
-        if connection.is_slow and connection.id not in self._slow:
-            self._slow.add(connection.id)
+            proxy.connection.send_frame(frame)
+        self._check_backpressure(proxy)
+
+    def send_shared_frames(self, member: NodeIncarnation, message: wire.FramesToClients) -> None:
+        frames = [*split_frames(message.frames)]
+        tracked = tracked_frames(frames)
+        for proxy in map(self._proxies.get, accumulate(message.client_gaps)):
+            if proxy is None or proxy.owner != member:
+                continue
+            for frame in tracked:
+                proxy.resume_point.record_frame(frame)
+            for frame in frames:
+                proxy.connection.send_frame(frame)
+            self._check_backpressure(proxy)
+
+    def _check_backpressure(self, proxy: _ProxiedClient) -> None:
+        if proxy.connection.is_slow and proxy.connection.id not in self._slow:
+            self._slow.add(proxy.connection.id)
             self._report_backpressure(proxy, True)
 
     def close(self, member: NodeIncarnation, message: wire.CloseClient) -> None:

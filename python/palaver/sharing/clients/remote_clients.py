@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from operator import sub
 from typing import Final, Self
 
 from palaver.links.port import CallSoon, Links, NodeIncarnation
@@ -70,6 +71,11 @@ class RemoteClient(Outbox):
         self._final_message: wire.Message | None = None
         """Close or redirect message that is sent to the client's node after all queued frames."""
 
+    @property
+    def may_share_frames(self) -> bool:
+        """Whether one call of `take_frames` returns everything that must go to the client's node."""
+        return 0 < self.waiting_bytes <= PIECE_BYTES and self._final_message is None
+
     def send(self, message: bytes, droppable: bool = False) -> bool:
         return self.send_frame(data_frame(BINARY if self.binary else TEXT, message), droppable)
 
@@ -134,12 +140,14 @@ class RemoteClients:
         soon: CallSoon,
         next_id: Callable[[], int],
         write: Callable[[], object],
+        reads_shared_frames: Callable[[NodeIncarnation], bool],
     ) -> None:
         """Create an empty registry. `write` runs at the end of a loop iteration that has queued frames, and must call `flush`."""
         self._links = links
         self._client_links = client_links
         self._signaling = signaling
         self._next_id = next_id
+        self._reads_shared_frames = reads_shared_frames
         self._outboxes: Outboxes[RemoteClient] = Outboxes(lambda: soon(write), LONG_QUEUE_BYTES, PIECE_BYTES)
 
     def __len__(self) -> int:
@@ -196,9 +204,37 @@ class RemoteClients:
                 client.fast_path = None
 
     def flush(self) -> None:
-        """Write queued frames to the links."""
-        for client, _ in self._outboxes.flush():
-            client.flush()
+        """Write queued frames to the links. After a broadcast, equal frames cross a link once for all their clients."""
+        due, delivery = self._outboxes.flush(), self._signaling.sessions.delivery
+        has_broadcast, delivery.has_broadcast = delivery.has_broadcast, False
+        if has_broadcast:
+            by_home: dict[NodeIncarnation, list[RemoteClient]] = {}
+            for client, _ in due:
+                by_home.setdefault(client.home, []).append(client)
+            for home, clients in by_home.items():
+                self._flush_shared(home, clients)
+        else:
+            for client, _ in due:
+                client.flush()
+
+    def _flush_shared(self, home: NodeIncarnation, clients: list[RemoteClient]) -> None:
+        is_understood = self._reads_shared_frames(home)
+        numbers_by_frames: dict[bytes, list[int]] = {}
+        previous_frames, numbers = b"", list[int]()
+        for client in clients:
+            if not (is_understood and client.may_share_frames):
+                client.flush()
+                continue
+            frames = client.take_frames()
+            if frames != previous_frames:  # comparing is faster than hashing, and most clients have the same frames
+                previous_frames, numbers = frames, numbers_by_frames.setdefault(frames, [])
+            numbers.append(client.number)
+        for frames, numbers in numbers_by_frames.items():
+            if len(numbers) == 1:
+                wire.send(self._links, home, wire.FramesToClient(numbers[0], frames))
+            else:
+                numbers.sort()
+                wire.send(self._links, home, wire.FramesToClients([*map(sub, numbers, [0, *numbers])], frames))
 
     def _clients_of(self, home: NodeIncarnation) -> dict[int, RemoteClient]:
         """Return the remote clients of one node, by their connection ids at that node."""

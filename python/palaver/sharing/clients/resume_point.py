@@ -8,7 +8,7 @@ import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
 from palaver.native import RequestTracker
-from palaver.protocol.codec import JSON, MSGPACK, payload_of
+from palaver.protocol.codec import JSON, MSGPACK, codec_of, payload_of
 from palaver.protocol.request import is_id
 
 
@@ -54,6 +54,18 @@ _READERS: Final[dict[bool, tuple[Any, Any]]] = {
     ),
 }
 """Decoders for requests and for the owner's messages, for JSON (False) and MessagePack (True)."""
+
+
+def tracked_frames(frames: list[bytes]) -> list[bytes]:
+    """Return the frames that a ResumePoint must record: all except the events that a later event follows."""
+    _, decode = _READERS[codec_of(frames[0]) is MSGPACK]
+    messages = [decode(payload_of(frame)) for frame in frames]
+    is_event = [type(message) is not list and message.params is not UNSET for message in messages]
+    return [
+        frame
+        for frame, this, following in zip(frames, is_event, [*is_event[1:], False], strict=True)
+        if not (this and following)
+    ]
 
 
 class ResumePoint(RequestTracker):

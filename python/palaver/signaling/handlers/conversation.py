@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -19,6 +20,7 @@ from palaver.protocol.methods.conversation import (
 )
 from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.protocol.webhooks import WebhookMessage
+from palaver.rooms.audience import MESSAGES_PER_SECOND
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -56,10 +58,12 @@ class ConversationHandler:
         check_retention(params, is_for_all=params.to is None)
         size = check_data(params.data, message.codec is MSGPACK)
         to = None if params.to is None else _recipients(room, params.to)
-        message.work = len(room.participants if params.to == "moderators" else params.to or ())
+        if to is None:
+            _charge_audience_budget(room, sender, size)
+        message.work = room.dispatcher.count_outside_audience if params.to == "moderators" else len(params.to or ())
         kind = events.LossyMessage if params.lossy else events.Message
         id = params.id or self.sessions.new_id("m")
-        name = (sender.name or "") if params.keep else ""
+        name = (sender.name or "") if params.keep or sender.is_unlisted else ""
         event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self.wall() * 1000), name)
         # A notification gets no reply, so a client never has to repeat it to get one.
         is_fire_and_forget = params.lossy and message.id is UNSET
@@ -99,10 +103,21 @@ class ConversationHandler:
         return apply_idempotently(message, params, lambda: self.administration.update_room(room, params, actor))
 
 
+def _charge_audience_budget(room: Room, sender: Participant, size: int) -> None:
+    """Count a message to everybody against the budget of a room with an audience. Raise ProtocolError rate_limited."""
+    audience = room.dispatcher.audience
+    if audience is None:
+        return
+    if delay := audience.message_delay(sender):
+        rule = f"a room with an audience carries {MESSAGES_PER_SECOND} messages a second to everybody"
+        raise ProtocolError("rate_limited", rule, after_ms=math.ceil(delay * 1000))
+    audience.charge_message(sender, size)
+
+
 def _recipients(room: Room, to: list[str] | str) -> frozenset[str]:
     """Return the peer ids of a message's recipients. Raise ProtocolError not_found if none of them is in the room."""
     if isinstance(to, str):
-        return frozenset(participant.peer for participant in room.participants.values() if participant.is_moderator)
+        return room.dispatcher.moderators()
     present = frozenset(peer for peer in to if peer in room.participants and not room.participants[peer].hidden)
     if not present:
         raise ProtocolError(

@@ -44,6 +44,7 @@ class LeaseHandler:
                 )
             if len(room.leases.held) >= MAX_LEASES:
                 raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name")
+            self._sessions.check_listing(room, actor)
             lease = room.lease(params.name, actor.peer, by=actor.peer)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)

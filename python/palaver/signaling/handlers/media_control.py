@@ -93,7 +93,7 @@ class MediaControlHandler:
         """Announce a participant's changed quality score to the room, or schedule that if the last event is too recent."""
         quality = participant.quality
         quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
-        if participant.hidden or participant.session.room is not room or quality.score is None:
+        if not participant.is_listed or participant.session.room is not room or quality.score is None:
             return
         if quality.should_announce(now):
             room.mark_changed(participant.peer)
@@ -108,6 +108,8 @@ class MediaControlHandler:
         room, participant = message.room_and_participant
         require_publishing(participant.grants, participant.role, "microphone")
         if params.level and not room.mutes.covers(participant.identity, "microphone"):
+            self.sessions.check_listing(room, participant)
+            room.list_participant(participant)
             self.sessions.report_audio_level(room, participant.peer, params.level)
         return EMPTY
 

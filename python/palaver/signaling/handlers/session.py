@@ -164,6 +164,7 @@ class SessionHandler:
             params.on_duplicate if earlier_session is None else "replace",
             self.streams.kind_of_call(claims.call or params.call),
             decision,
+            bool(params.producers),
         )
         join_policy = self.join_policy
         is_preapproved = earlier_session is not None or (
@@ -456,13 +457,10 @@ class SessionHandler:
                 self.publishing.own_producers(participant),
                 participant.name,
                 participant.attributes,
+                participant.is_unlisted and not participant.hidden,
             ),
             room=room.head,
-            peers=[
-                room.info_for_newcomers(other)
-                for other in room.dispatcher.visible_participants()
-                if other is not participant
-            ],
+            peers=room.peers_for(participant),
             producers=[producer.info for producer in room.media.producers_for(participant)],
             ice_servers=self.streams.ice_servers(participant.identity),
             seq=session.last_seq,
@@ -513,7 +511,7 @@ class SessionHandler:
         message.work = _snapshot_size(room)
         fields = params.fields or ["counts", "peers", "producers"]
         result = RoomInfoResult(room.head, room.version)
-        present = room.dispatcher.visible_participants()
+        present = [*room.dispatcher.listed.values()]
         start = _page_start(params.cursor)
         page = present[start : start + PAGE]
         if "counts" in fields:
@@ -583,5 +581,5 @@ def _page_start(cursor: str | None) -> int:
 
 
 def _snapshot_size(room: Room) -> int:
-    """Return the number of participants and producers in a room. A join or roomInfo costs that much against the rate limit."""
-    return len(room.participants) + len(room.media.producers)
+    """Return the number of listed participants and producers. A join or roomInfo costs that much against the rate limit."""
+    return len(room.dispatcher.listed) + len(room.media.producers)

@@ -317,6 +317,7 @@ class TransportHandler:
             limit = self.settings.limits.transports_per_peer
             if participant.peer_connections_opened >= limit:
                 raise ProtocolError("limit", f"a participant can have at most {limit} peer-to-peer connections")
+            self.streams.sessions.check_listing(room, participant)
             connection = room.negotiation.connect(transport, participant, other)
         return connection
 
@@ -326,7 +327,7 @@ class TransportHandler:
         if participant.hidden:
             raise ProtocolError("forbidden", "a hidden participant cannot have peer-to-peer connections", need="hidden")
         other = room.participants.get(to)
-        if other is None or other is participant or other.hidden:
+        if other is None or other is participant or not other.is_listed:
             raise ProtocolError("not_found", "there is no such peer in this room", path="$.to")
         sink = other.session.sink
         if sink is not None and sink.is_slow:
