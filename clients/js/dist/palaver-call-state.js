@@ -1,31 +1,32 @@
 export const SOURCES=["microphone","camera","screen","screenAudio"];const S=5e3;export const tracksOf=({tracks:i,more:e=[]},t)=>[
 ...i[t]?[i[t]]:[],...e.filter(s=>s.source===t).map(({track:s})=>s)];export function initials(i){return i.split(/[\s._-]+/u).
 filter(Boolean).slice(0,2).map(t=>[...t][0]?.toLocaleUpperCase()).join("")||"?"}export class CallStateTracker{speakers=[];#e;#s=new Map;#i=new Map;#t=new Map;#c=!1;#n;constructor(e){
-this.#e=e,this.#n={participants:[],speakers:[],recorded:!1,changed:()=>this.changed()},e.listen({changed:()=>this.changed(),
-state:()=>this.changed(),peerLeft:({peer:t})=>{this.#i.delete(t)},activeSpeakers:({peers:t})=>{this.speakers=t}}),e.on("\
-track",({peer:t,source:s,producer:n,track:a})=>{const o=this.#s.get(t)??new Map;this.#s.set(t,o.set(n??s,{source:s,producer:n,
-track:a})),this.changed();for(const d of["mute","unmute"])a.addEventListener(d,()=>this.changed())}),e.on("trackEnded",({
-peer:t,source:s,producer:n})=>{const a=this.#s.get(t);a?.delete(n??s),a?.size===0&&this.#s.delete(t),this.#t.delete(n??""),
-this.changed()}),e.on("layers",({peer:t,source:s,producer:n,spatial:a,reason:o})=>{o==="line"?this.#a(n??"",{peer:t,source:s,
-level:a<0?"none":"small",isReported:!1}):o==="codec"?this.#t.set(n??"",{peer:t,source:s,level:"codec",isReported:!0}):this.#t.
-delete(n??""),this.changed()}),e.on("connection",({peer:t,state:s})=>{this.#i.set(t,s),this.changed()})}changed(){this.#c||
-(this.#c=!0,queueMicrotask(()=>{this.#c=!1,this.#e.closed||this.#e.emit("state",this.#r())}))}#r(){const e=new Map(this.#n.
-participants.map(n=>[n.peer,n])),t=this.participants.map(n=>m(e.get(n.peer),n)),s={...this.#n,participants:t,speakers:[...this.
-speakers],recorded:this.recorded};return this.#n=m(this.#n,s)}get recorded(){return this.#e.client.room?.recorded===!0}get participants(){
-const{you:e,peers:t}=this.#e.client;return e?[this.#h(e),...Array.from(t.values(),s=>this.#d(s))]:[]}#a(e,t){const s=this.#t.
-get(e);if(s)return void(s.level=t.level);this.#t.set(e,t),setTimeout(()=>{t.isReported=!0,this.changed()},5e3)}#o(e){const{
-producers:t}=this.#e.client,s=({producer:n})=>n===null||t.get(n)?.paused===!1;return new Map([...e,...e.filter(s)].map(n=>[
-n.source,n]))}#h({peer:e,identity:t,name:s,role:n,attributes:a={}}){const{local:o,kind:d}=this.#e,l=r=>r!==void 0&&!r.muted&&
-!r.held;return{id:e,peer:e,identity:t,name:s||t,role:n,attributes:a,isYou:!0,suspended:!1,speaks:this.speakers.includes(
-e),sends:!0,call:d,connection:"connected",reduced:{},on:j(r=>l(o.get(r))),tracks:Object.fromEntries([...o].map(([r,{track:p}])=>[
-r,p]))}}#d({peer:e,identity:t,name:s,role:n,attributes:a,suspended:o}){const{client:d,kind:l}=this.#e,r=[...d.producers.
-values()].filter(c=>c.peer===e),p=[...this.#s.get(e)?.values()??[]],u=this.#o(p),f=Object.fromEntries([...u].map(([c,{track:h}])=>[
-c,h])),M=p.filter(c=>u.get(c.source)!==c).map(({source:c,track:h})=>({source:c,track:h})),y=l==="p2p"&&r.length===0,g=j(
-c=>y?f[c]?.muted===!1&&f[c].enabled:r.some(h=>h.source===c&&!h.paused)),A=r.some(({label:c})=>c==="p2p")?"p2p":"node";return{
-id:e,peer:e,identity:t,name:s||t,role:n,attributes:a,suspended:o,on:g,tracks:f,more:M,isYou:!1,speaks:this.speakers.includes(
-e),sends:r.length>0||Object.values(g).includes(!0),call:a.call??(r.length>0?A:l),connection:this.#i.get(l==="p2p"?e:null),
-reduced:Object.fromEntries(SOURCES.flatMap(c=>{const h=u.get(c)?.producer,k=[...this.#t].find(([E,O])=>O.peer===e&&O.source===
-c&&(h??E)===E)?.[1];return k?.isReported?[[c,k.level]]:[]}))}}}const j=i=>Object.fromEntries(SOURCES.map(e=>[e,i(e)]));function m(i,e){
-if(i===e||!v(i)||!v(e))return e;const t=Object.entries(e).map(([s,n])=>[s,m(i[s],n)]);return t.length===Object.keys(i).length&&
-t.every(([s,n])=>i[s]===n)?i:Array.isArray(e)?e:Object.fromEntries(t)}const v=i=>Array.isArray(i)||typeof i=="object"&&i!==
-null&&Object.getPrototypeOf(i)===Object.prototype;
+this.#e=e,this.#n={participants:[],speakers:[],recorded:!1,audience:0,changed:()=>this.changed()},e.listen({changed:()=>this.
+changed(),state:()=>this.changed(),peerLeft:({peer:t})=>{this.#i.delete(t)},activeSpeakers:({peers:t})=>{this.speakers=t}}),
+e.on("track",({peer:t,source:s,producer:n,track:a})=>{const o=this.#s.get(t)??new Map;this.#s.set(t,o.set(n??s,{source:s,
+producer:n,track:a})),this.changed();for(const h of["mute","unmute"])a.addEventListener(h,()=>this.changed())}),e.on("tr\
+ackEnded",({peer:t,source:s,producer:n})=>{const a=this.#s.get(t);a?.delete(n??s),a?.size===0&&this.#s.delete(t),this.#t.
+delete(n??""),this.changed()}),e.on("layers",({peer:t,source:s,producer:n,spatial:a,reason:o})=>{o==="line"?this.#a(n??"",
+{peer:t,source:s,level:a<0?"none":"small",isReported:!1}):o==="codec"?this.#t.set(n??"",{peer:t,source:s,level:"codec",isReported:!0}):
+this.#t.delete(n??""),this.changed()}),e.on("connection",({peer:t,state:s})=>{this.#i.set(t,s),this.changed()})}changed(){
+this.#c||(this.#c=!0,queueMicrotask(()=>{this.#c=!1,this.#e.closed||this.#e.emit("state",this.#r())}))}#r(){const e=new Map(
+this.#n.participants.map(n=>[n.peer,n])),t=this.participants.map(n=>m(e.get(n.peer),n)),s={...this.#n,participants:t,speakers:[
+...this.speakers],recorded:this.recorded,audience:this.audience};return this.#n=m(this.#n,s)}get recorded(){return this.#e.
+client.room?.recorded===!0}get audience(){return this.#e.client.room?.audience??0}get participants(){const{you:e,peers:t}=this.#e.
+client;return e?[this.#d(e),...Array.from(t.values(),s=>this.#h(s))]:[]}#a(e,t){const s=this.#t.get(e);if(s)return void(s.
+level=t.level);this.#t.set(e,t),setTimeout(()=>{t.isReported=!0,this.changed()},5e3)}#o(e){const{producers:t}=this.#e.client,
+s=({producer:n})=>n===null||t.get(n)?.paused===!1;return new Map([...e,...e.filter(s)].map(n=>[n.source,n]))}#d({peer:e,
+identity:t,name:s,role:n,attributes:a={}}){const{local:o,kind:h}=this.#e,l=r=>r!==void 0&&!r.muted&&!r.held;return{id:e,
+peer:e,identity:t,name:s||t,role:n,attributes:a,isYou:!0,suspended:!1,speaks:this.speakers.includes(e),sends:!0,call:h,connection:"\
+connected",reduced:{},on:j(r=>l(o.get(r))),tracks:Object.fromEntries([...o].map(([r,{track:p}])=>[r,p]))}}#h({peer:e,identity:t,
+name:s,role:n,attributes:a,suspended:o}){const{client:h,kind:l}=this.#e,r=[...h.producers.values()].filter(c=>c.peer===e),
+p=[...this.#s.get(e)?.values()??[]],u=this.#o(p),f=Object.fromEntries([...u].map(([c,{track:d}])=>[c,d])),M=p.filter(c=>u.
+get(c.source)!==c).map(({source:c,track:d})=>({source:c,track:d})),y=l==="p2p"&&r.length===0,g=j(c=>y?f[c]?.muted===!1&&
+f[c].enabled:r.some(d=>d.source===c&&!d.paused)),A=r.some(({label:c})=>c==="p2p")?"p2p":"node";return{id:e,peer:e,identity:t,
+name:s||t,role:n,attributes:a,suspended:o,on:g,tracks:f,more:M,isYou:!1,speaks:this.speakers.includes(e),sends:r.length>
+0||Object.values(g).includes(!0),call:a.call??(r.length>0?A:l),connection:this.#i.get(l==="p2p"?e:null),reduced:Object.fromEntries(
+SOURCES.flatMap(c=>{const d=u.get(c)?.producer,k=[...this.#t].find(([E,O])=>O.peer===e&&O.source===c&&(d??E)===E)?.[1];return k?.
+isReported?[[c,k.level]]:[]}))}}}const j=i=>Object.fromEntries(SOURCES.map(e=>[e,i(e)]));function m(i,e){if(i===e||!v(i)||
+!v(e))return e;const t=Object.entries(e).map(([s,n])=>[s,m(i[s],n)]);return t.length===Object.keys(i).length&&t.every(([
+s,n])=>i[s]===n)?i:Array.isArray(e)?e:Object.fromEntries(t)}const v=i=>Array.isArray(i)||typeof i=="object"&&i!==null&&Object.
+getPrototypeOf(i)===Object.prototype;

@@ -1,49 +1,52 @@
-const b=1e3,m=["microphone","camera"],f=(u,e)=>u.peer===e?.peer&&u.kind===e.kind&&u.source===e.source,a=(u,e)=>{if(typeof u!=
-"object"||typeof e!="object"||!u||!e)return u===e;const r=Object.keys(u);return r.length===Object.keys(e).length&&r.every(
-s=>a(u[s],e[s]))},h=u=>({attributes:{},suspended:!1,muted:[],...u,id:u.peer});export class Leases extends Map{#e=0;set(e,{
-peer:r,number:s}){return this.#e=Math.max(this.#e,s),super.set(e,{peer:r,number:s})}holds(e,r){return r>=(this.get(e)?.number??
-this.#e+1)}*replace(e={}){const r=new Map(Object.entries(e));for(const[s,i]of[...this])r.get(s)?.number!==i.number&&(this.
-delete(s),yield["leaseEnded",{name:s,...i,reason:"disconnected"}]);for(const[s,i]of r)this.has(s)||(this.set(s,i),yield[
-"leaseTaken",{name:s,...i}])}}export class Room{you=null;details=null;peers=new Map;producers=new Map;leases=new Leases;#e=new Set;#s=new Set;applyReply(e,r,s){
-if(e==="createProducer")this.#e.add(s.id);else if(e==="closeProducer")this.#e.delete(r.id)||this.producers.delete(r.id);else if(e===
-"sendMessage")this.#t(s.id);else if(e==="updatePeer")this.apply("peerUpdated",{...s,peer:r.peer??this.you?.peer});else if(e===
-"updateRoom"&&this.details){const i=Object.entries({...this.details.attributes,...r.attributes}).filter(([,c])=>c!==null),
-t=(r.maxPeers??this.details.maxPeers)||void 0;this.apply("roomUpdated",{attributes:Object.fromEntries(i),maxPeers:t})}else if(e===
-"mute"||e==="unmute")this.#i(r.target,e==="mute");else if(e==="pauseProducer"||e==="resumeProducer"){const i=this.producers.
-get(r.id);i&&(i.paused=s.paused.self||s.paused.moderator)}else e==="setRole"?this.apply("peerRole",{...r,role:s.role}):e===
-"refreshToken"&&this.you?this.you.grants=s.grants??this.you.grants:e==="claim"&&this.you?this.leases.set(r.name,{peer:this.
-you.peer,number:s.number}):e==="release"&&s.changed?this.leases.delete(r.name):e==="lockRoom"?this.apply("roomLocked",{mode:r.
-mode??"closed"}):e==="unlockRoom"&&this.apply("roomUnlocked",{})}acceptsMessage(e){return(!e||e==="moderators"||[...e].some(
-s=>this.peers.has(s)||s===this.you?.peer))&&this.you?.grants.canPublishData!==!1}#i(e,r){if(e==="self")return;const s=e.
-producer?this.producers.get(e.producer):void 0,[i,t]=[s?.peer??e.peer,s?.source??e.source],c=({peer:d,identity:o})=>i?i===
-d:!e.producer&&![d,o].some(n=>e.allExcept?.includes(n));for(const d of[...this.peers.values()].filter(c)){const o=m.filter(
-n=>(t??n)===n);this.apply(r?"mediaMuted":"mediaUnmuted",{peer:d.peer,sources:o});for(const n of r?s?[s]:this.producers.values():
-[])n.peer===d.peer&&(t??n.source)===n.source&&(n.paused=!0)}}apply(e,{epoch:r,seq:s,prev:i,...t}){const c=t.peer===this.
-you?.peer,d=this.peers.get(t.peer),o=this.producers.get(t.id),n=this.peers.get(t.from);return e==="message"?this.#t(t.id):
-(e==="peerJoined"&&!c?this.peers.set(t.peer,h(t)):e==="peerLeft"?this.peers.delete(t.peer):e==="peerSuspended"&&d?d.suspended=
-!0:e==="peerResumed"&&d?d.suspended=!1:e==="peerRole"&&d?d.role=t.role:e==="mediaMuted"&&d?d.muted=[...new Set([...d.muted,
-...t.sources??[]])]:e==="mediaUnmuted"&&d?d.muted=d.muted.filter(p=>!t.sources?.includes(p)):(e==="transportOffer"||e===
-"transportAnswer")&&n?n.muted=t.muted??[]:e==="peerUpdated"&&(d??c)?Object.assign(d??this.you??{},{name:t.name??"",attributes:t.
-attributes??{}}):e==="roomUpdated"&&this.details?Object.assign(this.details,{attributes:t.attributes??{},maxPeers:t.maxPeers}):
-e==="producerAdded"&&!c?this.producers.set(t.id,{paused:!1,...t}):e==="producerClosed"?(this.producers.delete(t.id),this.#e.
-delete(t.id)):e==="producerPaused"&&o?o.paused=t.paused??!0:e==="producerResumed"&&o?o.paused=!1:e==="leaseTaken"?this.leases.
-set(t.name,t):e==="leaseEnded"?this.leases.delete(t.name):e==="roomLocked"&&this.details?this.details.locked=t.mode??!0:
-e==="roomUnlocked"&&this.details?this.details.locked=!1:(e==="recordingStarted"||e==="recordingEnded")&&this.details?this.
-details.recorded=e==="recordingStarted":e==="youRole"&&this.you&&Object.assign(this.you,{role:t.role,grants:t.grants}),!0)}replace(e,r){
-const[s,i,t,c]=[this.peers,this.producers,this.#e,this.#r()];[this.you,this.details]=[{...e.you,id:e.you.peer},e.room],this.
-peers=new Map(e.peers.map(o=>[o.peer,h(o)])),this.producers=new Map(e.producers.filter(({peer:o})=>o!==e.you.peer).map(o=>[
-o.id,{...o}])),this.#e=new Set((e.you.producers??[]).map(({id:o})=>o));const d=[];if(!r&&e.you.producers)for(const o of t)
-this.#e.has(o)||d.push(["producerClosed",{id:o,peer:e.you.peer,reason:"missed"}]);d.push(...this.#d(s,i),...this.leases.
-replace(e.room.leases),...this.#o(c));for(const o of e.messages??[])this.#t(o.id)&&d.push(["message",o]);return d}#t(e){
-return this.#s.has(e)?!1:(this.#s.add(e),this.#s.size>1e3&&this.#s.delete(this.#s.keys().next().value??""),!0)}#r(){const{
-you:e,details:r}=this;if(!e||!r)return new Map;const{attributes:s,maxPeers:i,locked:t,lock:c,recorded:d}=r,o="hidden",n=[
-["youRole",{role:e.role,grants:e.grants,by:o}],["roomUpdated",{attributes:s,...i&&{maxPeers:i},by:o}],t?["roomLocked",{mode:c??
-"closed",by:o}]:["roomUnlocked",{by:o}],[d?"recordingStarted":"recordingEnded",{}]];for(const l of[e,...this.peers.values()])
-n.push(["peerUpdated",{peer:l.peer,name:l.name??"",attributes:l.attributes??{},by:o}]);for(const{peer:l,role:g}of this.peers.
-values())n.push(["peerRole",{peer:l,role:g,by:o}]);const p=l=>"peer"in l&&l.peer!==e.peer?l.peer:"";return new Map(n.map(
-l=>[`${l[0]} ${p(l[1])}`,l]))}*#o(e){for(const[r,s]of e.size?this.#r():[]){const i=e.get(r),t=r.endsWith(" ");(i?!a({...i[1],
-peer:""},{...s[1],peer:""}):t)&&(yield s)}}*#d(e,r){for(const[s,i]of r)f(i,this.producers.get(s))||(yield["producerClose\
-d",{id:s,peer:i.peer}]);for(const s of e.keys())this.peers.has(s)||(yield["peerLeft",{peer:s,reason:"timeout"}]);for(const[
-s,i]of this.peers)e.has(s)||(yield["peerJoined",i]),i.suspended!==(e.get(s)?.suspended??!1)&&(yield[i.suspended?"peerSus\
-pended":"peerResumed",{peer:s}]);for(const[s,i]of this.producers){const t=r.get(s);f(i,t)?t?.paused!==i.paused&&(yield[i.
-paused?"producerPaused":"producerResumed",{...i}]):yield["producerAdded",i]}}}
+const P=1e3,k=["microphone","camera"],h=(n,e)=>n.peer===e?.peer&&n.kind===e.kind&&n.source===e.source,a=(n,e)=>{if(typeof n!=
+"object"||typeof e!="object"||!n||!e)return n===e;const i=Object.keys(n);return i.length===Object.keys(e).length&&i.every(
+s=>a(n[s],e[s]))},g=n=>({attributes:{},suspended:!1,muted:[],...n,id:n.peer});export class Leases extends Map{#e=0;set(e,{
+peer:i,number:s}){return this.#e=Math.max(this.#e,s),super.set(e,{peer:i,number:s})}holds(e,i){return i>=(this.get(e)?.number??
+this.#e+1)}*replace(e={}){const i=new Map(Object.entries(e));for(const[s,r]of[...this])i.get(s)?.number!==r.number&&(this.
+delete(s),yield["leaseEnded",{name:s,...r,reason:"disconnected"}]);for(const[s,r]of i)this.has(s)||(this.set(s,r),yield[
+"leaseTaken",{name:s,...r}])}}export class Room{you=null;details=null;peers=new Map;producers=new Map;leases=new Leases;#e=new Set;#s=new Set;applyReply(e,i,s){
+if(e==="createProducer")this.#e.add(s.id);else if(e==="closeProducer")this.#e.delete(i.id)||this.producers.delete(i.id);else if(e===
+"sendMessage")this.#t(s.id);else if(e==="updatePeer")this.apply("peerUpdated",{...s,peer:i.peer??this.you?.peer});else if(e===
+"updateRoom"&&this.details){const r=Object.entries({...this.details.attributes,...i.attributes}).filter(([,o])=>o!==null),
+t=(i.maxPeers??this.details.maxPeers)||void 0,u=(i.listedPeers??this.details.listedPeers)||void 0;this.apply("roomUpdate\
+d",{attributes:Object.fromEntries(r),maxPeers:t,listedPeers:u})}else if(e==="mute"||e==="unmute")this.#r(i.target,e==="m\
+ute");else if(e==="pauseProducer"||e==="resumeProducer"){const r=this.producers.get(i.id);r&&(r.paused=s.paused.self||s.
+paused.moderator)}else e==="setRole"?this.apply("peerRole",{...i,role:s.role}):e==="refreshToken"&&this.you?this.you.grants=
+s.grants??this.you.grants:e==="claim"&&this.you?this.leases.set(i.name,{peer:this.you.peer,number:s.number}):e==="releas\
+e"&&s.changed?this.leases.delete(i.name):e==="lockRoom"?this.apply("roomLocked",{mode:i.mode??"closed"}):e==="unlockRoom"&&
+this.apply("roomUnlocked",{})}acceptsMessage(e){return(!e||e==="moderators"||[...e].some(s=>this.peers.has(s)||s===this.
+you?.peer))&&this.you?.grants.canPublishData!==!1}#r(e,i){if(e==="self")return;const s=e.producer?this.producers.get(e.producer):
+void 0,[r,t]=[s?.peer??e.peer,s?.source??e.source],u=({peer:o,identity:d})=>r?r===o:!e.producer&&![o,d].some(l=>e.allExcept?.
+includes(l));for(const o of[...this.peers.values()].filter(u)){const d=k.filter(l=>(t??l)===l);this.apply(i?"mediaMuted":
+"mediaUnmuted",{peer:o.peer,sources:d});for(const l of i?s?[s]:this.producers.values():[])l.peer===o.peer&&(t??l.source)===
+l.source&&(l.paused=!0)}}apply(e,{epoch:i,seq:s,prev:r,...t}){const u=t.peer===this.you?.peer,o=this.peers.get(t.peer),d=this.
+producers.get(t.id),l=this.peers.get(t.from);return e==="message"?this.#t(t.id):(e==="peerJoined"&&!u?this.peers.set(t.peer,
+g(t)):e==="peerLeft"?this.peers.delete(t.peer):e==="peerSuspended"&&o?o.suspended=!0:e==="peerResumed"&&o?o.suspended=!1:
+e==="peerRole"&&o?o.role=t.role:e==="mediaMuted"&&o?o.muted=[...new Set([...o.muted,...t.sources??[]])]:e==="mediaUnmute\
+d"&&o?o.muted=o.muted.filter(f=>!t.sources?.includes(f)):(e==="transportOffer"||e==="transportAnswer")&&l?l.muted=t.muted??
+[]:e==="peerUpdated"&&(o??u)?Object.assign(o??this.you??{},{name:t.name??"",attributes:t.attributes??{}}):e==="roomUpdat\
+ed"&&this.details?Object.assign(this.details,{attributes:t.attributes??{},maxPeers:t.maxPeers,listedPeers:t.listedPeers}):
+e==="audienceSize"&&this.details?this.details.audience=t.size:e==="producerAdded"&&!u?this.producers.set(t.id,{paused:!1,
+...t}):e==="producerClosed"?(this.producers.delete(t.id),this.#e.delete(t.id)):e==="producerPaused"&&d?d.paused=t.paused??
+!0:e==="producerResumed"&&d?d.paused=!1:e==="leaseTaken"?this.leases.set(t.name,t):e==="leaseEnded"?this.leases.delete(t.
+name):e==="roomLocked"&&this.details?this.details.locked=t.mode??!0:e==="roomUnlocked"&&this.details?this.details.locked=
+!1:(e==="recordingStarted"||e==="recordingEnded")&&this.details?this.details.recorded=e==="recordingStarted":e==="youRol\
+e"&&this.you&&Object.assign(this.you,{role:t.role,grants:t.grants}),!0)}replace(e,i){const[s,r,t,u]=[this.peers,this.producers,
+this.#e,this.#i()];[this.you,this.details]=[{...e.you,id:e.you.peer},e.room],this.peers=new Map(e.peers.map(d=>[d.peer,g(
+d)])),this.producers=new Map(e.producers.filter(({peer:d})=>d!==e.you.peer).map(d=>[d.id,{...d}])),this.#e=new Set((e.you.
+producers??[]).map(({id:d})=>d));const o=[];if(!i&&e.you.producers)for(const d of t)this.#e.has(d)||o.push(["producerClo\
+sed",{id:d,peer:e.you.peer,reason:"missed"}]);o.push(...this.#d(s,r),...this.leases.replace(e.room.leases),...this.#o(u));
+for(const d of e.messages??[])this.#t(d.id)&&o.push(["message",d]);return o}#t(e){return this.#s.has(e)?!1:(this.#s.add(
+e),this.#s.size>1e3&&this.#s.delete(this.#s.keys().next().value??""),!0)}#i(){const{you:e,details:i}=this;if(!e||!i)return new Map;
+const{attributes:s,maxPeers:r,listedPeers:t,audience:u,locked:o,lock:d,recorded:l}=i,f="hidden",p=[["youRole",{role:e.role,
+grants:e.grants,by:f}],["roomUpdated",{attributes:s,...r&&{maxPeers:r},...t&&{listedPeers:t},by:f}],["audienceSize",{size:u??
+0,listed:this.peers.size+(e.unlisted?0:1)}],o?["roomLocked",{mode:d??"closed",by:f}]:["roomUnlocked",{by:f}],[l?"recordi\
+ngStarted":"recordingEnded",{}]];for(const c of[e,...this.peers.values()])p.push(["peerUpdated",{peer:c.peer,name:c.name??
+"",attributes:c.attributes??{},by:f}]);for(const{peer:c,role:b}of this.peers.values())p.push(["peerRole",{peer:c,role:b,
+by:f}]);const m=c=>"peer"in c&&c.peer!==e.peer?c.peer:"";return new Map(p.map(c=>[`${c[0]} ${m(c[1])}`,c]))}*#o(e){for(const[
+i,s]of e.size?this.#i():[]){const r=e.get(i),t=i.endsWith(" "),u={peer:"",listed:0};(r?!a({...r[1],...u},{...s[1],...u}):
+t)&&(yield s)}}*#d(e,i){for(const[s,r]of i)h(r,this.producers.get(s))||(yield["producerClosed",{id:s,peer:r.peer}]);for(const s of e.
+keys())this.peers.has(s)||(yield["peerLeft",{peer:s,reason:"timeout"}]);for(const[s,r]of this.peers)e.has(s)||(yield["pe\
+erJoined",r]),r.suspended!==(e.get(s)?.suspended??!1)&&(yield[r.suspended?"peerSuspended":"peerResumed",{peer:s}]);for(const[
+s,r]of this.producers){const t=i.get(s);h(r,t)?t?.paused!==r.paused&&(yield[r.paused?"producerPaused":"producerResumed",
+{...r}]):yield["producerAdded",r]}}}

@@ -23,7 +23,7 @@ export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes"
 }
 
 /** Immutable snapshot of a call for rendering. Each change creates a new snapshot that shares the unchanged parts. */
-export interface View extends Pick<CallState, "participants" | "recorded"> {
+export interface View extends Pick<CallState, "participants" | "recorded" | "audience"> {
   /** Connection state. `knocking`: a moderator has to admit you. `waiting`: the room is not open or no node answers; see `problem`. */
   state: State | "knocking";
   /** Error that ended the call; null during the call and after `leave`. */
@@ -44,7 +44,7 @@ export interface View extends Pick<CallState, "participants" | "recorded"> {
 
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW: View = {
-  state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
+  state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
   messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 
@@ -134,9 +134,9 @@ export class CallController extends Emitter<CallControllerEvents> {
       if (error.reason === "other_call") this.#restartCall();
       else this.#update({ problem: error });
     });
-    call.on("state", ({ participants, recorded }) => {
-      if (participants === this.view.participants && recorded === this.view.recorded) return;
-      this.#update({ ...groupParticipants(participants), recorded });
+    call.on("state", ({ participants, recorded, audience }) => {
+      if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience) return;
+      this.#update({ ...groupParticipants(participants), recorded, audience });
     });
     this.emit("call", this.#media);
     call.start();

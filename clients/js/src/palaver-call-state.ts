@@ -83,6 +83,8 @@ export interface CallState {
   speakers: string[];
   /** Whether the call is being recorded. Applications must show a recording to all participants. */
   recorded: boolean;
+  /** Number of people in the room's audience, who are not among the `participants` that the others see. */
+  audience: number;
   /** Schedule a `state` event, to render again after a change outside of the call. The call schedules the event for its own changes. */
   changed(): void;
 }
@@ -102,7 +104,7 @@ export class CallStateTracker implements CallState {
 
   constructor(call: Call) {
     this.#call = call;
-    this.#last = { participants: [], speakers: [], recorded: false, changed: () => this.changed() };
+    this.#last = { participants: [], speakers: [], recorded: false, audience: 0, changed: () => this.changed() };
     call.listen({
       changed: () => this.changed(),
       state: () => this.changed(),
@@ -147,12 +149,16 @@ export class CallStateTracker implements CallState {
   #snapshot(): CallState {
     const before = new Map(this.#last.participants.map((participant) => [participant.peer, participant]));
     const participants = this.participants.map((participant) => shareUnchanged(before.get(participant.peer), participant));
-    const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded };
+    const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded, audience: this.audience };
     return (this.#last = shareUnchanged(this.#last, snapshot));
   }
 
   get recorded(): boolean {
     return this.#call.client.room?.recorded === true;
+  }
+
+  get audience(): number {
+    return this.#call.client.room?.audience ?? 0;
   }
 
   get participants(): Participant[] {

@@ -95,7 +95,8 @@ export class Room {
     else if (method === "updateRoom" && this.details) {
       const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
       const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined; // 0 removes the limit
-      this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
+      const listedPeers = (params.listedPeers ?? this.details.listedPeers) || undefined;
+      this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers });
     } else if (method === "mute" || method === "unmute") this.#applyMute(params.target, method === "mute");
     else if (method === "pauseProducer" || method === "resumeProducer") {
       const producer = this.producers.get(params.id);
@@ -151,7 +152,8 @@ export class Room {
     else if (type === "peerUpdated" && (peer ?? isYou))
       Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
     else if (type === "roomUpdated" && this.details)
-      Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
+      Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers, listedPeers: params.listedPeers });
+    else if (type === "audienceSize" && this.details) this.details.audience = params.size;
     else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
     else if (type === "producerClosed") (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
     else if (type === "producerPaused" && producer) producer.paused = params.paused ?? true;
@@ -194,15 +196,16 @@ export class Room {
     return true;
   }
 
-  /** Express the current roles, names, attributes, lock and recording state as events, keyed by event name and peer id for comparison. */
+  /** Express the current roles, names, attributes, lock, recording and audience as events, keyed by event name and peer id for comparison. */
   #propertyEvents(): Map<string, RoomEvent> {
     const { you, details } = this;
     if (!you || !details) return new Map();
-    const { attributes, maxPeers, locked, lock, recorded } = details;
+    const { attributes, maxPeers, listedPeers, audience, locked, lock, recorded } = details;
     const by = "hidden"; // a snapshot does not say who made the change
     const events: RoomEvent[] = [
       ["youRole", { role: you.role, grants: you.grants, by }],
-      ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), by }],
+      ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), ...(listedPeers && { listedPeers }), by }],
+      ["audienceSize", { size: audience ?? 0, listed: this.peers.size + (you.unlisted ? 0 : 1) }],
       locked ? ["roomLocked", { mode: lock ?? "closed", by }] : ["roomUnlocked", { by }],
       [recorded ? "recordingStarted" : "recordingEnded", {}],
     ];
@@ -218,7 +221,8 @@ export class Room {
     for (const [key, event] of before.size ? this.#propertyEvents() : []) {
       const old = before.get(key);
       const isRoom = key.endsWith(" ");
-      if (old ? !isDeepEqual({ ...old[1], peer: "" }, { ...event[1], peer: "" }) : isRoom) yield event;
+      const ignored = { peer: "", listed: 0 };
+      if (old ? !isDeepEqual({ ...old[1], ...ignored }, { ...event[1], ...ignored }) : isRoom) yield event;
     }
   }
 

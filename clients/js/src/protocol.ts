@@ -44,6 +44,12 @@ export interface AgentWorkerView {
   free: number;
 }
 
+/** Event with the number of participants who are counted and not listed. Sent at most every two seconds. */
+export interface AudienceSize {
+  size: number;
+  listed: number;
+}
+
 export interface AudioLevel {
   /** Level of the microphone, from 0 (silence) to 1 (maximum). */
   level: number;
@@ -143,6 +149,8 @@ export interface ChangeRoom {
   /** Maximum number of participants; 0: the node's limit. */
   maxPeers?: number | null | undefined;
   ifVersion?: number | null | undefined;
+  /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+  listedPeers?: number | null | undefined;
   lock?: LockRoom | null | undefined;
   call?: "node" | "p2p" | null | undefined;
   /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -162,6 +170,8 @@ export interface ChangeRoomSettings {
   /** Maximum number of participants; 0: the node's limit. */
   maxPeers?: number | null | undefined;
   ifVersion?: number | null | undefined;
+  /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+  listedPeers?: number | null | undefined;
   lock?: LockRoom | null | undefined;
   call?: "node" | "p2p" | null | undefined;
   /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -830,6 +840,8 @@ export interface OwnPeerInfo {
   producers: OwnProducerInfo[];
   name?: string | undefined;
   attributes?: Record<string, string> | undefined;
+  /** Whether you are counted in the room's audience right now. */
+  unlisted?: boolean | undefined;
 }
 
 /** @deprecated Use `OwnProducerInfo`. */
@@ -891,6 +903,8 @@ export interface ParticipantView {
   grants?: Record<string, unknown> | undefined;
   /** Load of a worker for agents, in the room where it is registered. */
   worker?: AgentWorkerView | null | undefined;
+  /** Whether the participant is in the room's audience. */
+  unlisted?: boolean | undefined;
 }
 
 /** @deprecated Use `ProducerPauseFlags`. */
@@ -993,6 +1007,8 @@ export interface PrepareRoom {
   endsAt?: number | null | undefined;
   /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
   emptyS?: number | null | undefined;
+  /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+  listedPeers?: number | null | undefined;
 }
 
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
@@ -1006,6 +1022,7 @@ export interface PreparedRoomView {
   opensAt?: number | null | undefined;
   endsAt?: number | null | undefined;
   emptyS?: number | null | undefined;
+  listedPeers?: number | null | undefined;
 }
 
 /** @deprecated Use `PreparedRoomView`. */
@@ -1019,6 +1036,7 @@ export interface PreparedView {
   opensAt?: number | null | undefined;
   endsAt?: number | null | undefined;
   emptyS?: number | null | undefined;
+  listedPeers?: number | null | undefined;
 }
 
 export interface ProducerAdded {
@@ -1200,6 +1218,9 @@ export interface RoomHead {
   leases?: Record<string, Lease> | undefined;
   /** Whether the call is being recorded. */
   recorded?: boolean | undefined;
+  listedPeers?: number | undefined;
+  /** Number of unlisted participants, if any. It changes without a new version. */
+  audience?: number | undefined;
 }
 
 export interface RoomInfo {
@@ -1238,17 +1259,21 @@ export interface RoomProperties {
   leases?: Record<string, Lease> | undefined;
   /** Whether the call is being recorded. */
   recorded?: boolean | undefined;
+  listedPeers?: number | undefined;
+  /** Number of unlisted participants, if any. It changes without a new version. */
+  audience?: number | undefined;
 }
 
 export interface RoomUnlocked {
   by: string;
 }
 
-/** Event with the changed attributes and participant limit of the room. Empty fields are omitted. */
+/** Event with the changed attributes and participant limits of the room. Empty fields are omitted. */
 export interface RoomUpdated {
   by: string;
   attributes?: Record<string, string> | undefined;
   maxPeers?: number | null | undefined;
+  listedPeers?: number | null | undefined;
 }
 
 export interface RoomVersionResult {
@@ -1290,6 +1315,10 @@ export interface RoomView {
   recording?: string | undefined;
   /** Requested agents. */
   agents?: JobView[] | undefined;
+  /** Size of the list. Omitted: the node's setting. */
+  listedPeers?: number | null | undefined;
+  /** Number of unlisted participants, who are among `participants`. */
+  audience?: number | undefined;
 }
 
 export interface SdpAnswer {
@@ -1461,6 +1490,8 @@ export interface UpdateRoom {
   /** Maximum number of participants; 0: the node's limit. */
   maxPeers?: number | null | undefined;
   ifVersion?: number | null | undefined;
+  /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+  listedPeers?: number | null | undefined;
 }
 
 export interface ValidateToken {
@@ -1599,6 +1630,8 @@ export interface WebhookRoom {
   maxPeers?: number | null | undefined;
   /** The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`. */
   metadata?: string | undefined;
+  /** Number of listed participants, if the room sets it. Only in `room_updated`. */
+  listedPeers?: number | undefined;
 }
 
 /** @deprecated Use `WebhookBanOrRevocation`. */
@@ -1641,6 +1674,8 @@ export interface You {
   producers: OwnProducerInfo[];
   name?: string | undefined;
   attributes?: Record<string, string> | undefined;
+  /** Whether you are counted in the room's audience right now. */
+  unlisted?: boolean | undefined;
 }
 
 /** Event for a participant whom a moderator removes from the room. */
@@ -1795,6 +1830,7 @@ export interface Events {
   peerLeft: PeerLeft & EventHead;
   peerSuspended: PeerSuspended & EventHead;
   peerResumed: PeerResumed & EventHead;
+  audienceSize: AudienceSize & EventHead;
   producerAdded: ProducerAdded & EventHead;
   producerClosed: ProducerClosed & EventHead;
   producerPaused: ProducerPaused & EventHead;

@@ -253,7 +253,7 @@ export class Admin {
     return this.call("POST", "rooms", { ...options, id: room });
   }
 
-  /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
+  /** Change the `attributes`, `maxPeers` or `listedPeers` of a room. For a room created with `prepare`, all options of `prepare` can change. */
   async update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult> {
     return this.call("PATCH", pathOf(room), changes);
   }

@@ -119,6 +119,9 @@ class Room:
         self.mode: str = room.get("lock") or "closed"
         """Mode of the room's lock while `locked` is true: "closed" (joins are refused) or "knock" (a moderator admits guests)."""
         self.max_peers: int | None = room.get("maxPeers")
+        self.listed_peers: int | None = room.get("listedPeers")
+        self.audience: int = room.get("audience", 0)
+        """Number of participants who are counted and not listed in `peers`. May include this client."""
         self.call: str = room.get("call", "node")
         """Kind of call: through the media node (node) or peer-to-peer (p2p)."""
         self.recorded: bool = room.get("recorded", False)
@@ -141,16 +144,18 @@ class Room:
     def replace(self, reply: Mapping[str, Any]) -> list[Event]:
         """Apply a complete snapshot. Return the differences as events, so that listeners need no separate code for snapshots."""
         peers, producers, own = self.peers, self.producers, self.own
-        before = self._state_as_events()
+        before, audience = self._state_as_events(), self.audience
         self._set_room_state(reply)
         self._set_members(reply)
         self.own = _own_producers(reply)
         closed = own - self.own if reply.get("resumed") and "producers" in reply["you"] else set()
+        size = {"size": self.audience, "listed": len(self.peers) + (not reply["you"].get("unlisted"))}
         return [
             *(Event("producerClosed", {"id": id, "peer": self.you.id, "reason": "missed"}) for id in closed),
             *self._member_changes(peers, producers),
             *self.leases.replace(reply["room"].get("leases", {})),
             *self._state_changes(before),
+            *([] if self.audience == audience else [Event("audienceSize", size)]),
             *self.news(reply),
         ]
 
@@ -168,6 +173,8 @@ class Room:
         room: dict[str, Any] = {"attributes": self.attributes}
         if self.max_peers is not None:
             room["maxPeers"] = self.max_peers
+        if self.listed_peers is not None:
+            room["listedPeers"] = self.listed_peers
         lock_event, lock_params = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})
         events = {
             ("youRole", OWN_PEER): {"role": self.you.role, "grants": self.grants},
@@ -242,6 +249,8 @@ class Room:
                 self.attributes = {key: text for key, text in changed.items() if text is not None}
                 if params.get("maxPeers") is not None:
                     self.max_peers = params["maxPeers"] or None  # 0 removes the limit
+                if params.get("listedPeers") is not None:
+                    self.listed_peers = params["listedPeers"] or None
             case "mute" | "unmute" if params["target"] != "self":
                 self._apply_mute(params["target"], is_muted=method == "mute")
             case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
@@ -336,6 +345,9 @@ class Room:
                 return self._remember_message(event["id"])
             case "roomUpdated":
                 self.attributes, self.max_peers = dict(event.get("attributes", {})), event.get("maxPeers")
+                self.listed_peers = event.get("listedPeers")
+            case "audienceSize":
+                self.audience = event["size"]
             case "producerAdded" if event["peer"] != self.you.id:
                 self.producers[event["id"]] = Producer.from_wire(event.params)
                 self._announced_sources.add((event["peer"], event["source"]))

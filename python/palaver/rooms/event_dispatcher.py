@@ -221,6 +221,8 @@ class EventDispatcher:
 
     def deliver(self) -> None:
         pending, self._pending = self._pending, []
+        if self._queued_writes >= MIN_BROADCAST_RECIPIENTS:
+            self._context.has_broadcast = True
         self._queued_writes = 0
         for entry in pending:
             to = entry.to
@@ -259,6 +261,8 @@ class EventDispatcher:
 
     def send_to(self, participants: list[Participant], entries: list[LogEntry]) -> None:
         """Send events with several recipients to those among `participants`, who are a part of the audience."""
+        if len(participants) >= MIN_BROADCAST_RECIPIENTS:
+            self._context.has_broadcast = True
         everybody = [participant.session for participant in participants]
         for entry in entries:
             if self.faults.active:
@@ -278,18 +282,15 @@ class EventDispatcher:
         entry.drop_frames()
 
     def _broadcast(self, entry: LogEntry, recipients: list[SignalingSession]) -> None:
-        excluded = self.participants.get(entry.but or "")
         broadcast_event(
             self._send_lossy(entry, recipients) if entry.kind is LossyMessage else recipients,
-            None if excluded is None else excluded.session,
+            self.participants[entry.but].session if entry.but in self.participants else None,
             entry.seq,
             entry.frame_in_sequence,
             entry.kind.droppable,
             entry.frame_after,
         )
         entry.drop_frames()
-        if len(recipients) >= MIN_BROADCAST_RECIPIENTS:
-            self._context.has_broadcast = True
 
     def _recipients(self, entry: LogEntry) -> list[SignalingSession]:
         """Return the sessions outside the audience that must receive an event. The caller still has to skip `entry.but`."""

@@ -78,6 +78,7 @@ class Participant:
                 }
                 for who in everybody.values()
             },
+            "size": self.room.num_participants,
             "received": self.received,
             "loud": self.loud,
             "heights": self.heights,

@@ -36,6 +36,7 @@ LEFT_BEHIND = {
         "media_error_times": "are counted anew",
         "logged_error_times": "are counted anew",
         "report": "comes again within half a second",
+        "caught_up_seq": "belongs to a batch of this process",
     },
     WebRtcTransport: {
         "answer": "was the media node's",
@@ -106,6 +107,10 @@ def test_every_field_of_a_room_is_kept_or_left_behind_for_a_reason(stage: Stage)
         "throttle",
         "undelivered_events",
         "work",
+        "listed",
+        "audience",
+        "_listed_info",
+        "_context",
         "_send_lossy",
         "_observer",
         "_on_change",

@@ -19,7 +19,7 @@ export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes"
     camera?: boolean | undefined;
 }
 /** Immutable snapshot of a call for rendering. Each change creates a new snapshot that shares the unchanged parts. */
-export interface View extends Pick<CallState, "participants" | "recorded"> {
+export interface View extends Pick<CallState, "participants" | "recorded" | "audience"> {
     /** Connection state. `knocking`: a moderator has to admit you. `waiting`: the room is not open or no node answers; see `problem`. */
     state: State | "knocking";
     /** Error that ended the call; null during the call and after `leave`. */

@@ -11,7 +11,7 @@ const palaver_guests_js_1 = require("./palaver-guests.js");
 const palaver_media_js_1 = require("./palaver-media.js");
 const palaver_js_1 = require("./palaver.js");
 exports.INITIAL_VIEW = {
-    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
+    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
     messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 class CallController extends palaver_emitter_js_1.Emitter {
@@ -87,10 +87,10 @@ class CallController extends palaver_emitter_js_1.Emitter {
             else
                 this.#update({ problem: error });
         });
-        call.on("state", ({ participants, recorded }) => {
-            if (participants === this.view.participants && recorded === this.view.recorded)
+        call.on("state", ({ participants, recorded, audience }) => {
+            if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;
-            this.#update({ ...groupParticipants(participants), recorded });
+            this.#update({ ...groupParticipants(participants), recorded, audience });
         });
         this.emit("call", this.#media);
         call.start();

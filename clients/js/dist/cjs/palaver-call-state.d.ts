@@ -53,6 +53,8 @@ export interface CallState {
     speakers: string[];
     /** Whether the call is being recorded. Applications must show a recording to all participants. */
     recorded: boolean;
+    /** Number of people in the room's audience, who are not among the `participants` that the others see. */
+    audience: number;
     /** Schedule a `state` event, to render again after a change outside of the call. The call schedules the event for its own changes. */
     changed(): void;
 }
@@ -63,5 +65,6 @@ export declare class CallStateTracker implements CallState {
     constructor(call: Call);
     changed(): void;
     get recorded(): boolean;
+    get audience(): number;
     get participants(): Participant[];
 }

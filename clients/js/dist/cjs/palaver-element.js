@@ -37,7 +37,7 @@ input, .plain { font: inherit; padding: 0.5rem 1rem; border: 1px solid color-mix
 [part=title] { font-size: 1.5rem; text-align: center }
 [part~=join] { min-height: 3rem; font-weight: 600 }
 .narrow [part=door] { flex: 1 1 17rem; max-width: 30rem }
-[part=status], [part=recorded] { text-align: center }
+[part=status], [part=recorded], [part=audience] { text-align: center }
 [part=status] { align-self: center; padding: 0.5rem 1.1rem; border-radius: var(--palaver-radius, 0.5rem);
   background: color-mix(in srgb, currentColor 12%, transparent) }
 [part=status]:empty { display: none }
@@ -119,6 +119,7 @@ const WORDS = {
     room_not_open: "The call opens at {time}. You join by yourself then.",
     alone: "Nobody else is here yet.",
     recorded: "This call is recorded.",
+    audience: "Audience: {count}",
     banned: "You may not come into this room.",
     invitation_over: "This invitation lets nobody in any more.",
     media_blocked: "Your network lets neither sound nor pictures through. Try another one, such as that of your phone.",
@@ -295,7 +296,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
         const status = (0, palaver_dom_js_1.make)("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
+        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("p", "audience"), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
         for (const styles of [palaver_dom_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
@@ -316,7 +317,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
     #draw() {
         if (!this.#frame)
             return;
-        const { state, recorded, guests, messages, options } = this.view;
+        const { state, recorded, audience, guests, messages, options } = this.view;
         const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
         const token = this.#token ?? this.getAttribute("token") ?? "";
         const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && (0, palaver_credentials_js_1.isInvitation)(token)));
@@ -327,6 +328,8 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         else if (!this.#preview.isConnected)
             this.#part("lobby").prepend(this.#preview);
         this.#part("recorded").hidden = !recorded;
+        this.#part("audience").hidden = !audience;
+        this.#part("audience").textContent = (0, palaver_dom_js_1.fill)(this.#words["audience"] ?? "{count}", { count: audience.toLocaleString() });
         this.#guests.draw(guests);
         this.#guests.element.hidden ||= !isJoined;
         this.#drawTiles();
@@ -354,7 +357,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         const isInPreview = problem?.reason === "no_device" && !you;
         const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
         if (!failure)
-            return (0, palaver_dom_js_1.fill)(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
+            return (0, palaver_dom_js_1.fill)(words[state] ?? (participants.length === 1 && !this.view.audience ? words["alone"] : ""), {});
         if (failure.reason === "no_device" && this.#deviceError)
             return this.#deviceError;
         if (failure.reason === "token_expired" && !this.#hasJoined)

@@ -57,7 +57,8 @@ class Room {
         else if (method === "updateRoom" && this.details) {
             const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
             const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined;
-            this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
+            const listedPeers = (params.listedPeers ?? this.details.listedPeers) || undefined;
+            this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers });
         }
         else if (method === "mute" || method === "unmute")
             this.#applyMute(params.target, method === "mute");
@@ -123,7 +124,9 @@ class Room {
         else if (type === "peerUpdated" && (peer ?? isYou))
             Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
         else if (type === "roomUpdated" && this.details)
-            Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
+            Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers, listedPeers: params.listedPeers });
+        else if (type === "audienceSize" && this.details)
+            this.details.audience = params.size;
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
         else if (type === "producerClosed")
@@ -175,11 +178,12 @@ class Room {
         const { you, details } = this;
         if (!you || !details)
             return new Map();
-        const { attributes, maxPeers, locked, lock, recorded } = details;
+        const { attributes, maxPeers, listedPeers, audience, locked, lock, recorded } = details;
         const by = "hidden";
         const events = [
             ["youRole", { role: you.role, grants: you.grants, by }],
-            ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), by }],
+            ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), ...(listedPeers && { listedPeers }), by }],
+            ["audienceSize", { size: audience ?? 0, listed: this.peers.size + (you.unlisted ? 0 : 1) }],
             locked ? ["roomLocked", { mode: lock ?? "closed", by }] : ["roomUnlocked", { by }],
             [recorded ? "recordingStarted" : "recordingEnded", {}],
         ];
@@ -194,7 +198,8 @@ class Room {
         for (const [key, event] of before.size ? this.#propertyEvents() : []) {
             const old = before.get(key);
             const isRoom = key.endsWith(" ");
-            if (old ? !isDeepEqual({ ...old[1], peer: "" }, { ...event[1], peer: "" }) : isRoom)
+            const ignored = { peer: "", listed: 0 };
+            if (old ? !isDeepEqual({ ...old[1], ...ignored }, { ...event[1], ...ignored }) : isRoom)
                 yield event;
         }
     }

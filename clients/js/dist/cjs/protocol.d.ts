@@ -37,6 +37,11 @@ export interface AgentWorkerView {
     /** Number of further agents that it can run. */
     free: number;
 }
+/** Event with the number of participants who are counted and not listed. Sent at most every two seconds. */
+export interface AudienceSize {
+    size: number;
+    listed: number;
+}
 export interface AudioLevel {
     /** Level of the microphone, from 0 (silence) to 1 (maximum). */
     level: number;
@@ -123,6 +128,8 @@ export interface ChangeRoom {
     /** Maximum number of participants; 0: the node's limit. */
     maxPeers?: number | null | undefined;
     ifVersion?: number | null | undefined;
+    /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+    listedPeers?: number | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
     /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -141,6 +148,8 @@ export interface ChangeRoomSettings {
     /** Maximum number of participants; 0: the node's limit. */
     maxPeers?: number | null | undefined;
     ifVersion?: number | null | undefined;
+    /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+    listedPeers?: number | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
     /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -726,6 +735,8 @@ export interface OwnPeerInfo {
     producers: OwnProducerInfo[];
     name?: string | undefined;
     attributes?: Record<string, string> | undefined;
+    /** Whether you are counted in the room's audience right now. */
+    unlisted?: boolean | undefined;
 }
 /** @deprecated Use `OwnProducerInfo`. */
 export interface OwnProducer {
@@ -784,6 +795,8 @@ export interface ParticipantView {
     grants?: Record<string, unknown> | undefined;
     /** Load of a worker for agents, in the room where it is registered. */
     worker?: AgentWorkerView | null | undefined;
+    /** Whether the participant is in the room's audience. */
+    unlisted?: boolean | undefined;
 }
 /** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits {
@@ -872,6 +885,8 @@ export interface PrepareRoom {
     endsAt?: number | null | undefined;
     /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
     emptyS?: number | null | undefined;
+    /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+    listedPeers?: number | null | undefined;
 }
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
 export interface PreparedRoomView {
@@ -884,6 +899,7 @@ export interface PreparedRoomView {
     opensAt?: number | null | undefined;
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
+    listedPeers?: number | null | undefined;
 }
 /** @deprecated Use `PreparedRoomView`. */
 export interface PreparedView {
@@ -896,6 +912,7 @@ export interface PreparedView {
     opensAt?: number | null | undefined;
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
+    listedPeers?: number | null | undefined;
 }
 export interface ProducerAdded {
     id: string;
@@ -1051,6 +1068,9 @@ export interface RoomHead {
     leases?: Record<string, Lease> | undefined;
     /** Whether the call is being recorded. */
     recorded?: boolean | undefined;
+    listedPeers?: number | undefined;
+    /** Number of unlisted participants, if any. It changes without a new version. */
+    audience?: number | undefined;
 }
 export interface RoomInfo {
     room?: string | null | undefined;
@@ -1085,15 +1105,19 @@ export interface RoomProperties {
     leases?: Record<string, Lease> | undefined;
     /** Whether the call is being recorded. */
     recorded?: boolean | undefined;
+    listedPeers?: number | undefined;
+    /** Number of unlisted participants, if any. It changes without a new version. */
+    audience?: number | undefined;
 }
 export interface RoomUnlocked {
     by: string;
 }
-/** Event with the changed attributes and participant limit of the room. Empty fields are omitted. */
+/** Event with the changed attributes and participant limits of the room. Empty fields are omitted. */
 export interface RoomUpdated {
     by: string;
     attributes?: Record<string, string> | undefined;
     maxPeers?: number | null | undefined;
+    listedPeers?: number | null | undefined;
 }
 export interface RoomVersionResult {
     version: number;
@@ -1133,6 +1157,10 @@ export interface RoomView {
     recording?: string | undefined;
     /** Requested agents. */
     agents?: JobView[] | undefined;
+    /** Size of the list. Omitted: the node's setting. */
+    listedPeers?: number | null | undefined;
+    /** Number of unlisted participants, who are among `participants`. */
+    audience?: number | undefined;
 }
 export interface SdpAnswer {
     transport: string;
@@ -1279,6 +1307,8 @@ export interface UpdateRoom {
     /** Maximum number of participants; 0: the node's limit. */
     maxPeers?: number | null | undefined;
     ifVersion?: number | null | undefined;
+    /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
+    listedPeers?: number | null | undefined;
 }
 export interface ValidateToken {
     token?: string | null | undefined;
@@ -1405,6 +1435,8 @@ export interface WebhookRoom {
     maxPeers?: number | null | undefined;
     /** The attribute `lk.metadata`. Only if `webhooks.format` is `livekit`. */
     metadata?: string | undefined;
+    /** Number of listed participants, if the room sets it. Only in `room_updated`. */
+    listedPeers?: number | undefined;
 }
 /** @deprecated Use `WebhookBanOrRevocation`. */
 export interface WebhookRuling {
@@ -1443,6 +1475,8 @@ export interface You {
     producers: OwnProducerInfo[];
     name?: string | undefined;
     attributes?: Record<string, string> | undefined;
+    /** Whether you are counted in the room's audience right now. */
+    unlisted?: boolean | undefined;
 }
 /** Event for a participant whom a moderator removes from the room. */
 export interface YouKicked {
@@ -1742,6 +1776,7 @@ export interface Events {
     peerLeft: PeerLeft & EventHead;
     peerSuspended: PeerSuspended & EventHead;
     peerResumed: PeerResumed & EventHead;
+    audienceSize: AudienceSize & EventHead;
     producerAdded: ProducerAdded & EventHead;
     producerClosed: ProducerClosed & EventHead;
     producerPaused: ProducerPaused & EventHead;

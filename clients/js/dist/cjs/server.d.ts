@@ -113,7 +113,7 @@ export declare class Admin {
     revoke(room: string, invitation: string): Promise<RevokeInvitationResult>;
     /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
     prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedRoomView>;
-    /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
+    /** Change the `attributes`, `maxPeers` or `listedPeers` of a room. For a room created with `prepare`, all options of `prepare` can change. */
     update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult>;
     /** Close a room and remove all participants. */
     close(room: string): Promise<CloseRoomResult>;

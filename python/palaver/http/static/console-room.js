@@ -262,12 +262,13 @@ function button(act, text, onclick, kind, label) {
 
 /** @param {any} room */
 function summaryOf(room) {
-  const { participants, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [] } = room;
+  const { participants, audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [] } = room;
   const { opensAt, endsAt } = room.prepared ?? {};
   const waiting = agents.filter((/** @type {any} */ { connected }) => !connected).length;
   const takeovers = agents.reduce((/** @type {number} */ sum, /** @type {any} */ { attempts }) => sum + Math.max(0, attempts - 1), 0);
   const parts = [
     formatCount(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
+    audience > 0 && `${audience} in the audience`,
     locked && `locked${lock?.message ? `: “${isolated(lock.message)}”` : ""}`,
     recorded && `recorded${recording ? ` to ${isolated(recording)}` : ""}`,
     agents.length > 0 && [formatCount(agents.length, "agent"), waiting && `${waiting} waiting for a worker`, takeovers && formatCount(takeovers, "takeover")].filter(Boolean).join(", "),

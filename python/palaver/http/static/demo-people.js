@@ -27,15 +27,19 @@ export function setUpPeopleList(call, qualityMonitor) {
   $("mute-all").onclick = () => tryAction(() => client.call("mute", all));
   $("unmute-all").onclick = () => tryAction(() => client.call("unmute", all));
   call.on("state", () => {
-    const { participants } = call.state;
+    const { participants, audience } = call.state;
     const [you] = participants;
     if (!you) return;
     rows.draw(participants, (row, who) => {
       const quality = qualityMonitor.qualityOf(who);
       row.draw(who, quality ? translate(QUALITY_LABELS[quality]) : "", actionsFor(client, you, who));
     });
-    $("count").textContent = String(participants.length);
-    $("people-button").setAttribute("aria-label", translate("people.count", { count: participants.length }));
+    const inAudience = translate("people.audience", { count: audience });
+    const count = translate("people.count", { count: participants.length });
+    $("count").textContent = audience ? `${participants.length} + ${audience}` : String(participants.length);
+    $("people-button").setAttribute("aria-label", audience ? `${count}. ${inAudience}` : count);
+    $("audience").textContent = inAudience;
+    $("audience").hidden = !audience;
     $("moderation").hidden = !isModerator(you);
   });
 }

@@ -43,7 +43,7 @@ export class Stage {
       if (screen.draw(who)) this.#playVideo(screen.video);
     });
     this.#layOut(participants, speakers);
-    $("alone").hidden = participants.length !== 1;
+    $("alone").hidden = participants.length !== 1 || this.call.state.audience > 0;
   }
 
   /** @param {Participant[]} people @param {string[]} speakers */

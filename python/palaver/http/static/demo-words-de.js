@@ -102,6 +102,7 @@ export default {
   "people.title": "Personen",
   "people.close": "Liste der Personen schließen",
   "people.count": { one: "Personen: nur Sie", other: "Personen: {count}" },
+  "people.audience": "Im Publikum: {count}",
   "people.sharing": "Teilt den Bildschirm",
   "people.goodLine": "Gute Verbindung",
   "people.weakLine": "Schwache Verbindung",

@@ -110,6 +110,7 @@ export default {
   "people.title": "People",
   "people.close": "Close the list of people",
   "people.count": { one: "People: only you", other: "People: {count}" },
+  "people.audience": "In the audience: {count}",
   "people.sharing": "Shares a screen",
   "people.goodLine": "Good line",
   "people.weakLine": "Weak line",

@@ -102,6 +102,7 @@ export default {
   "people.title": "Personas",
   "people.close": "Cerrar la lista de personas",
   "people.count": { one: "Personas: solo usted", other: "Personas: {count}" },
+  "people.audience": "En el público: {count}",
   "people.sharing": "Comparte su pantalla",
   "people.goodLine": "Buena conexión",
   "people.weakLine": "Conexión débil",

@@ -102,6 +102,7 @@ export default {
   "people.title": "Personnes",
   "people.close": "Fermer la liste des personnes",
   "people.count": { one: "Personnes : vous seul", other: "Personnes : {count}" },
+  "people.audience": "Dans le public : {count}",
   "people.sharing": "Partage son écran",
   "people.goodLine": "Bonne connexion",
   "people.weakLine": "Connexion faible",

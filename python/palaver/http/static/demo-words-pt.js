@@ -102,6 +102,7 @@ export default {
   "people.title": "Pessoas",
   "people.close": "Fechar a lista de pessoas",
   "people.count": { one: "Pessoas: só você", other: "Pessoas: {count}" },
+  "people.audience": "Na plateia: {count}",
   "people.sharing": "Compartilha a tela",
   "people.goodLine": "Boa conexão",
   "people.weakLine": "Conexão fraca",

@@ -10,7 +10,7 @@ import { callOf } from "./palaver-media.js";
 import { Palaver } from "./palaver.js";
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW = {
-    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
+    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
     messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 /**
@@ -94,10 +94,10 @@ export class CallController extends Emitter {
             else
                 this.#update({ problem: error });
         });
-        call.on("state", ({ participants, recorded }) => {
-            if (participants === this.view.participants && recorded === this.view.recorded)
+        call.on("state", ({ participants, recorded, audience }) => {
+            if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;
-            this.#update({ ...groupParticipants(participants), recorded });
+            this.#update({ ...groupParticipants(participants), recorded, audience });
         });
         this.emit("call", this.#media);
         call.start();

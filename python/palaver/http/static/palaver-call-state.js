@@ -27,7 +27,7 @@ export class CallStateTracker {
     #last;
     constructor(call) {
         this.#call = call;
-        this.#last = { participants: [], speakers: [], recorded: false, changed: () => this.changed() };
+        this.#last = { participants: [], speakers: [], recorded: false, audience: 0, changed: () => this.changed() };
         call.listen({
             changed: () => this.changed(),
             state: () => this.changed(),
@@ -77,11 +77,14 @@ export class CallStateTracker {
     #snapshot() {
         const before = new Map(this.#last.participants.map((participant) => [participant.peer, participant]));
         const participants = this.participants.map((participant) => shareUnchanged(before.get(participant.peer), participant));
-        const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded };
+        const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded, audience: this.audience };
         return (this.#last = shareUnchanged(this.#last, snapshot));
     }
     get recorded() {
         return this.#call.client.room?.recorded === true;
+    }
+    get audience() {
+        return this.#call.client.room?.audience ?? 0;
     }
     get participants() {
         const { you, peers } = this.#call.client;

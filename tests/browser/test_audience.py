@@ -1,0 +1,27 @@
+"""The meeting page and `<palaver-call>` in a room with an audience."""
+
+from __future__ import annotations
+
+from playwright.async_api import expect
+
+from harness.meeting_page import ROOM, Meeting
+
+
+async def test_the_page_and_the_element_show_the_size_of_the_audience(meeting: Meeting) -> None:
+    node = await meeting.node(rooms={"listed_peers": 1})
+    olga = await meeting.join("olga", role="owner")
+    await olga.wait_until_connected(1)
+    asker = await meeting.bot("asker", name="Asker")
+    viewer = await meeting.page_with_element(token=node.token("viewer", room=ROOM, canPublish=False), auto="")
+    await expect(olga.page.locator("#count")).to_have_text("1 + 2")
+    await expect(olga.page.locator("#alone")).to_be_hidden()
+    await expect(viewer.locator("[part=audience]")).to_have_text("Audience: 2")
+    await olga.click("people-button")
+    await expect(olga.page.locator("#audience")).to_contain_text("In the audience")
+
+    await asker.say("a question", topic="chat")
+    await expect(olga.page.locator("#chat")).to_contain_text("Asker")
+    await asker.call("updatePeer", attributes={"hand": "1"})
+    await expect(olga.page.locator('#roll li[data-identity="asker"]')).to_be_visible()
+    await expect(olga.page.locator("#count")).to_have_text("2 + 1")
+    assert olga.problems == []
