@@ -154,11 +154,21 @@ async def disk(directory: Path) -> AsyncIterator[RunningNode]:
 
 @asynccontextmanager
 async def busy(directory: Path) -> AsyncIterator[RunningNode]:
-    async with watched() as node:
-        while node.node.lag.seconds < 0.2:
-            time.sleep(0.3)  # on the loop
+    """A node whose event loop lags for as long as the test looks at it."""
+
+    async def block_loop() -> None:
+        while True:
+            if node.node.lag.seconds < 0.2:
+                time.sleep(0.3)
             await asyncio.sleep(0.06)
-        yield node
+
+    async with watched() as node:
+        blocking = asyncio.create_task(block_loop())
+        try:
+            await wait_until(lambda: node.node.lag.seconds > 0.15)
+            yield node
+        finally:
+            blocking.cancel()
 
 
 def certificate(directory: Path) -> Scene:

@@ -26,6 +26,10 @@ def ready(node: ClusterNode) -> str:
     return ask(node.http, "/readyz").text
 
 
+def probes_of(node: ClusterNode) -> float:
+    return metrics(node.http)["palaver_cluster_probes_total"]
+
+
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessCluster]:
     """Eight nodes for several tests, each of which fails nodes of its own: a member that went twice within a minute is kept out
@@ -156,6 +160,10 @@ def test_an_operator_has_a_member_that_does_not_answer_treated_as_dead(tmp_path:
     """More than half are stopped: deaths are held, and that one is dead is the operator's word."""
     with process_cluster(tmp_path, "abcdefgh") as cluster:
         node = cluster.nodes["a"]
+        # A new member counts towards the expected size of the cluster only after five probe intervals.
+        for name in "abc":
+            enough = probes_of(cluster.nodes[name]) + 7
+            poll_until(lambda name=name, enough=enough: probes_of(cluster.nodes[name]) >= enough)
         stopped = [cluster.nodes[name] for name in "defgh"]
         for each in stopped:
             each.process.send_signal(signal.SIGSTOP)

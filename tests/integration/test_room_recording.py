@@ -83,11 +83,14 @@ def sound(path: Path) -> tuple[float, float]:
     return ends[-1], max(later - end for end, (later, _) in zip(ends, frames[1:], strict=False))
 
 
-async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(
-    node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Senders skip frames that wait for a busy encoder. Here they skip none, so a missing frame is the recorder's fault.
-    monkeypatch.setitem(fanout._BACKLOG, "video", 100)
+@pytest.fixture(autouse=True)
+def senders_skip_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep senders from skipping frames that wait for a busy encoder, so that a missing frame is the recorder's fault."""
+    for kind in "audio", "video":
+        monkeypatch.setitem(fanout._BACKLOG, kind, 500)
+
+
+async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "alice") as alice, recorder(node, tmp_path / "call") as reports:
         picture = TestPicture()
         await alice.publish(TestTone())
