@@ -224,6 +224,7 @@ class EventDispatcher:
         if self._queued_writes >= MIN_BROADCAST_RECIPIENTS:
             self._context.has_broadcast = True
         self._queued_writes = 0
+        sessions, audience, has_faults = self._sessions, self.audience, self.faults.active
         for entry in pending:
             to = entry.to
             if type(to) is str:
@@ -232,10 +233,13 @@ class EventDispatcher:
                     if target.is_unlisted:
                         self.catch_up(target)
                     target.session.push(entry)
-            else:
-                self._send_to_many(entry)
-                if self.audience is not None and self.audience.participants:
-                    self.audience.send(self, entry)
+                continue
+            if has_faults:
+                self._push_each(entry, [*self.outside_audience()])
+            elif len(sessions) > (entry.but in sessions):
+                self._broadcast(entry, self._recipients(entry))
+            if audience is not None and audience.participants:
+                audience.send(self, entry)
         self.subscribers.forget_closed()
 
     def catch_up(self, participant: Participant) -> None:
@@ -248,16 +252,6 @@ class EventDispatcher:
         if self.audience is not None:
             self.audience.flush(self)
             self.audience.close()
-
-    def _send_to_many(self, entry: LogEntry) -> None:
-        """Send an event to its recipients outside the audience."""
-        sessions = self._sessions
-        if not sessions or (len(sessions) == 1 and entry.but in sessions):
-            return
-        if self.faults.active:
-            self._push_each(entry, [*self.outside_audience()])
-        else:
-            self._broadcast(entry, self._recipients(entry))
 
     def send_to(self, participants: list[Participant], entries: list[LogEntry]) -> None:
         """Send events with several recipients to those among `participants`, who are a part of the audience."""
