@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from heapq import merge
@@ -174,8 +175,9 @@ class RoomsApi:
             return ParticipantPage([])
         room = self._administration.find_room(id)
         requested_peer = room.peer_of.get(query.identity, "")
-        peers = sorted(room.participants.keys() & {requested_peer} if query.identity else room.participants)
-        page_keys, cursor = first_page(peers[bisect_right(peers, query.cursor) :], str, query.limit)
+        peers = room.participants.keys() & {requested_peer} if query.identity else room.participants
+        following = heapq.nsmallest(query.limit + 1, filter(query.cursor.__lt__, peers))  # a room may have 50,000
+        page_keys, cursor = first_page(following, str, query.limit)
         views = [participant_view(room.participants[peer], self._nodes) for peer in page_keys]
         return ParticipantPage(views, cursor)
 

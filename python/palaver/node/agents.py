@@ -298,8 +298,9 @@ class AgentDispatcher:
         claims = participant.session.claims
         names_agents = claims is not None and claims.room_config is not None and claims.room_config.agents
         if _is_caller(room, participant) and not names_agents:
-            others = (other for other in room.participants.values() if other is not participant)
-            if not any(_is_caller(room, other) for other in others):
+            others = (other for other in room.dispatcher.listed.values() if other is not participant)
+            has_audience = room.dispatcher.audience_size > participant.is_unlisted
+            if not has_audience and not any(_is_caller(room, other) for other in others):
                 self._arrivals.setdefault(ROOM_AGENT, {})[room.id, ""] = None
 
     def _note_arrival(self, agent: str, room: Room, participant: Participant) -> None:
