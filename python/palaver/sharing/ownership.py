@@ -324,7 +324,7 @@ class Ownership:
             for participants in replica.slices(room) if in_slices else ():
                 wire.send(self.links, member, participants)
             messages = replica.transfer_messages(room, self.clock(), follows_slices=in_slices)
-            wire.send_change(self.links, member, [*messages])
+            wire.send_change(self.links, member, [*messages], as_batch=self.supports(member, wire.REPLICA_BATCHES))
         self._send(member, wire.ReplicaTransferEnd(room))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:

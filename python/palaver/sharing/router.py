@@ -507,6 +507,7 @@ class RoomRouter:
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.MergeOffer: self.partition_merger.receive,
             wire.MergeDone: self.partition_merger.confirmed,
+            wire.ReplicaBatch: self.replicas.apply_batch,
             wire.ReplicaSlice: self.replicas.add_slice,
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
             wire.ReplicationAckRequest: lambda member, message: self._reply(

@@ -17,13 +17,15 @@ from palaver.rooms.peer_to_peer import Key
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
+REPLICA_BATCHES: Final = "replica-batches"
+"""Feature of nodes that understand `ReplicaBatch`."""
 REPLICA_SLICES: Final = "replica-slices"
 """Feature of nodes that understand `ReplicaSlice`."""
 AUDIENCE: Final = "audience"
 """Feature of a node that keeps unlisted participants unlisted when it takes over their room."""
 SHARED_FRAMES: Final = "shared-frames"
 """Feature of a node that understands `FramesToClients`."""
-FEATURES: Final = frozenset({AUDIENCE, REPLICA_SLICES, SHARED_FRAMES})
+FEATURES: Final = frozenset({AUDIENCE, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
 """Additions to this protocol that this release understands. A node must use one only with members that announce it, because
 earlier releases skip unknown messages silently."""
 
@@ -287,10 +289,20 @@ class MergeDone(Message, frozen=True, tag="Taken"):
 
 
 class ReplicaChange(Message, frozen=True, tag="Change"):
-    """Start of an atomic change of a replica. The successor applies the following `count` messages together, or none of them."""
+    """Start of an atomic change of a replica, for a receiver that does not understand `ReplicaBatch`.
+
+    The receiver applies the following `count` messages together, or none of them.
+    """
 
     route = "owner", "successor"
     count: int
+
+
+class ReplicaBatch(Message, frozen=True, tag="Batch"):
+    """Atomic change of a replica in one message."""
+
+    route = "owner", "successor"
+    updates: list[ReplicaUpdate]
 
 
 class ReplicaSlice(Message, frozen=True, tag="Slice"):
@@ -507,9 +519,15 @@ def send(links: Links, to: NodeIncarnation, message: Message) -> None:
         links.send(to, encode(MessageFragment(encoded[end - PIECE_BYTES : end], end >= len(encoded))))
 
 
-def send_change(links: Links, to: NodeIncarnation, messages: list[Message]) -> None:
-    """Send changes of a replica that must be applied together, such as a room's state and the events about it."""
+def send_change(links: Links, to: NodeIncarnation, messages: list[ReplicaUpdate], *, as_batch: bool = False) -> None:
+    """Send changes of a replica that must be applied together, such as a room's state and the events about it.
+
+    `as_batch` requires the feature REPLICA_BATCHES at the receiver.
+    """
     if len(messages) > 1:
+        if as_batch:
+            send(links, to, ReplicaBatch(messages))
+            return
         links.send(to, encode(ReplicaChange(len(messages))))
     for message in messages:
         send(links, to, message)

@@ -11,6 +11,7 @@ from harness.nodes import Cluster, ClusterClient
 from harness.plane import SDP, Refusal
 from harness.settings import KEY_ID, SECRET
 from palaver.settings import AuthSettings
+from palaver.sharing import wire
 from palaver.signaling.handlers.auth import NODES_DIFFER
 from palaver.signaling.keys import load_keys
 from palaver.signaling.tokens import mint
@@ -165,6 +166,7 @@ def test_a_change_of_which_the_successor_has_a_part_is_made_anew(monkeypatch: py
     taken, is_answered = 1, False
     while not is_answered:
         monkeypatch.undo()
+        monkeypatch.setattr(wire, "FEATURES", wire.FEATURES - {wire.REPLICA_BATCHES})  # a batch has no parts
         cluster, people = with_a_stalled_successor()
         monkeypatch.setattr(memory_links, "SYSTEM_BYTES", taken)
         camera = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}

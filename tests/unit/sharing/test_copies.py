@@ -294,3 +294,35 @@ def test_the_successor_knows_what_a_client_says_to_have_seen() -> None:
     alice.call("heartbeat", t=0, seqSeen=seq)
     copy = cluster.nodes[cluster.successor()].router.replicas["room"]
     assert {each.peer: each.session for each in copy.snapshot().participants}[alice.peer].seq_seen == seq
+
+
+def replication_of_a_join(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, **grants: bool
+) -> list[wire.Message | None]:
+    """Return the messages that the owner sends to the successor when somebody joins at the owner."""
+    owner, sent = cluster.nodes[cluster.owner()], []
+    send = owner.router.links.send
+    with monkeypatch.context() as patch:
+        patch.setattr(owner.router.links, "send", lambda to, message: sent.append(message) or send(to, message))
+        cluster.enter_at(owner.name, f"at {len(owner.clients):04}", **grants)
+    return [message for message in map(wire.decode, sent) if message and message.route == ("owner", "successor")]
+
+
+@pytest.mark.parametrize(("features", "first"), [(wire.FEATURES, wire.ReplicaBatch), (frozenset(), wire.ReplicaChange)])
+def test_a_change_is_one_message_if_the_successor_understands_batches(
+    monkeypatch: pytest.MonkeyPatch, features: frozenset[str], first: type[wire.Message]
+) -> None:
+    monkeypatch.setattr(wire, "FEATURES", features)
+    cluster = Cluster("a", "b")
+    cluster.enter_at("a", "alice")
+    change, *rest, request = replication_of_a_join(cluster, monkeypatch)
+    assert (type(change), len(rest), type(request)) == (first, getattr(change, "count", 0), wire.ReplicationAckRequest)
+    copy_is_whole(cluster)
+
+
+@pytest.mark.parametrize("hidden", [False, True])
+def test_replicating_a_join_does_not_grow_with_the_room(monkeypatch: pytest.MonkeyPatch, hidden: bool) -> None:
+    cluster = Cluster("a", "b")
+    cluster.enter_at("a", "alice")
+    sizes = [len(wire.encode(replication_of_a_join(cluster, monkeypatch, hidden=hidden))) for _ in range(40)]
+    assert sizes[-1] <= sizes[0] + 8, "only numbers get longer"

@@ -466,7 +466,7 @@ class ReplicaSender:
             peers = [] if follows_slices else list(room.participants)
             connections = list(room.negotiation.connections.values())
             message_numbers = list(retained)
-        messages: list[wire.Message] = []
+        messages: list[wire.ReplicaUpdate] = []
         if peers or is_new:
             record = wire.encode(replica.room_record(room))
             if is_new or record != state.room:
@@ -490,7 +490,8 @@ class ReplicaSender:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
             events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
             messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=replies))
-        wire.send_change(self._links, state.successor, messages)
+        as_batch = self._supports(state.successor, wire.REPLICA_BATCHES)
+        wire.send_change(self._links, state.successor, messages, as_batch=as_batch)
         relays = self._relays.get(state.successor)
         if relays is None:
             relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])

@@ -116,7 +116,7 @@ class Replica:
             yield wire.ReplicaSlice(room, is_first, participants)
             is_first = False
 
-    def transfer_messages(self, room: str, now: float, *, follows_slices: bool = False) -> Iterator[wire.Message]:
+    def transfer_messages(self, room: str, now: float, *, follows_slices: bool = False) -> Iterator[wire.ReplicaUpdate]:
         """Yield the messages that recreate this replica at another member: of any release, or one that has got the `slices`.
 
         `now` is this node's monotonic time.
@@ -218,6 +218,10 @@ class ReplicaStore(dict[str, Replica]):
             self._changes.pop(owner, None)
             for part in change:
                 self._apply(owner, part)
+
+    def apply_batch(self, owner: NodeIncarnation, batch: wire.ReplicaBatch) -> None:
+        for update in batch.updates:
+            self._apply(owner, update)
 
     def add_slice(self, owner: NodeIncarnation, message: wire.ReplicaSlice) -> None:
         rooms = self._slices.setdefault(owner, {})
