@@ -86,6 +86,7 @@ class Node:
             write=self.write,
             answer=lambda request, reply: self.answer(request, reply),
             hand_off=self._hand_over if name in stage.workers else None,
+            is_sibling=lambda member: name in stage.workers and member.node in map(_id, stage.workers),
             name=name,
         )
         self.forwarding.start(self.router, self.plane.messages)

@@ -69,6 +69,7 @@ class RoomRouterDriver:
             write=gateway.table.flush,
             answer=handler,
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
+            is_sibling=lambda member: self._worker_handoff is not None and self._worker_handoff.is_sibling(member),
             client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
         )

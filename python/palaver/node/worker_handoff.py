@@ -101,6 +101,10 @@ class WorkerHandoff:
         """Stop receiving clients from other workers. Sockets that are already queued wait until this worker is restarted."""
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
 
+    def is_sibling(self, member: NodeIncarnation) -> bool:
+        """Return whether a member is another worker of the same supervisor, and so certainly runs on this machine."""
+        return member in self._workers
+
     def hand_over(
         self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:

@@ -86,6 +86,7 @@ class RoomRouter:
         write: Callable[[], object],
         answer: RequestHandler,
         hand_off: ProcessHandoff | None,
+        is_sibling: Callable[[NodeIncarnation], bool] = lambda member: False,
         client_url: str = "",
         name: str = "",
     ) -> None:
@@ -93,8 +94,9 @@ class RoomRouter:
 
         The router keeps `media_nodes` up to date for signaling. `next_id` numbers connections. `read` handles client messages
         that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
-        admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `client_url` is the
-        WebSocket URL that other nodes announce for this one.
+        admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `is_sibling` tells
+        whether a member is a worker of the same supervisor. `client_url` is the WebSocket URL that other nodes announce for this
+        one.
         """
         self._plane = plane
         self._later = later
@@ -122,6 +124,7 @@ class RoomRouter:
             soon=soon,
             term_of=self.ownership.term,
             supports=self._supports,
+            is_sibling=is_sibling,
         )
         self.roster = NodeRoster(
             links=links,
@@ -603,6 +606,12 @@ class DeferredRoomRouter:
             confirmed()
         else:
             self.router.replica_sender.confirm(room, confirmed)
+
+    def confirm_join(self, room: str, confirmed: Callable[[], None]) -> None:
+        if self.router is None:
+            confirmed()
+        else:
+            self.router.replica_sender.confirm_join(room, confirmed)
 
     def has_successor(self, room: str) -> bool:
         return self.router is not None and self.router.replica_sender.next_successor(room) is not None

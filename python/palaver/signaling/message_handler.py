@@ -351,7 +351,8 @@ class SignalingMessageHandler:
         else:
             message.result = result
             room.mark_changed(participant.peer)
-            forwarding.confirm(room.id, partial(self._complete, message, result, batch))
+            confirm = forwarding.confirm_join if message.method == "join" else forwarding.confirm
+            confirm(room.id, partial(self._complete, message, result, batch))
 
     def _complete(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
         """Reply to a waiting request with a result or an exception, unless it has been answered already."""

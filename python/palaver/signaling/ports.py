@@ -350,6 +350,9 @@ class ClientForwarder(Protocol):
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
         """Call `confirmed` once all changes of a room are replicated to its standby node, or at once if there is none."""
 
+    def confirm_join(self, room: str, confirmed: Callable[[], None]) -> None:
+        """Call `confirmed` like `confirm`, or earlier if the standby node is a worker of the same machine."""
+
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 

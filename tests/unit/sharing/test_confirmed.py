@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, DelayedCluster
+from harness import memory_links
+from harness.nodes import Cluster, ClusterClient, DelayedCluster
 
 
 @pytest.fixture
@@ -58,3 +59,61 @@ def test_who_is_sent_out_before_they_know_that_they_are_in_hears_nothing_of_the_
     assert bob.raw == []
     assert bob.closed is not None
     assert bob.closed[0] == 4502
+
+
+class Workers(Cluster):
+    workers = ("a", "b")
+
+
+def join_beside_a_stalled_successor(cluster: Cluster) -> tuple[ClusterClient, int]:
+    """Return a client at the room's owner and the id of its join, of which the successor has read nothing."""
+    cluster.network.stall(cluster.nodes[cluster.successor()].member)
+    client = cluster.connect_at(cluster.owner())
+    return client, client.request("join", room="room", token=cluster.token("bob", role="owner"))
+
+
+def test_a_join_does_not_wait_for_a_worker_and_survives_a_kill() -> None:
+    cluster = Workers("a", "b")
+    cluster.enter_at("a", "alice")
+    successor = cluster.nodes[cluster.successor()]
+    bob, join = join_beside_a_stalled_successor(cluster)
+    peer = bob.result(join)["you"]["peer"]
+    cluster.kill(cluster.owner())
+    cluster.network.resume(successor.member)
+    cluster.advance(0.5)
+    assert peer in successor.plane.sessions.rooms["room"].participants
+
+
+def test_other_decisions_wait_for_a_worker() -> None:
+    cluster = Workers("a", "b")
+    cluster.enter_at("a", "alice")
+    bob, _ = join_beside_a_stalled_successor(cluster)
+    lock = bob.request("lockRoom")
+    assert lock not in bob.replies
+    cluster.network.resume(cluster.nodes[cluster.successor()].member)
+    cluster.pump()
+    assert "result" in bob.replies[lock]
+
+
+def test_the_reply_to_a_join_is_not_queued_before_the_link_to_a_worker_is_written(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Workers("a", "b")
+    cluster.enter_at("a", "alice")
+    owner = cluster.nodes[cluster.owner()]
+    with monkeypatch.context() as patch:
+        patch.setattr(memory_links, "SYSTEM_BYTES", 0)
+        bob, join = join_beside_a_stalled_successor(cluster)
+        assert [message.method for message in owner.plane.messages._callers[bob.id].pending] == ["join"]
+    successor = cluster.nodes[cluster.successor()].member
+    cluster.network.resume(successor)
+    owner.router.links.flush(successor)
+    cluster.pump()
+    assert "result" in bob.replies[join]
+
+
+def test_a_join_waits_for_a_successor_on_another_machine() -> None:
+    cluster = Workers("a", "b", "c")
+    cluster.enter_at("a", "alice")
+    bob, join = join_beside_a_stalled_successor(cluster)
+    assert join not in bob.replies

@@ -46,11 +46,13 @@ ConfirmedCallback = Callable[[], None]
 class PendingReplicationAcks:
     """Callbacks that wait until a successor has applied the changes of a room, such as the sending of a reply to a client."""
 
-    def __init__(self, links: Links, send_soon: Callable[[], None]) -> None:
+    def __init__(self, links: Links, send_soon: Callable[[], object]) -> None:
         self._links = links
         self._send_soon = send_soon
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
         """Rooms and callbacks for which no acknowledgement has been requested yet."""
+        self.unwritten: list[tuple[str, ConfirmedCallback]] = []
+        """Rooms and callbacks that need no acknowledgement, and only wait until the changes are written to the link."""
         self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
         """Rooms and callbacks that wait for a requested acknowledgement, by successor and request number."""
         self._held: dict[str, list[ConfirmedCallback]] = {}
@@ -98,7 +100,11 @@ class PendingReplicationAcks:
     def confirm_all(self, room: str) -> None:
         """Run all callbacks of a room that was handed over, because the successor receives the changes before the ownership."""
         self.waiting += [(room, confirmed) for confirmed in self._held.pop(room, ())]
-        for waiting in (self.waiting, *(rooms for sent in self._sent.values() for rooms in sent.values())):
+        for waiting in (
+            self.waiting,
+            self.unwritten,
+            *(rooms for sent in self._sent.values() for rooms in sent.values()),
+        ):
             done = [confirmed for waiting_room, confirmed in waiting if waiting_room == room]
             waiting[:] = [entry for entry in waiting if entry[0] != room]
             for confirmed in done:
@@ -159,7 +165,8 @@ class _Transfer(Struct):
 class ReplicaSender:
     """Sender of the changes of this node's rooms to their successors.
 
-    `term_of(room)` returns the room's ownership term, and `supports(member, feature)` is `NodeRoster.supports`.
+    `term_of(room)` returns the room's ownership term, and `supports(member, feature)` is `NodeRoster.supports`. `is_sibling`
+    tells whether a member is a worker on this machine.
     """
 
     def __init__(
@@ -172,6 +179,7 @@ class ReplicaSender:
         soon: CallSoon,
         term_of: Callable[[str], int],
         supports: Callable[[NodeIncarnation, str], bool],
+        is_sibling: Callable[[NodeIncarnation], bool],
     ) -> None:
         self._links = links
         self._client_links = client_links
@@ -180,6 +188,7 @@ class ReplicaSender:
         self._soon = soon
         self._term_of = term_of
         self._supports = supports
+        self._is_sibling = is_sibling
         self.confirmations = PendingReplicationAcks(links, lambda: soon(self.send_changes))
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._weights: dict[str, int] = {}
@@ -397,6 +406,35 @@ class ReplicaSender:
             self._soon(self.send_changes)
         else:
             confirmed()
+
+    def confirm_join(self, room: str, confirmed: ConfirmedCallback) -> None:
+        """Like `confirm`, but call `confirmed` as soon as the changes are written if the successor is a worker on this machine.
+
+        The kernel delivers written data even if this process is killed, and both workers end with their machine. Other decisions
+        need the acknowledgement, because it also stops an owner that has stalled and was replaced.
+        """
+        if room not in self._states and room in self._sessions.rooms:
+            self.begin(self._sessions.rooms[room])
+        if not self._has_sibling_successor(room):
+            self.confirm(room, confirmed)
+            return
+        if not self.confirmations.unwritten:
+            self._soon(self._confirm_written)
+        self.confirmations.unwritten.append((room, confirmed))
+
+    def _confirm_written(self) -> None:
+        # A long send queue is written without `may_write`, so the reply must not be queued before the link is written.
+        unwritten, self.confirmations.unwritten = self.confirmations.unwritten, []
+        is_written = self.send_changes()
+        for room, confirmed in unwritten:
+            if is_written and self._has_sibling_successor(room):
+                confirmed()
+            else:
+                self.confirm(room, confirmed)
+
+    def _has_sibling_successor(self, room: str) -> bool:
+        state = self._states.get(room)
+        return state is not None and self._is_sibling(state.successor) and room not in self._transfers
 
     def send_changes(self) -> bool:
         """Send the pending changes of all rooms to their successors.
