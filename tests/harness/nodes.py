@@ -16,6 +16,7 @@ from palaver.ledger import MemoryBanStorage
 from palaver.links.port import NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
+from palaver.rooms.turns import TurnScheduler
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
@@ -71,6 +72,11 @@ class Node:
             observer=stage.observer_at(name),
             media=media_nodes,
             spawn=stage.spawn,
+            turns=TurnScheduler(
+                lambda: stage.work_clock(self),
+                lambda call: clock.later(stage.turn_seconds, call),
+                lambda: self.runs and self.forwarding.may_read(),
+            ),
         )
         self.router = RoomRouter(
             plane=self.plane,
@@ -129,7 +135,7 @@ class Node:
         def arrive() -> None:
             client.node, client.id, client.bearer = there, next(there.connections), arrived.token
             if there.runs and client.closed is None:
-                there.plane.messages.connected(client, arrived.session, arrived.last_seq)
+                there.plane.messages.connected(client, arrived.session, arrived.last_seq, arrived.room)
                 there.plane.messages.received_together(client, messages)
 
         self._clock.later(0, arrive)
@@ -247,6 +253,8 @@ class Cluster(Stage):
     """Range of the packet delay between nodes, in seconds."""
     tick = 0.05
     """Interval at which nodes handle deadlines, in seconds."""
+    turn_seconds = 0.0
+    """Time until a node continues the work that did not fit into a room's share of a turn, in seconds."""
     workers: tuple[str, ...] = ()
     """Nodes that are workers on one machine and hand clients to each other."""
     handed_over = 0
@@ -267,6 +275,10 @@ class Cluster(Stage):
             self.start(name)
         self.clock.run(1.0)
         self.plane = self.nodes[names[0]].plane
+
+    def work_clock(self, node: Node) -> float:
+        """Return how long a node has worked, in seconds. Work takes no time unless a test overrides this method."""
+        return 0.0
 
     def tracer_at(self, name: str) -> Tracer | None:
         """Return a tracer for a node. Tests of traces override this method."""

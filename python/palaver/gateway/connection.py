@@ -476,8 +476,10 @@ class WebSocketConnection(Outbox):
             return None
         if not self.authenticated and now >= self._auth_deadline:
             seconds = self._table.settings.handshake_seconds
-            self.close(CloseCode.BAD_TOKEN, f"no token within {seconds:g} s")
-            return None
+            if not self._is_reading_paused or self.inbox is not None:
+                self.close(CloseCode.BAD_TOKEN, f"no token within {seconds:g} s")
+                return None
+            self._auth_deadline = now + seconds  # the token may be in a message that this node has not handled yet
         if now >= self._next_keepalive:
             self._next_keepalive = now + self._table.keepalive_seconds
             is_alive = self._reader.take_activity() or self._is_reading_paused
@@ -491,7 +493,7 @@ class WebSocketConnection(Outbox):
         return self._next_keepalive if self.authenticated else min(self._next_keepalive, self._auth_deadline)
 
     def pause_reading(self) -> None:
-        """Stop reading from the socket, because the inbox is full or the node recovers from a stall."""
+        """Stop reading from the socket, because earlier messages still wait or the node recovers from a stall."""
         if self.is_open:
             self._is_reading_paused = True
             self._transport.pause_reading()

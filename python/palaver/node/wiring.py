@@ -39,6 +39,7 @@ from palaver.node.state_lock import StateLock
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.rooms.session_manager import RandomBytePool
+from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
@@ -223,6 +224,11 @@ class NodeComponents:
             expects_media=expects_media,
             refetch_keys=lambda: self.key_sets.refresh_for_unknown_key(),
             why_no_recording=lambda: self.recorders.storage_problem,
+            turns=TurnScheduler(
+                time.perf_counter,
+                lambda call: asyncio.get_running_loop().call_soon(call),
+                lambda: rooms is None or rooms.forwarding.may_read(),
+            ),
         )
         if rooms is not None:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)

@@ -196,7 +196,7 @@ class WorkerHandoff:
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
             connection.bearer = attached.token
-            self._signaling.connected(connection, attached.session, attached.last_seq)
+            self._signaling.connected(connection, attached.session, attached.last_seq, attached.room)
             self._gateway.handle_messages(connection, client.messages)
 
         self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin)

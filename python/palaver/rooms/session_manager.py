@@ -31,7 +31,8 @@ from palaver.rooms.room import (
     is_unreplicated,
 )
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
-from palaver.rooms.timers import ParticipantUpdateThrottle, TimerQueue
+from palaver.rooms.timers import ParticipantUpdateThrottle, Timer, TimerQueue
+from palaver.rooms.turns import Steps, TurnScheduler
 from palaver.settings import LimitSettings, RoomSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
@@ -299,6 +300,7 @@ class SessionManager:
         may_unlist: Callable[[str], bool] = lambda room: True,
         apply_plan: Callable[[Room], None] = lambda room: None,
         failure_detection_seconds: float = 0.0,
+        turns: TurnScheduler | None = None,
     ) -> None:
         """Create the manager of a node without rooms.
 
@@ -334,6 +336,7 @@ class SessionManager:
         """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
         self.delivery = DeliveryContext(self.timers, clock, lambda: self.limits)
+        self.turns = turns or TurnScheduler()
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
         self._has_successor = has_successor
@@ -580,15 +583,16 @@ class SessionManager:
         session.mark_changed()
         deadline = lost_at + min(max_seconds, self.settings.grace_ms / 1000)
         disconnected_at = min(lost_at, self._clock())
-        session.timers = [self.timers.call_at(deadline, partial(self.end, session, "timeout"))]
+        call_at = partial(self.timers.call_at, room=session.room_id)
+        session.timers = [call_at(deadline, partial(self.end, session, "timeout"))]
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.dispatcher.disconnected.add(participant.peer)
             end_leases = partial(room.end_leases, participant.peer, "disconnected")
-            session.timers.append(self.timers.call_at(disconnected_at + DISCONNECTED_LEASE_SECONDS, end_leases))
+            session.timers.append(call_at(disconnected_at + DISCONNECTED_LEASE_SECONDS, end_leases))
         if not session.suspended_shown:
             announce_at = disconnected_at + self.settings.flap_ms / 1000
-            session.timers.append(self.timers.call_at(announce_at, partial(self._announce_suspension, session)))
+            session.timers.append(call_at(announce_at, partial(self._announce_suspension, session)))
         return deadline
 
     def _announce_suspension(self, session: SignalingSession) -> None:
@@ -873,6 +877,23 @@ class SessionManager:
             room.dispatcher.trim_log()
 
     def advance(self, now: float) -> None:
-        """Run the timers that are due, for example the end of grace periods, and send the resulting events."""
-        self.timers.advance(now)
+        """Run the timers that are due, for example the end of grace periods, and send the resulting events.
+
+        Timers that do not fit into this turn of the event loop run in the following turns.
+        """
+        self.turns.wake()
+        if None not in self.turns.queues:  # otherwise the timers of an earlier call are still running
+            self.turns.run(None, self._run_timers(now))
         self.deliver_all()
+
+    def _run_timers(self, now: float) -> Steps:
+        for timer in self.timers.pop_due(now):
+            if timer.room is None:
+                self._fire(timer)
+            else:
+                self.turns.call(timer.room, partial(self._fire, timer))
+            yield
+
+    def _fire(self, timer: Timer) -> None:
+        timer.fire()
+        self.deliver_all()  # here, because the delivery is most of the work in a large room

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -16,10 +16,12 @@ if TYPE_CHECKING:
 class Timer:
     """Callback at a certain time. `cancel` may be called at any time, even after the callback has run."""
 
-    __slots__ = ("_call", "_timers", "when")
+    __slots__ = ("_call", "_timers", "room", "when")
 
-    def __init__(self, when: float, call: Callable[[], object], timers: TimerQueue) -> None:
+    def __init__(self, when: float, call: Callable[[], object], timers: TimerQueue, room: str | None) -> None:
         self.when = when
+        self.room = room
+        """Room whose share of a turn the callback uses, or None."""
         self._call: Callable[[], object] | None = call
         self._timers = timers
 
@@ -49,8 +51,9 @@ class TimerQueue:
     def __len__(self) -> int:
         return len(self._heap)
 
-    def call_at(self, when: float, call: Callable[[], object]) -> Timer:
-        timer = Timer(when, call, self)
+    def call_at(self, when: float, call: Callable[[], object], room: str | None = None) -> Timer:
+        """Schedule a callback. A timer with a `room` runs after the work that already waits for that room."""
+        timer = Timer(when, call, self, room)
         self._count += 1
         heapq.heappush(self._heap, (when, self._count, timer))
         if self.cancelled > 64 and self.cancelled > len(self._heap) // 2:
@@ -62,12 +65,12 @@ class TimerQueue:
     def next_deadline(self) -> float | None:
         return self._heap[0][0] if self._heap else None
 
-    def advance(self, now: float) -> None:
-        """Run the timers that are due, by time and then in order of creation."""
+    def pop_due(self, now: float) -> Iterator[Timer]:
+        """Remove and yield the timers that are due, by time and then in order of creation. The caller must fire them."""
         while self._heap and self._heap[0][0] <= now:
             timer = heapq.heappop(self._heap)[2]
             if timer.is_pending:
-                timer.fire()
+                yield timer
             else:
                 self.cancelled = max(0, self.cancelled - 1)
 

@@ -213,6 +213,7 @@ class RoomRouter:
         buffered, self._buffered = self._buffered, None
         for member, message in buffered:
             self._dispatch(member, message)
+        self._plane.sessions.turns.wake()
         self._read()
         self._resume_writing()
 

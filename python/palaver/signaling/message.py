@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -19,6 +19,7 @@ from palaver.protocol.methods.table import METHODS
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
+from palaver.rooms.turns import NO_ROOM
 from palaver.signaling.ports import Connection, Span, Tracer
 
 
@@ -93,6 +94,40 @@ NO_NODES: Final[frozenset[str]] = frozenset()
 """Empty set of failover URLs that all connections share. A separate set for each connection would take 216 bytes."""
 
 
+MAX_BACKLOG_BYTES: Final = 4 << 20
+"""Maximum size of one client's messages that wait for their room's turn, in bytes. Only a client whose socket this node cannot
+pause, such as one at another node, can reach the limit."""
+MESSAGE_OVERHEAD_BYTES: Final = 64
+"""Memory that a waiting message needs besides its content, in bytes."""
+
+
+class ClientBacklog:
+    """Input of one client that waits because the client's room has used up its share of a turn of the event loop."""
+
+    __slots__ = ("_size", "close_code", "messages")
+
+    def __init__(self) -> None:
+        self.messages: deque[bytes] = deque()
+        self.close_code: int | None = None
+        """Close code, if the connection has ended after the messages."""
+        self._size = 0
+
+    def add(self, messages: list[bytes]) -> bool:
+        """Append messages. Drop all messages and return False if they exceed MAX_BACKLOG_BYTES."""
+        self.messages += messages
+        self._size += sum(map(len, messages)) + MESSAGE_OVERHEAD_BYTES * len(messages)
+        if self._size <= MAX_BACKLOG_BYTES:
+            return True
+        self.messages.clear()
+        return False
+
+    def take(self) -> bytes:
+        """Remove and return the oldest message."""
+        message = self.messages.popleft()
+        self._size -= len(message) + MESSAGE_OVERHEAD_BYTES
+        return message
+
+
 @dataclass(eq=False, repr=False, slots=True)
 class ClientConnectionState:
     """Connection of one client with its session, rate-limit state and recent errors."""
@@ -123,6 +158,10 @@ class ClientConnectionState:
     """Whether another node has accepted the client's token and forwarded the connection to this node."""
     pending: dict[Message, BatchReplies | None] = field(default_factory=dict)
     """Requests that wait for a media node or another node, with their batches."""
+    wanted_room: str = NO_ROOM
+    """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
+    backlog: ClientBacklog | None = None
+    """Input that waits for a later turn of the event loop, or None."""
 
     def has_outdated_nodes(self, nodes: Sequence[str]) -> bool:
         """Return whether the client's list of nodes for failover is outdated: a node has gone, or more are available."""

@@ -27,10 +27,11 @@ from palaver.protocol.request import Envelope, Request, UndecodableRequest
 from palaver.protocol.types import Params
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.turns import NO_ROOM, Steps
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
-from palaver.signaling.message import BatchReplies, ClientConnectionState, Message
+from palaver.signaling.message import BatchReplies, ClientBacklog, ClientConnectionState, Message
 from palaver.signaling.ports import (
     GOING_AWAY,
     GOING_AWAY_SECONDS,
@@ -43,6 +44,7 @@ from palaver.signaling.ports import (
     RoomDirectory,
     RoomOwnedByOtherNode,
     Tracer,
+    is_pausable,
 )
 from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, query_owner
 
@@ -58,6 +60,8 @@ class SignalingMessageHandler:
 
     The gateway calls `connected`, `received` and `disconnected` on one event loop. `spawn` runs coroutines that wait
     for a media node; `clock` returns monotonic seconds, `wall` seconds since the Unix epoch.
+
+    Input for a room that has used up its share of this turn of the event loop waits in the client's backlog (`TurnScheduler`).
     """
 
     router: SignalingRouter
@@ -81,6 +85,7 @@ class SignalingMessageHandler:
         """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
         self.join_seconds = Histogram(JOIN_SECONDS)
         """Durations from connecting to having joined a room."""
+        self._turns = self.sessions.turns
         self._callers: dict[int, ClientConnectionState] = {}
         self.fast_paths = FastPathFactory(
             admission=self.admission,
@@ -95,18 +100,22 @@ class SignalingMessageHandler:
 
     # --- interface for the gateway ---
 
-    def connected(self, connection: Connection, session: str | None = None, last_seq: int | None = None) -> None:
+    def connected(self, connection: Connection, session: str | None = None, last_seq: int | None = None, room: str = NO_ROOM) -> None:
         """Register a new client connection.
 
         `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's
-        room, and is the last event that the client has received.
+        `room`, and is the last event that the client has received.
         """
         caller = self.admission.new_caller(connection, self.sessions.new_session(connection, session))
         caller.connected_at = self.clock()
         caller.is_forwarded = session is not None
         self._callers[connection.id] = caller
         if last_seq is not None:
-            self._attach_to_moved_session(caller, last_seq)
+            caller.wanted_room = room
+            if room in self._turns.queues:
+                self._start_backlog(caller, room, last_seq)
+            else:
+                self._turns.call(room, partial(self._attach_to_moved_session, caller, last_seq))
         elif connection.bearer is not None:
             self.auth.authenticate_handshake(caller, connection.bearer)
 
@@ -125,20 +134,21 @@ class SignalingMessageHandler:
             assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
             self.forwarding.received_together(connection, messages)
             return
-        faults = self.sessions.faults
+        turns = self._turns
         for index, message in enumerate(messages):
-            if faults.active and faults.is_partitioned(caller.session):
+            if turns.queues and caller.backlog is None and (room := _room_of(caller, message)) in turns.queues:
+                self._start_backlog(caller, room)
+            if caller.backlog is not None:
+                self._add_to_backlog(connection, caller.backlog, messages[index:])
                 return
-            fast = connection.fast_path
-            if fast is None or not fast.pass_on(message):
-                if len(message) > LARGE_BYTES and not self.admission.admits_large(caller, len(message), self.clock()):
-                    connection.close(CloseCode.RATE_LIMITED, "the client sends more bytes than the rate limit allows")
-                    return
-                try:
-                    self._decode(caller, MSGPACK if connection.binary else JSON, message)
-                except RoomOwnedByOtherNode as error:
-                    self._forward(caller, error, messages[index:])
-                    return
+            joined_room, began = caller.session.room, turns.clock()
+            try:
+                self._handle_message(caller, message)
+            except RoomOwnedByOtherNode as error:
+                self._forward(caller, error, messages[index:])
+                return
+            finally:
+                turns.charge(caller.wanted_room if joined_room is None else joined_room.id, began)
             if not connection.is_open:
                 return
 
@@ -175,13 +185,23 @@ class SignalingMessageHandler:
 
     def disconnected(self, connection: Connection, code: int) -> None:
         """Handle a closed socket. The participant stays in the room for the grace period."""
-        caller = self._callers.pop(connection.id, None)
+        caller = self._callers.get(connection.id)
         if caller is None:
             assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
             self.forwarding.disconnected(connection, code)
-            return
+        elif caller.backlog is not None:
+            caller.backlog.close_code = code
+        else:
+            del self._callers[connection.id]
+            if (room := caller.session.room) is None:
+                self._release_session(caller, code)
+            elif caller.session.sink is connection:
+                self._turns.call(room.id, partial(self._release_session, caller, code))
+
+    def _release_session(self, caller: ClientConnectionState, code: int) -> None:
+        """Suspend or end the session of a connection that has closed with this code."""
         session = caller.session
-        if session.sink is not connection:
+        if session.sink is not caller.connection:
             return  # another socket has resumed the session, or the session has ended
         if session.state == "joined":
             lost_at = self.sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self.clock()
@@ -206,6 +226,7 @@ class SignalingMessageHandler:
         """
         connection, session = caller.connection, self.sessions.sessions.get(caller.session.session_id)
         if session is None or session.sink is not None or session.is_foreign_seq(last_seq):
+            self.sessions.end(caller.session, "left")
             connection.close(CloseCode.STATE_GAP, "the session was not transferred with its room: resume")
             return
         caller.session, connection.authenticated = session, True
@@ -227,6 +248,50 @@ class SignalingMessageHandler:
             ForwardedClient(connection, error.room, session.session_id, caller.token, messages, error.span, error.token)
         )
 
+    # --- input that waits for a later turn ---
+
+    def _start_backlog(self, caller: ClientConnectionState, room: str, last_seq: int | None = None) -> None:
+        """Make all further input of a client wait for the room. With `last_seq`, attach the client to its moved session first."""
+        backlog = caller.backlog = ClientBacklog()
+        caller.connection.fast_path = None  # later messages must not overtake the backlog
+        self._turns.defer(room, self._handle_backlog(caller, backlog, last_seq))
+
+    def _add_to_backlog(self, connection: Connection, backlog: ClientBacklog, messages: list[bytes]) -> None:
+        if not backlog.add(messages):
+            connection.close(CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
+        elif is_pausable(connection):
+            connection.pause_reading()
+
+    def _handle_backlog(self, caller: ClientConnectionState, backlog: ClientBacklog, last_seq: int | None) -> Steps:
+        """Handle a client's waiting messages, including those sent just before the connection ended, and then that end."""
+        connection = caller.connection
+        try:
+            if last_seq is not None:
+                self._attach_to_moved_session(caller, last_seq)
+            while backlog.messages:
+                message, was_open = backlog.take(), connection.is_open
+                try:
+                    self._handle_message(caller, message)
+                except RoomOwnedByOtherNode as error:
+                    self._forward(caller, error, [message, *backlog.messages])
+                    break
+                if was_open and not connection.is_open:
+                    break
+                if backlog.messages:
+                    yield
+        except Exception:
+            log.exception("the message handler failed; connection %d is closed with 1011", connection.id)
+            connection.close(CloseCode.INTERNAL_ERROR, "internal error")
+        caller.backlog = None
+        if backlog.close_code is None:
+            if is_pausable(connection):
+                connection.resume_reading()
+        elif self._callers.get(connection.id) is caller:
+            del self._callers[connection.id]
+            self._release_session(caller, backlog.close_code)
+        else:  # the connection has been forwarded
+            self.disconnected(connection, backlog.close_code)
+
     # --- typed entry points without encoding ---
 
     def handle_join(self, caller: ClientConnectionState, join: Join) -> Outcome:
@@ -246,9 +311,26 @@ class SignalingMessageHandler:
 
     # --- request processing ---
 
+    def _handle_message(self, caller: ClientConnectionState, message: bytes) -> None:
+        """Handle a request or a batch. Raise RoomOwnedByOtherNode if the connection must be forwarded with this message."""
+        connection, faults = caller.connection, self.sessions.faults
+        if not connection.is_open and caller.session.sink is not connection:
+            return  # the session has ended or moved while the message was waiting
+        if faults.active and faults.is_partitioned(caller.session):
+            return
+        fast = connection.fast_path
+        if fast is not None and fast.pass_on(message):
+            return
+        if len(message) > LARGE_BYTES and not self.admission.admits_large(caller, len(message), self.clock()):
+            connection.close(CloseCode.RATE_LIMITED, "the client sends more bytes than the rate limit allows")
+        else:
+            self._decode(caller, MSGPACK if connection.binary else JSON, message)
+
     def _decode(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
         request = codec.request(message)
         if request is not None:
+            if type(request.params) is Join:
+                caller.wanted_room = request.params.room
             self._handle_request(caller, codec, request, len(message), None)
             return
         requests, is_batch = codec.requests(message)
@@ -383,7 +465,7 @@ class SignalingMessageHandler:
         caller.refusals = 0
         if METHODS[message.method].copied == "soon":
             caller.session.mark_changed()
-        if message.method in FAST_PATH_METHODS and self.tracer is None:
+        if message.method in FAST_PATH_METHODS and self.tracer is None and caller.backlog is None:
             # With a tracer, every request must take the slow path to be traced.
             self.fast_paths.enable(caller)
         if message.span is not None:
@@ -450,6 +532,14 @@ class SignalingMessageHandler:
         if message.close_after_reply is not None:
             self._answer_pending(message.caller)
             message.caller.connection.close(*message.close_after_reply)
+
+
+def _room_of(caller: ClientConnectionState, message: bytes) -> str:
+    """Return the room whose share of a turn a client's message uses."""
+    if caller.session.room is not None:
+        return caller.session.room.id
+    request = (MSGPACK if caller.connection.binary else JSON).request(message)
+    return request.params.room if request is not None and type(request.params) is Join else caller.wanted_room
 
 
 def _needs_replication_first(message: Message) -> bool:

@@ -11,6 +11,7 @@ from palaver.rooms.merge import merge_rooms
 from palaver.rooms.observer import Observer
 from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_room
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.turns import TurnScheduler
 from palaver.settings import GatewaySettings, LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService, RecordingController
@@ -93,11 +94,12 @@ class SignalingPlane:
         expects_media: bool = False,
         refetch_keys: RefetchKeys = lambda: None,
         why_no_recording: Callable[[], str] = lambda: "",
+        turns: TurnScheduler | None = None,
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
         `expects_media`: a media node will connect soon, even if there is none yet. `why_no_recording` returns why the node cannot
-        record now, or an empty string.
+        record now, or an empty string. Without `turns`, all work runs at once, however long it takes.
         """
         self.wall = wall
         self.spawn = spawn
@@ -115,6 +117,7 @@ class SignalingPlane:
             may_unlist=(lambda room: True) if forwarding is None else forwarding.may_unlist,
             apply_plan=lambda room: self.prepared.apply_to_new_room(room),
             failure_detection_seconds=failure_detection_seconds(settings.gateway),
+            turns=turns,
         )
         place = None if forwarding is None else forwarding.place_media
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)

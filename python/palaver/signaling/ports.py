@@ -7,7 +7,7 @@ same test suite.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeGuard
 
 from msgspec import Struct
 
@@ -96,6 +96,18 @@ class Connection(Protocol):
 
     def close(self, code: int, reason: str = "") -> None:
         """Send the queued messages, then a CLOSE frame. `code` is from RFC 6455 or CloseCode. Later sends are ignored."""
+
+
+class PausableConnection(Connection, Protocol):
+    """Connection with a socket at this node, from which the node can stop reading."""
+
+    def pause_reading(self) -> None: ...
+
+    def resume_reading(self) -> None: ...
+
+
+def is_pausable(connection: Connection) -> TypeGuard[PausableConnection]:
+    return hasattr(connection, "pause_reading")
 
 
 class Span(Protocol):

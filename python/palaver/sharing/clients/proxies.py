@@ -140,7 +140,7 @@ class ClientProxies:
         elif owner is None or owner == self.links.me:
             self._forget(proxy)
             connection.bearer = proxy.token
-            self.signaling.connected(connection, resume_point.session, resume_point.last_seq)
+            self.signaling.connected(connection, resume_point.session, resume_point.last_seq, proxy.room)
             if owner is None:
                 self._reject_requests(connection, buffered)
             else:
