@@ -61,7 +61,7 @@ class AgentsApi:
             call.caller is not None and not call.caller.grants.room_create
         ):  # whoever creates rooms also names their agents
             moderator_of(call.caller, self._sessions.rooms.get(id))
-        room = self._sessions.rooms.get(id) or self._administration.prepared.open(
+        room = self._sessions.find_room(id) or self._administration.prepared.open(
             id, PreparedRoomSettings(), WAIT_SECONDS
         )
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))

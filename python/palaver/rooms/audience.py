@@ -78,12 +78,12 @@ class Audience:
     def add(self, dispatcher: EventDispatcher, participant: Participant) -> None:
         self.participants[participant.peer] = participant
         if not participant.hidden:
-            self._resize(dispatcher, 1)
+            self._resize(dispatcher, participant, 1)
 
     def remove(self, dispatcher: EventDispatcher, participant: Participant) -> None:
         del self.participants[participant.peer]
         if not participant.hidden:
-            self._resize(dispatcher, -1)
+            self._resize(dispatcher, participant, -1)
 
     def close(self) -> None:
         """Stop all announcements and deliveries, because the room has closed or moved to another node."""
@@ -92,12 +92,13 @@ class Audience:
 
     # --- size ---
 
-    def _resize(self, dispatcher: EventDispatcher, change: int) -> None:
+    def _resize(self, dispatcher: EventDispatcher, participant: Participant, change: int) -> None:
         self.size += change
         if not self._has_size_timer:
             self._has_size_timer = True
             when = max(self._context.clock() + NEXT_TICK_SECONDS, self._size_announced_at + SIZE_INTERVAL_SECONDS)
-            self._context.timers.call_at(when, partial(self._announce_size, dispatcher))
+            # A timer of the room waits until the room is restored, and so announces no partial count.
+            self._context.timers.call_at(when, partial(self._announce_size, dispatcher), participant.session.room_id)
 
     def _announce_size(self, dispatcher: EventDispatcher) -> None:
         self._has_size_timer, self._size_announced_at = False, self._context.clock()

@@ -242,6 +242,10 @@ class EventDispatcher:
                 audience.send(self, entry)
         self.subscribers.forget_closed()
 
+    def discard_pending(self) -> None:
+        """Drop the queued events without sending them, because no participant has a connection. The log keeps the events."""
+        self._pending.clear()
+
     def catch_up(self, participant: Participant) -> None:
         """Send a participant the events that wait for the audience's next batch, if the participant is in the audience."""
         if participant.is_unlisted and self.audience is not None:

@@ -8,6 +8,7 @@ that is in both copies keeps the session whose client connected last.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from operator import itemgetter
 
 from msgspec import Struct
@@ -31,6 +32,7 @@ from palaver.rooms.replica import (
 from palaver.rooms.rights import RANK
 from palaver.rooms.room import LeaseTable, Room, is_unreplicated, last_common_seq, last_repeated, merge_locks
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.turns import Steps, in_steps
 
 COMPARED_FIELDS = ("transport", "kind", "source", "label", "mid", "encodings", "allow", "generation")
 """Fields compared when a room is merged after a partition. If one differs, the producer was closed and created again."""
@@ -42,11 +44,13 @@ def merge_rooms(
     manager: SessionManager,
     clock_offset: float,
     may_stay: Callable[[ParticipantRecord], bool],
-) -> list[Participant]:
-    """Merge the snapshot `remote` from the other side of a partition into `room`. Return the participants taken from it.
+    on_adopted: Callable[[Participant], None],
+) -> Steps:
+    """Merge the snapshot `remote` from the other side of a partition into `room`, in steps.
 
     `clock_offset` is the local clock minus the snapshot's, in seconds. `may_stay` returns False for a remote participant whom
-    this side has banned. Size limits do not apply, so that nobody has to leave.
+    this side has banned. `on_adopted` is called for each participant taken from the snapshot. Size limits do not apply, so that
+    nobody has to leave.
     """
     common_seq = last_common_seq(room.term_history, remote.room.term_history)
     merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
@@ -61,24 +65,29 @@ def merge_rooms(
     room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)
     merger.merge_recording(remote)
     merger.merge_jobs(remote)
-    restored = [(merger.restore_participant(record), record) for record in remote.participants if may_stay(record)]
-    adopted = [(participant, record) for participant, record in restored if participant is not None]
-    merger.restore_producers(adopted)
-    for participant, record in adopted:
-        merger.restore_consumers(participant, record)
-    peers = {participant.peer for participant, _ in adopted}
+    adopted: list[tuple[Participant, ParticipantRecord]] = []
+
+    def adopt(record: ParticipantRecord) -> None:
+        if may_stay(record) and (participant := merger.restore_participant(record)) is not None:
+            adopted.append((participant, record))
+            on_adopted(participant)
+
+    # A ban or a timer can remove a participant between two steps.
+    remaining = partial(filter, lambda entry: entry[0].session.room is room, adopted)
+    yield from in_steps(remote.participants, adopt)
+    merger.restore_producers([*remaining()])
+    merger.apply_mutes()
+    yield from in_steps(remaining(), lambda entry: merger.restore_consumers(*entry))
+    peers = {participant.peer for participant, _ in remaining()}
     for connection in remote.connections:
         if peers.issuperset(connection.key[1:]):
             merger.restorer.restore_connection(connection)
-    merger.apply_mutes()
     merger.merge_leases(remote.room.leases)
     merger.send_missing_messages(remote)
-    for peer, reason in remote.departed.items():
-        merger.remove_participant(peer, reason)
+    yield from in_steps(remote.departed.items(), lambda entry: merger.remove_participant(*entry))
     if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
         # Both sides had opened a room of this name independently.
         room.observe("room_finished", reason="reunited", incarnation=incarnation)
-    return [participant for participant, _ in adopted]
 
 
 class _RoomMerger(Struct, frozen=True):

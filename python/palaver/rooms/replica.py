@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterable, Iterator
 from functools import cache
 from operator import attrgetter
 from typing import Any, Final, Literal, TypeVar
@@ -46,6 +46,7 @@ from palaver.rooms.room import (
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.turns import Steps, in_steps
 
 
 class Record(Struct, frozen=True, array_like=True):
@@ -335,14 +336,30 @@ def _event_record(entry: LogEntry) -> EventRecord:
 # --- from records to a room ---
 
 
-def restore_room(
-    snapshot: Snapshot, manager: SessionManager, clock_offset: float, *, fell_silent: bool = False
-) -> Room:
-    """Recreate a room from a snapshot, with all sessions suspended. No room of this name may be open.
+def restore_room(snapshot: Snapshot, manager: SessionManager, clock_offset: float) -> Room:
+    """Recreate a room from a snapshot without interruption. See `restore_in_steps`."""
+    for _ in restore_in_steps(snapshot, snapshot.participants, manager, clock_offset):
+        pass
+    room = manager.rooms[snapshot.room.id]
+    for participant in room.participants.values():
+        manager.start_grace_period(participant.session, participant.session.lost_at)
+    return room
 
-    `clock_offset` is the local clock minus the snapshot's, in seconds. The time that connected clients have to resume starts now.
-    `fell_silent` means that their old node has stopped responding without closing its sockets; the time then starts when the
-    clients should have detected the failure.
+
+def restore_in_steps(
+    snapshot: Snapshot,
+    participants: Iterable[ParticipantRecord],
+    manager: SessionManager,
+    clock_offset: float,
+    *,
+    fell_silent: bool = False,
+) -> Generator[None, None, Room]:
+    """Recreate a room with these participants, all suspended, and open it in the last step. No room of this name may be open.
+
+    The caller must then start each session's grace period at its `lost_at`. For clients that were connected, `lost_at` is the
+    time of the last step. `fell_silent` means that their old node has stopped responding without closing its sockets; `lost_at`
+    is then the time when the clients should have detected the failure. `clock_offset` is the local clock minus the snapshot's,
+    in seconds.
     """
     record, events = snapshot.room, known_events(snapshot.events)
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))
@@ -361,6 +378,13 @@ def restore_room(
     )
     for name, value in fields(record, *restored_below).items():
         setattr(room, name, value)
+    room.media.producers = ProducerRegistry(record.closed)
+    room.log.old = max(snapshot.old, room.log.seq)
+    for event in events:
+        _append_event(event, room.log)
+    yield from restorer.restore_participants(participants)
+    yield from in_steps(snapshot.connections, restorer.restore_connection)
+    manager.add_room(room)
     if record.recording:
         manager.index.record(room, record.recording)
     if record.jobs:
@@ -375,31 +399,8 @@ def restore_room(
     )
     room.speakers = record.speakers.shift_clock(room.opened_at, clock_offset)
     room.leases = record.leases.shift_clock(clock_offset)
-    room.media.producers = ProducerRegistry(record.closed)
     room.messages.retained = RetainedMessages(snapshot.messages)
-    room.log.old = max(snapshot.old, room.log.seq)
-    for event in events:
-        _append_event(event, room.log)
-    for member in snapshot.participants:
-        participant = restorer.restore_participant(member)
-        room.dispatcher.add(participant)
-        restorer.await_client(participant, member.session)
-        manager.updates.schedule(room, participant)
-    producers = {
-        (member.peer, producer.id): Producer(peer=member.peer, identity=member.identity, **fields(producer))
-        for member in snapshot.participants
-        for producer in member.producers
-    }
-    for producer in sorted(producers.values(), key=lambda producer: producer.creation_number):
-        room.media.producers.add(producer)
-    for (peer, id), producer in producers.items():
-        room.participants[peer].producers[id] = producer
-    for member in snapshot.participants:
-        for consumer_record in member.consumers:
-            consumer = Consumer(peer=member.peer, source=producers[consumer_record.of], **fields(consumer_record, "of"))
-            room.media.attach_consumer(room.participants[member.peer], consumer)
-    for connection in snapshot.connections:
-        restorer.restore_connection(connection)
+    restorer.register_sessions()
     for kind, when in record.timer_deadlines.items():
         manager.set_timer(room, kind, when + clock_offset)
     return room
@@ -424,6 +425,40 @@ class RoomRestorer:
         self.room = room
         self.manager = manager
         self.clock_offset = clock_offset
+
+    def restore_participants(self, records: Iterable[ParticipantRecord]) -> Steps:
+        """Add participants with their media to a room that is not open yet. Their sessions keep the replicated state."""
+        room = self.room
+        producers: dict[tuple[str, str], Producer] = {}
+        consumers: list[tuple[Participant, ConsumerRecord]] = []
+
+        def add_participant(record: ParticipantRecord) -> None:
+            participant = self.restore_participant(record)
+            participant.session.state = record.session.state
+            room.dispatcher.add(participant)
+            for producer_record in record.producers:
+                producer = Producer(peer=record.peer, identity=record.identity, **fields(producer_record))
+                producers[record.peer, producer.id] = participant.producers[producer.id] = producer
+            consumers.extend((participant, consumer) for consumer in record.consumers)
+
+        def add_consumer(entry: tuple[Participant, ConsumerRecord]) -> None:
+            participant, record = entry
+            consumer = Consumer(peer=participant.peer, source=producers[record.of], **fields(record, "of"))
+            room.media.attach_consumer(participant, consumer)
+
+        yield from in_steps(records, add_participant)
+        yield from in_steps(sorted(producers.values(), key=attrgetter("creation_number")), room.media.producers.add)
+        yield from in_steps(consumers, add_consumer)
+
+    def register_sessions(self) -> None:
+        """Suspend the sessions from `restore_participants`, and make them known to the node."""
+        now, manager = self._disconnect_time(), self.manager
+        for participant in self.room.participants.values():
+            session = participant.session
+            session.lost_at = session.lost_at + self.clock_offset if session.state == "suspended" else now
+            session.state = "suspended"
+            manager.index.add_session(session)
+            manager.updates.schedule(self.room, participant)
 
     def restore_participant(self, record: ParticipantRecord) -> Participant:
         """Create a participant with transports but without producers and consumers. The caller must add it to the room."""

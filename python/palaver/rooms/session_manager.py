@@ -32,7 +32,7 @@ from palaver.rooms.room import (
 )
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.timers import ParticipantUpdateThrottle, Timer, TimerQueue
-from palaver.rooms.turns import Steps, TurnScheduler
+from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LimitSettings, RoomSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
@@ -355,6 +355,11 @@ class SessionManager:
         """Return the sessions that have joined a room, including suspended ones."""
         return list(self.sessions.values())
 
+    def find_room(self, id: str) -> Room | None:
+        """Return an open room or None, after completing any restoration, merge or closing of the room."""
+        self.turns.finish_operation(id)
+        return self.rooms.get(id)
+
     def new_id(self, prefix: str) -> str:
         return f"{prefix}_{self._entropy(9).hex()}"
 
@@ -616,7 +621,10 @@ class SessionManager:
         self._close_if_empty(room)
 
     def _close_if_empty(self, room: Room) -> None:
-        if room.participants or "empty" in room.timers:
+        if room.participants or "empty" in room.timers or self.rooms.get(room.id) is not room:
+            return
+        if room.id in self.turns.operations:  # a merge may still add participants
+            self.turns.after_operation(room.id, partial(self._close_if_empty, room))
             return
         seconds = None if room.plan is None else room.plan.empty_seconds
         seconds = self.settings.empty_seconds if seconds is None else seconds
@@ -661,21 +669,35 @@ class SessionManager:
         room.mark_changed("")
 
     def close_room(self, room: Room, reason: str, by: str | None = None, cause: RemovalCause | None = None) -> int:
-        """Disconnect all participants with close code 4506 and close the room. Return the number of participants."""
-        leaving = [participant.session for participant in room.participants.values()]
+        """Disconnect all participants with close code 4506 and close the room. Return the number of participants.
+
+        A large room is closed over several turns of the event loop. Its participants can do nothing from now on.
+        """
+        if self.find_room(room.id) is not room:
+            return 0
+        count = len(room.participants)
+        self.turns.begin_operation(room.id, self._close_in_steps(room, reason, by, cause))
+        return count
+
+    def _close_in_steps(self, room: Room, reason: str, by: str | None, cause: RemovalCause | None) -> Steps:
         room.deliver()
         room.dispatcher.close_audience()
-        sinks = [session.sink for session in leaving]
-        for session in leaving:
+        sinks = {participant.session: participant.session.sink for participant in room.participants.values()}
+        for session in sinks:
             session.sink = None  # no PeerLeft events, which would be n² for n participants
-        for session in leaving:
+        # The timer is replicated, so that a successor completes the closing if this node fails first.
+        room.cancel_timer("end")
+        self.set_timer(room, "end", self._clock())
+
+        def remove(session: SignalingSession) -> None:
             self._remove_participant(session, "closed", by, cause)
-        for sink in sinks:
-            if sink is not None:
+            room.dispatcher.discard_pending()
+            if (sink := sinks[session]) is not None:
                 sink.close(CloseCode.ROOM_CLOSED, reason)
+
+        yield from in_steps(sinks, remove)
         room.last_leave_reason = "closed"
         self._discard_room(room, cause)
-        return len(leaving)
 
     def hand_over(self, id: str) -> None:
         """Drop a room that another node has taken over, and close its clients' sockets so that they resume at the new owner."""
@@ -703,6 +725,7 @@ class SessionManager:
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)
         room = self.create_room(id, epoch)
+        self.add_room(room)
         # Must exceed the version of any earlier room of this name. After a restart, the epoch ensures that.
         room.version = max(epoch, self._version + 1)
         room.term_history = {str(epoch): 0}
@@ -730,7 +753,7 @@ class SessionManager:
         self._epoch = max(self._epoch, epoch)
 
     def create_room(self, id: str, epoch: int, seq: int = 0) -> Room:
-        """Create an empty room whose first event gets the number `seq + 1`."""
+        """Create an empty room whose first event gets the number `seq + 1`. The room is not open until `add_room`."""
         log = RoomLog(epoch, self.limits.log_events, self.limits.log_bytes, seq)
         room = Room(
             id=id,
@@ -742,12 +765,14 @@ class SessionManager:
             message_listeners=self.message_listeners,
         )
         room.opened_at = self._clock()
-        self.rooms[id] = room
-        self.index.open(room)
         return room
 
+    def add_room(self, room: Room) -> None:
+        self.rooms[room.id] = room
+        self.index.open(room)
+
     def set_timer(self, room: Room, kind: RoomTimer, when: float) -> None:
-        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind))
+        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
 
     def _on_timer(self, room: Room, kind: RoomTimer) -> None:
         match kind:

@@ -34,7 +34,7 @@ class TurnScheduler:
     Other rooms and the heartbeats of links run in between, so that a busy room neither delays them nor makes the node seem dead.
     The name None stands for the timers that belong to no room.
 
-    A *bulk operation* restores, merges or closes a room. The operation precedes all work that waits for the room. Code that does
+    A *bulk operation* restores, merges or closes a room, or resynchronizes its media. The operation precedes all work that waits for the room. Code that does
     not wait in the room's queue must call `after_operation` or `finish_operation` before it relies on the room's state.
 
     `clock` measures work, in seconds, and `soon` schedules a call for the next turn. With the defaults, no work ever waits. While
@@ -99,7 +99,7 @@ class TurnScheduler:
     def begin_operation(self, room: str, steps: Steps) -> None:
         """Start a bulk operation. The first step runs at once, even if the room has used up its share."""
         self.finish_operation(room)
-        operation = self.operations[room] = _BulkOperation(steps, lambda: self.operations.pop(room))
+        operation = self.operations[room] = _BulkOperation(steps, lambda: self.operations.pop(room, None))
         self._start(room, operation)
 
     def after_operation(self, room: str, callback: Callable[[], object]) -> None:

@@ -9,6 +9,7 @@ from itertools import count
 from typing import Final
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
+from palaver.rooms.turns import TurnScheduler
 from palaver.sharing import wire
 from palaver.sharing.ownership import Ownership
 
@@ -38,6 +39,7 @@ class OwnerRequestForwarder:
     later: CallLater
     answer_admin: RequestHandler
     answer_client: Callable[[bytes], bytes]
+    turns: TurnScheduler
 
     def __post_init__(self) -> None:
         self._numbers = count(1)
@@ -70,7 +72,9 @@ class OwnerRequestForwarder:
         """
 
         def on_owner(owner: NodeIncarnation | None) -> None:
-            if owner in (None, NO_OWNER, self.links.me):
+            if owner == self.links.me and room in self.turns.operations:
+                self.turns.after_operation(room, partial(self.ownership.find, room, on_owner, is_wanted))
+            elif owner in (None, NO_OWNER, self.links.me):
                 on_reply(owner, None)
             else:
                 self.send(owner, request, partial(handle_reply, owner), room, by_client)
@@ -92,7 +96,9 @@ class OwnerRequestForwarder:
         def reply(status: int, body: bytes) -> None:
             self.links.send(member, wire.encode(wire.ForwardedApiReply(message.number, status, body)))
 
-        if message.room and not self.ownership.owns(message.room):
+        if message.body and message.room in self.turns.operations:  # an empty request only asks who the owner is
+            self.turns.after_operation(message.room, partial(self.handle_request, member, message))
+        elif message.room and not self.ownership.owns(message.room):
             reply(MISDIRECTED, b"")
         elif message.by_client:
             reply(200, self.answer_client(message.body))

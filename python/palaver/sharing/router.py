@@ -161,7 +161,7 @@ class RoomRouter:
             caches=caches,
             hand_off=hand_off,
         )
-        self.owner_requests = OwnerRequestForwarder(links, self.ownership, later, answer, self._answer_client)
+        self.owner_requests = OwnerRequestForwarder(links, self.ownership, later, answer, self._answer_client, plane.sessions.turns)
         self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)
@@ -300,18 +300,27 @@ class RoomRouter:
         self._plane.sessions.raise_epoch(epoch)
 
     def open_replica(self, replica: Replica) -> None:
-        snapshot, reason = replica.snapshot(), self._takeover_reason(replica.owner)
-        self.hosted_media.release(snapshot.room.id, snapshot.room.media_at)
+        snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
+        room = snapshot.room.id
         if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
             snapshot = replace(snapshot, undelivered_events={})
-        self._plane.continue_room(snapshot, replica.clock_offset, fell_silent=replica.is_owner_unreachable)
-        self.ownership.opened(snapshot.room.id)
+        self._plane.continue_room(
+            snapshot,
+            replica.clock_offset,
+            fell_silent=replica.is_owner_unreachable,
+            participants=replica.participant_records(),
+            on_open=partial(self.hosted_media.release, room, snapshot.room.media_at),
+        )
+        self.ownership.opened(room)
+        self._plane.sessions.turns.after_operation(room, partial(self._replicate_restored, room, reason))
+        self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
+
+    def _replicate_restored(self, room: str, reason: TakeoverReason) -> None:
         if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
-            self.replica_sender.opened(snapshot.room.id)
+            self.replica_sender.opened(room)
             self._soon(self.replica_sender.send_changes)
         else:
-            self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, snapshot.room.id))
-        self.takeovers.record_takeover(snapshot.room.id, len(snapshot.participants), replica.owner, reason)
+            self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
 
     def merge_replica(self, replica: Replica) -> None:
         self._merge(replica.snapshot(), replica.clock_offset)
@@ -328,8 +337,11 @@ class RoomRouter:
         )
 
     def surrender(self, room: str, owner: NodeIncarnation) -> None:
+        local_room = self._plane.sessions.find_room(room)
+        if local_room is None:  # the room was being closed
+            return
         self._plane.sessions.deliver_all()
-        self.partition_merger.send(owner, take_snapshot(self._plane.sessions.rooms[room]))
+        self.partition_merger.send(owner, take_snapshot(local_room))
         self._release_room(owner, room, "parted")
         self.replica_sender.drop_replicas(room)
 
@@ -346,24 +358,27 @@ class RoomRouter:
 
     def _merge(self, snapshot: Snapshot, clock_offset: float) -> None:
         """Merge state from the other side of a partition into a room of this node."""
-        if snapshot.room.id in self._plane.sessions.rooms:
+        room, sessions = snapshot.room.id, self._plane.sessions
+        if sessions.find_room(room) is not None:
             self._plane.merge_rooms(snapshot, clock_offset)
         else:  # The room has no other owner any more.
-            self.hosted_media.release(snapshot.room.id, snapshot.room.media_at)
-            self._plane.continue_room(snapshot, clock_offset)
-            self.opened(snapshot.room.id)
+            release = partial(self.hosted_media.release, room, snapshot.room.media_at)
+            self._plane.continue_room(snapshot, clock_offset, on_open=release)
+            self.ownership.opened(room)
+            sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
 
     @property
     def open_rooms(self) -> Iterable[str]:
-        """Rooms that this node owns and has opened."""
-        return self._plane.sessions.rooms
+        """Rooms that this node owns and has opened or is restoring."""
+        sessions = self._plane.sessions
+        return sessions.rooms | sessions.turns.operations
 
     def hand_over(self, room: str) -> bool:
         """Transfer a room to its successor and redirect its participants. Return False if there is no other node.
 
         Clients connected to other nodes notice nothing, because these nodes forward them to the successor.
         """
-        local_room = self._plane.sessions.rooms.get(room)
+        local_room = self._plane.sessions.find_room(room)
         if local_room is None or not self.owns(room):
             return False
         self.replica_sender.begin(local_room)
@@ -405,8 +420,11 @@ class RoomRouter:
     def _suspend(self, room: str) -> None:
         """Close a room on the smaller side of a partition and keep its state as a replica. The other side may continue it."""
         sessions = self._plane.sessions
+        local_room = sessions.find_room(room)
+        if local_room is None:  # the room was being closed
+            return
         sessions.deliver_all()
-        self.replicas.store(self.links.me, take_snapshot(sessions.rooms[room]), self.ownership.term(room))
+        self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room))
         self.ownership.release(room)
         self.replica_sender.drop_replicas(room)
         self._release_room(self.links.me, room, "cut")

@@ -114,7 +114,7 @@ class ModerationService:
 
     def find_room(self, id: str) -> Room:
         """Return an open room. Raise ProtocolError not_found."""
-        room = self.sessions.rooms.get(id)
+        room = self.sessions.find_room(id)
         if room is None:
             is_prepared = self.prepared.get(id) is not None
             rule = "the room has not been opened yet: change its prepared settings with PATCH /v1/rooms/{room}"

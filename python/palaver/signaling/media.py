@@ -25,6 +25,7 @@ from palaver.rooms.rights import NO_MEDIA, SOURCES_OF, UNRESTRICTED, Grants, Med
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, SessionManager
+from palaver.rooms.turns import Steps, in_steps
 from palaver.settings import LiveSettings, MediaSettings
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.ports import (
@@ -154,14 +155,14 @@ class StreamRouter:
 
     # --- rooms taken over from another process ---
 
-    def take_control(self, room: Room) -> bool:
-        """Attach a room that this node has taken over to the room's media node, and resynchronize that node's state.
+    def take_control(self, room: Room) -> None:
+        """Attach a room to its media node, and resynchronize that node's state. Do nothing if the node cannot be reached."""
+        self.sessions.turns.begin_operation(room.id, self.take_control_in_steps(room))
 
-        Return False if the media node cannot be reached.
-        """
+    def take_control_in_steps(self, room: Room) -> Steps:
         media = self.nodes.get(room.media.media_at)
-        if media is None:
-            return False
+        if media is None or self.sessions.rooms.get(room.id) is not room:
+            return
         room.media.commands, room.media.media_node = media, media.node
         participants = room.participants.values()
         negotiated = [
@@ -172,7 +173,10 @@ class StreamRouter:
         ]
         consumers = [consumer.media_id for participant in participants for consumer in participant.consumers.values()]
         media.keep_only(room.id, negotiated, [producer.media_id for producer in room.media.producers], consumers)
-        for participant in participants:
+
+        def declare(participant: Participant) -> None:
+            if participant.session.room is not room or room.media.commands is not media:
+                return  # the participant or the media node has gone since the first step
             for transport in participant.transports:
                 declare_media(room, participant, transport, media)
             for producer in participant.producers.values():
@@ -181,7 +185,8 @@ class StreamRouter:
                     media.move_producer(room.id, producer.media_id, producer.mid)
             for consumer in participant.consumers.values():
                 media.pause_consumer(room.id, consumer.media_id, consumer.paused)
-        return True
+
+        yield from in_steps([participant for participant in participants if participant.transports], declare)
 
     def supports_data_channels(self, room: Room) -> bool:
         """Return whether clients may offer data channels to the room's media node."""

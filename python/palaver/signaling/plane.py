@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from functools import partial
 from typing import Any
 
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.merge import merge_rooms
 from palaver.rooms.observer import Observer
-from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_room
+from palaver.rooms.participant import Participant
+from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
+from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.rooms.turns import TurnScheduler
+from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import GatewaySettings, LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService, RecordingController
@@ -234,30 +236,66 @@ class SignalingPlane:
         self.administration.catch_up()
         self.register.catch_up()
 
-    def continue_room(self, snapshot: Snapshot, clock_offset: float, *, fell_silent: bool = False) -> None:
-        """Take over a room from its replicated snapshot. For `clock_offset` and `fell_silent`, see `restore_room`.
+    def continue_room(
+        self,
+        snapshot: Snapshot,
+        clock_offset: float,
+        *,
+        fell_silent: bool = False,
+        participants: Iterable[ParticipantRecord] | None = None,
+        on_open: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Take over a room from its replicated snapshot. For `clock_offset` and `fell_silent`, see `restore_in_steps`.
+
+        A large room is restored over several turns of the event loop. `participants` replaces the snapshot's list, so that the
+        records can be decoded in these turns, too. `on_open` is called when the room is open, before its media are resumed.
 
         If the room's media node is gone, too, its transports count as failed. Clients learn this when they
         resume, and negotiate new ones.
         """
-        room = restore_room(snapshot, self.sessions, clock_offset, fell_silent=fell_silent)
-        participants = room.participants.values()
-        for participant in participants:
-            self.auth.token_expiry.schedule(participant.session)
-        if not self.streams.take_control(room):
-            mark_transports_failed(participants)
+        records = snapshot.participants if participants is None else participants
+
+        def steps() -> Steps:
+            room = yield from restore_in_steps(snapshot, records, self.sessions, clock_offset, fell_silent=fell_silent)
+            on_open()
+            yield from self._resume_room(room)
+
+        self.sessions.turns.begin_operation(snapshot.room.id, steps())
+
+    def _resume_room(self, room: Room) -> Steps:
+        """Resume the media of a restored room, start the timers of its sessions, and apply the rules that this node knows."""
+
+        def start_timers(participant: Participant) -> None:
+            session = participant.session
+            if session.room is room:  # a ban can remove a participant between two steps
+                self.sessions.start_grace_period(session, session.lost_at)
+                self.auth.token_expiry.schedule(session)
+
+        if room.media.media_at in self.streams.nodes:
+            yield from self.streams.take_control_in_steps(room)
+        else:
+            mark_transports_failed(room.participants.values())
+        yield from in_steps([*room.participants.values()], start_timers)
         self.prepared.apply_to_open_room(room)
         if len(self.rulings):  # deferred, because the room may close, and the caller still needs the room
             self.sessions.timers.call_at(self.sessions.now(), partial(self.administration.enforce_in, room.id))
 
     def merge_rooms(self, remote: Snapshot, clock_offset: float) -> None:
-        """Merge state from the other side of a network partition into a room of this node."""
+        """Merge state from the other side of a network partition into a room of this node, over several turns if it is large."""
         room = self.sessions.rooms[remote.room.id]
-        participants = merge_rooms(room, remote, self.sessions, clock_offset, partial(self._may_stay, room.id))
-        for participant in participants:
+        may_stay = partial(self._may_stay, room.id)
+
+        def on_adopted(participant: Participant) -> None:
             self.auth.token_expiry.schedule(participant.session)
-        mark_transports_failed(participants)
-        self.sessions.deliver_all()
+            mark_transports_failed([participant])
+
+        def steps() -> Steps:
+            for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted):
+                self.sessions.deliver_all()
+                yield
+            self.sessions.deliver_all()
+
+        self.sessions.turns.begin_operation(room.id, steps())
 
     def _may_stay(self, room: str, record: ParticipantRecord) -> bool:
         """Return whether the bans and revocations known here allow a participant from the other side of a partition."""

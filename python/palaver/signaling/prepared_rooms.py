@@ -96,7 +96,7 @@ class PreparedRooms:
         Raise ProtocolError not_found, conflict for an outdated version, wrong_state for fields that only prepared rooms
         have, invalid_params, too_large or unavailable.
         """
-        room, prepared = self.sessions.rooms.get(id), self.get(id)
+        room, prepared = self.sessions.find_room(id), self.get(id)
         update = UpdateRoom(request.attributes, request.max_peers, request.if_version, request.listed_peers)
         if prepared is None:
             room = self.administration.find_room(id)
@@ -127,7 +127,7 @@ class PreparedRooms:
         cannot be written.
         """
         self.store.catch_up()
-        room, entry = self.sessions.rooms.get(id), self.store.get(ENTRY_KIND, id)
+        room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
         if entry is None or entry.gone:
             room = self.administration.find_room(id)
         else:
@@ -144,7 +144,7 @@ class PreparedRooms:
         if actor is not OPERATOR or plan.max_peers is not None:
             check_not_reserved(id)
         is_prepared = self.check_opening_hours(id) is not None
-        room = self.sessions.rooms.get(id)
+        room = self.sessions.find_room(id)
         if room is None:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
             if not is_prepared:

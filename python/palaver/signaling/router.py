@@ -194,6 +194,7 @@ class RoomQueryHandler:
 
     def is_here(self, room: str) -> bool:
         """Return whether this node owns a room. True for the room of a forwarded query, which must not be forwarded again."""
+        self.sessions.turns.finish_operation(room)  # most joins have waited for it in the room's queue
         return room == self._room or self.directory.is_here(room)
 
     def answer(self, query: bytes, now: float) -> bytes:

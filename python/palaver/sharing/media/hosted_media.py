@@ -203,8 +203,9 @@ class MediaRpcServer:
         call = EVENTS[event].arguments(*arguments, **keywords)
         room = room_of(call)
         hosted = self._rooms.get(room)
-        has_no_owner = hosted is not None and hosted.owner is None and not self._owns(room)
-        if event == "data" and (has_no_owner or room in self._buffered_data):
+        # A room that is still hosted although this node owns it is being restored.
+        is_between_owners = hosted is not None and (hosted.owner is None or self._owns(room))
+        if event == "data" and (is_between_owners or room in self._buffered_data):
             self._buffer_data(room, call)
         else:
             self._deliver(event, room, call)

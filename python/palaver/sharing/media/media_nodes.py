@@ -110,7 +110,7 @@ class MediaNodes:
         """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
         if member in self._unreachable:
             self._unreachable.remove(member)
-            for room in self.plane.sessions.rooms.values():
+            for room in [*self.plane.sessions.rooms.values()]:
                 if room.media.media_at == member.node:
                     self.plane.streams.take_control(room)
             self._remote_nodes[member].retry_pending()

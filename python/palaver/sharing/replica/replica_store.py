@@ -133,10 +133,14 @@ class Replica:
             yield wire.ReplicatedEvents(room, number, self.old, [wire.encode(event)])
         yield wire.ReplicatedEvents(room, self.seq, self.old, [], self.undelivered_events)
 
-    def snapshot(self) -> Snapshot:
+    def participant_records(self) -> Iterator[ParticipantRecord]:
+        """Decode the participants one at a time. The replica must not change meanwhile."""
+        return map(self._participant, self.participants)
+
+    def snapshot(self, *, with_participants: bool = True) -> Snapshot:
         return Snapshot(
             msgspec.msgpack.decode(self.room, type=RoomRecord),
-            [*map(self._participant, self.participants)],
+            [*self.participant_records()] if with_participants else [],
             [*self._peer_connections()],
             self.seq,
             self.old,
