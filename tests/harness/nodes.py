@@ -43,6 +43,7 @@ class Node:
         links = stage.network.join(_id(name), life)
         self.member: NodeIncarnation = links.me
         self.runs = True
+        self._work_seconds = 0.0
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
         self.forwarding = DeferredRoomRouter()
@@ -73,7 +74,7 @@ class Node:
             media=media_nodes,
             spawn=stage.spawn,
             turns=TurnScheduler(
-                lambda: stage.work_clock(self),
+                self._count_step,
                 lambda call: clock.later(stage.turn_seconds, call),
                 lambda: self.runs and self.forwarding.may_read(),
             ),
@@ -106,6 +107,10 @@ class Node:
         self._stage = stage
         self._clock = clock
         self._tick()
+
+    def _count_step(self) -> float:
+        self._work_seconds += self._stage.step_seconds
+        return self._work_seconds
 
     def write_later(self, send: Callable[[], object]) -> None:
         """Send a message at the end of the event loop's iteration."""
@@ -253,6 +258,8 @@ class Cluster(Stage):
     """Range of the packet delay between nodes, in seconds."""
     tick = 0.05
     """Interval at which nodes handle deadlines, in seconds."""
+    step_seconds = 0.0
+    """Part of a room's share of a turn that each message, timer or step uses, in seconds. With 0, no work ever waits."""
     turn_seconds = 0.0
     """Time until a node continues the work that did not fit into a room's share of a turn, in seconds."""
     workers: tuple[str, ...] = ()
@@ -275,10 +282,6 @@ class Cluster(Stage):
             self.start(name)
         self.clock.run(1.0)
         self.plane = self.nodes[names[0]].plane
-
-    def work_clock(self, node: Node) -> float:
-        """Return how long a node has worked, in seconds. Work takes no time unless a test overrides this method."""
-        return 0.0
 
     def tracer_at(self, name: str) -> Tracer | None:
         """Return a tracer for a node. Tests of traces override this method."""

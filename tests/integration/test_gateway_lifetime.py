@@ -175,6 +175,20 @@ async def test_without_a_token_in_time_the_connection_is_closed_with_4501() -> N
         assert handler.ended == [4501]
 
 
+async def test_time_for_the_token_does_not_end_while_the_node_keeps_the_client_waiting() -> None:
+    handler, clock = Recorder(trusting=False), Clock()
+    async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
+        await handler.until(lambda: bool(handler.connections))
+        (connection,) = gateway.table.sockets
+        connection.pause_reading()
+        await pass_time(gateway, clock, 7.0)
+        await turns()
+        assert handler.ended == []
+        connection.resume_reading()
+        await pass_time(gateway, clock, 5.0)
+        assert await client.close_code() == 4501
+
+
 async def test_an_authenticated_connection_has_all_the_time() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock) as gateway, RawWebSocket.open(gateway) as client:

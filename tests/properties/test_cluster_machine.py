@@ -17,6 +17,7 @@ from harness.nodes import Cluster, ConnectionBroken, WaitingClient
 from harness.plane import Client, Refusal, Stage
 from harness.suites import seeds
 from palaver.rooms.rights import RANK
+from palaver.rooms.turns import SHARE_SECONDS
 from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane
 from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
@@ -39,6 +40,8 @@ class Moving(Cluster):
     def __init__(self, settings: Settings, seed: int = 1) -> None:
         self._turn = 0
         self.workers = NAMES[:2] if seed % 2 else ()
+        if seed % 3 == 0:  # every message, disconnection and timer uses up the room's share of a turn
+            self.step_seconds, self.turn_seconds = SHARE_SECONDS, 0.00005
         self.next_at: str | None = None
         """Where the next client comes, if not to the node whose turn it is."""
         self.side: list[str] = [*NAMES]

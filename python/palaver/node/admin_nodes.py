@@ -56,7 +56,9 @@ class LinkedClusterAdminClient:
         self._rooms.forwarding.confirm(room, confirmed)
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
-        if not self._rooms.has_started or (self._rooms.router.owns(room) and room not in self._sessions.turns.operations):
+        if not self._rooms.has_started or (
+            self._rooms.router.owns(room) and room not in self._sessions.turns.operations
+        ):
             return None
         future: asyncio.Future[tuple[NodeIncarnation | None, wire.ForwardedApiReply | None]] = asyncio.Future()
         self._rooms.router.owner_requests.send_to_owner(

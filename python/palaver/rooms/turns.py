@@ -34,8 +34,9 @@ class TurnScheduler:
     Other rooms and the heartbeats of links run in between, so that a busy room neither delays them nor makes the node seem dead.
     The name None stands for the timers that belong to no room.
 
-    A *bulk operation* restores, merges or closes a room, or resynchronizes its media. The operation precedes all work that waits for the room. Code that does
-    not wait in the room's queue must call `after_operation` or `finish_operation` before it relies on the room's state.
+    A *bulk operation* restores, merges or closes a room, or resynchronizes its media. The operation precedes all work that waits
+    for the room. Code that does not wait in the room's queue must call `after_operation` or `finish_operation` before it relies
+    on the room's state.
 
     `clock` measures work, in seconds, and `soon` schedules a call for the next turn. With the defaults, no work ever waits. While
     `may_run` returns False, waiting work stays queued; the caller must call `wake` afterwards.

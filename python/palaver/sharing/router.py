@@ -161,7 +161,9 @@ class RoomRouter:
             caches=caches,
             hand_off=hand_off,
         )
-        self.owner_requests = OwnerRequestForwarder(links, self.ownership, later, answer, self._answer_client, plane.sessions.turns)
+        self.owner_requests = OwnerRequestForwarder(
+            links, self.ownership, later, answer, self._answer_client, plane.sessions.turns
+        )
         self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)

@@ -100,7 +100,9 @@ class SignalingMessageHandler:
 
     # --- interface for the gateway ---
 
-    def connected(self, connection: Connection, session: str | None = None, last_seq: int | None = None, room: str = NO_ROOM) -> None:
+    def connected(
+        self, connection: Connection, session: str | None = None, last_seq: int | None = None, room: str = NO_ROOM
+    ) -> None:
         """Register a new client connection.
 
         `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's

@@ -1,0 +1,322 @@
+"""A room gets a bounded share of each turn of its node's event loop, and loses nothing by waiting.
+
+The simulated nodes count work instead of measuring it: each message, timer or step uses up the share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from harness.nodes import Cluster, ClusterClient, Node
+from harness.plane import SDP
+from palaver.protocol.close_codes import CloseCode
+from palaver.rooms import turns
+from palaver.signaling import message
+from palaver.signaling.administration import OPERATOR
+
+SIZE = 24
+STEP = 4
+"""Number of participants in one step of a bulk operation."""
+TURN = 0.001
+"""Duration of a turn, in seconds."""
+
+
+class Crowd:
+    """Three nodes with a room of SIZE participants, who are spread over the nodes."""
+
+    def __init__(self, **grants: Any) -> None:
+        cluster = self.cluster = Cluster("a", "b", "c")
+        self.clients = [cluster.enter_at("abc"[number % 3], f"person {number}", **grants) for number in range(SIZE)]
+        cluster.advance(0.5)
+        self.owner, self.successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]
+        (self.third,) = (node for node in cluster.nodes.values() if node not in (self.owner, self.successor))
+        cluster.step_seconds, cluster.turn_seconds = 2 * turns.SHARE_SECONDS, TURN
+
+    def at(self, *nodes: Node) -> list[ClusterClient]:
+        return [client for client in self.clients if client.node in nodes]
+
+    def largest_change(self, read: Callable[[], int], seconds: float = 0.2) -> int:
+        """Advance the time, and return the largest change of a count within one callback of the event loop."""
+        clock, counts = self.cluster.clock, [read()]
+        end = clock.now + seconds
+        while clock.now < end:
+            clock.step()
+            counts.append(read())
+        return max(abs(after - before) for before, after in pairwise(counts))
+
+    def advance_until(self, condition: Callable[[], object]) -> None:
+        end = self.cluster.now + 10
+        while not condition():
+            assert self.cluster.now < end
+            self.cluster.clock.step()
+
+    def start_takeover(self) -> None:
+        """Kill the owner, and advance until a node has begun to restore the room."""
+        self.cluster.kill(self.owner.name)
+        self.advance_until(lambda: any(map(is_in_operation, (self.successor, self.third))))
+        if is_in_operation(self.third):
+            self.successor, self.third = self.third, self.successor
+
+    def occupy(self) -> None:
+        """Use up the room's share of this turn and of the next few."""
+        for _ in range(5):
+            self.at(self.owner)[-1].request("roomInfo")
+
+
+def is_in_operation(node: Node) -> bool:
+    return "room" in node.plane.sessions.turns.operations
+
+
+def count_sessions(node: Node, state: str | None = None) -> int:
+    return sum(state in (None, session.state) for session in node.plane.sessions.sessions.values())
+
+
+@pytest.fixture(autouse=True)
+def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(turns, "ITEMS_PER_STEP", STEP)
+
+
+@pytest.fixture
+def crowd() -> Crowd:
+    return Crowd()
+
+
+# --- messages, disconnections and timers ---
+
+
+def test_participants_who_leave_together_are_removed_one_share_at_a_time(crowd: Crowd) -> None:
+    observer, *leaving = crowd.clients
+    requests = [client.request("leave") for client in leaving]
+    assert count_sessions(crowd.owner) == SIZE - 1
+    assert crowd.largest_change(lambda: count_sessions(crowd.owner)) == 1
+    assert [client.result(request) for client, request in zip(leaving, requests, strict=True)] == [{}] * len(leaving)
+    assert [event["peer"] for event in observer.take("peerLeft")] == [client.peer for client in leaving]
+
+
+def test_another_room_is_served_while_a_busy_room_waits(crowd: Crowd) -> None:
+    name = next(name for number in range(99) if crowd.owner.router.ownership.is_first(name := f"small {number}"))
+    newcomer = crowd.cluster.connect_at(crowd.third.name)
+    for client in crowd.clients:
+        client.request("leave")
+    request = newcomer.request("join", room=name, token=crowd.cluster.token("neighbour"))
+    crowd.advance_until(lambda: request in newcomer.replies)
+    assert newcomer.result(request)["room"]["id"] == name
+    assert count_sessions(crowd.owner) > SIZE - 5
+
+
+def test_joins_use_the_share_of_the_room_that_they_ask_for(crowd: Crowd) -> None:
+    newcomers = [crowd.cluster.connect_at("abc"[number % 3]) for number in range(9)]
+    for number, client in enumerate(newcomers):
+        client.request("join", room="room", token=crowd.cluster.token(f"late {number}"))
+    assert count_sessions(crowd.owner) == SIZE + 1
+    assert crowd.largest_change(lambda: count_sessions(crowd.owner)) == 1
+    assert count_sessions(crowd.owner) == SIZE + len(newcomers)
+
+
+@pytest.mark.parametrize("is_remote", [False, True], ids=["local", "remote"])
+def test_messages_for_the_fast_path_do_not_overtake_waiting_messages(crowd: Crowd, is_remote: bool) -> None:
+    sender, receiver = crowd.at(crowd.third if is_remote else crowd.owner)[:2]
+    sender.request("sdpOffer", to=receiver.peer, transport="t", sdp=SDP, generation=1)
+    crowd.cluster.advance(0.1)
+    crowd.occupy()
+    requests = []
+    for _ in range(10):
+        requests += sender.request("heartbeat", t=0), sender.request("roomInfo"), sender.request("heartbeat", t=0)
+        crowd.cluster.advance(TURN)
+    crowd.cluster.advance(0.1)
+    assert [*sender.replies][1:] == requests
+
+
+@pytest.mark.parametrize("is_remote", [False, True], ids=["local", "remote"])
+def test_waiting_messages_are_handled_although_their_socket_has_closed(crowd: Crowd, is_remote: bool) -> None:
+    sender, receiver = crowd.at(crowd.third if is_remote else crowd.owner)[:2]
+    receiver.take()
+    crowd.occupy()
+    sender.request("updatePeer", name="last words")
+    sender.request("leave")
+    sender.lose(1000)
+    crowd.cluster.advance(0.1)
+    assert [event["event"] for event in receiver.take()] == ["peerUpdated", "peerLeft"]
+    assert len(crowd.owner.plane.messages._callers) == SIZE - 1
+
+
+def test_waiting_messages_of_a_removed_participant_are_dropped(crowd: Crowd) -> None:
+    sender = crowd.at(crowd.third)[0]
+    crowd.occupy()
+    sender.request("updatePeer", name="too late")
+    crowd.owner.plane.administration.ban(f"person {crowd.clients.index(sender)}", "room", None, "", OPERATOR)
+    crowd.cluster.advance(0.1)
+    assert crowd.owner.plane.router.calls["updatePeer"] == 0
+
+
+def test_client_with_too_many_waiting_messages_is_disconnected(crowd: Crowd, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(message, "MAX_BACKLOG_BYTES", 2000)
+    sender = crowd.at(crowd.third)[0]
+    crowd.occupy()
+    sender.receive(*[b"{}"] * 40)
+    crowd.cluster.advance(0.1)
+    assert [client for client in crowd.clients if client.closed] == [sender]
+    assert sender.closed == (CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
+
+
+def test_waiting_messages_are_not_handled_by_an_owner_that_was_replaced_during_a_stall(crowd: Crowd) -> None:
+    crowd.occupy()
+    crowd.at(crowd.owner)[0].request("updatePeer", name="at the former owner")
+    crowd.cluster.stop(crowd.owner.name)
+    crowd.cluster.advance(5.0)
+    crowd.cluster.enter_at(crowd.third.name, "at the new owner")
+    crowd.cluster.resume(crowd.owner.name)
+    crowd.cluster.advance(5.0)
+    assert crowd.cluster.owner() != crowd.owner.name
+    assert crowd.owner.plane.router.calls["updatePeer"] == 0
+    assert "room" not in crowd.owner.plane.sessions.turns.queues
+
+
+def test_clients_of_a_lost_node_are_suspended_and_removed_one_share_at_a_time(crowd: Crowd) -> None:
+    lost, owner = crowd.at(crowd.third), crowd.owner
+    crowd.cluster.kill(crowd.third.name)
+    assert crowd.largest_change(lambda: count_sessions(owner, "suspended")) == 1
+    assert count_sessions(owner, "suspended") == len(lost)
+    grace_seconds = owner.plane.sessions.settings.grace_ms / 1000
+    assert crowd.largest_change(lambda: count_sessions(owner), grace_seconds + 1) == 1
+    assert [event["peer"] for event in crowd.at(owner)[0].take("peerLeft")] == [client.peer for client in lost]
+
+
+def test_timers_without_a_room_run_one_share_at_a_time_and_in_order(crowd: Crowd) -> None:
+    fired: list[int] = []
+    for number in range(100):
+        crowd.owner.plane.sessions.timers.call_at(crowd.cluster.now, lambda number=number: fired.append(number))
+    assert crowd.largest_change(lambda: len(fired), 0.3) == 1
+    assert fired == [*range(100)]
+
+
+# --- takeovers ---
+
+
+def test_takeover_restores_a_room_in_steps_and_disconnects_nobody(crowd: Crowd) -> None:
+    crowd.start_takeover()
+    began, staying = crowd.cluster.now, crowd.at(crowd.successor, crowd.third)
+    requests = [client.request("roomInfo") for client in staying]
+    crowd.advance_until(lambda: "room" in crowd.successor.plane.sessions.rooms)
+    assert crowd.cluster.now - began > (SIZE / STEP - 1) * TURN
+    assert crowd.largest_change(lambda: count_sessions(crowd.successor, "joined")) == 1
+    assert [client.closed for client in staying] == [None] * len(staying)
+    for client, request in zip(staying, requests, strict=True):
+        assert client.result(request)["counts"]["peers"] == SIZE
+
+
+def test_grace_periods_start_when_the_room_has_been_restored(crowd: Crowd) -> None:
+    sessions = crowd.owner.plane.sessions
+    grace_seconds, crowd.cluster.turn_seconds = sessions.settings.grace_ms / 1000, 0.3
+    crowd.start_takeover()
+    crowd.advance_until(lambda: "room" in crowd.successor.plane.sessions.rooms)
+    crowd.cluster.turn_seconds = TURN
+    crowd.cluster.advance(grace_seconds - 0.1)
+    assert count_sessions(crowd.successor) == SIZE
+    crowd.cluster.advance(0.3)
+    assert count_sessions(crowd.successor) == SIZE - len(crowd.at(crowd.owner))
+
+
+@pytest.mark.parametrize("in_batch", [False, True], ids=["alone", "in a batch"])
+def test_join_during_the_restoration_enters_the_restored_room(crowd: Crowd, in_batch: bool) -> None:
+    crowd.start_takeover()
+    late = crowd.cluster.connect_at(crowd.successor.name)
+    join = b'{"jsonrpc":"2.0","id":1,"method":"join","params":{"room":"room","token":"%b"}}'
+    join %= crowd.cluster.token("late").encode()
+    late.receive(b"[%b]" % join if in_batch else join)
+    crowd.cluster.advance(0.2)
+    assert len(late.result(1)["peers"]) == SIZE
+
+
+def test_admin_request_waits_for_the_restoration(crowd: Crowd) -> None:
+    crowd.start_takeover()
+    replies: list[bytes] = []
+    crowd.successor.answer = lambda request, reply: reply(200, b"%d" % count_sessions(crowd.successor))
+    crowd.third.router.ask_owner("room", b"count", lambda owner, reply: replies.append(reply.body))
+    crowd.cluster.advance(0.2)
+    assert replies == [b"%d" % SIZE]
+
+
+@pytest.mark.parametrize("turns_before", [0, SIZE // STEP + 2], ids=["before it is open", "after it is open"])
+def test_ban_during_the_restoration_applies(crowd: Crowd, turns_before: int) -> None:
+    crowd.start_takeover()
+    crowd.cluster.advance(turns_before * TURN)
+    assert is_in_operation(crowd.successor)
+    crowd.successor.plane.administration.ban(f"person {SIZE - 1}", "room", None, "", OPERATOR)
+    crowd.cluster.advance(0.5)
+    assert len(crowd.successor.plane.sessions.rooms["room"].participants) == SIZE - 1
+
+
+def test_drain_during_the_restoration_hands_the_whole_room_over(crowd: Crowd) -> None:
+    crowd.start_takeover()
+    router = crowd.successor.router
+    assert [router.hand_over(room) for room in [*router.open_rooms]] == [True]
+    crowd.cluster.advance(0.5)
+    assert crowd.cluster.owner() == crowd.third.name
+    assert count_sessions(crowd.third) == SIZE
+
+
+def test_repeated_request_of_a_session_that_has_ended_is_not_counted_as_unauthenticated(crowd: Crowd) -> None:
+    """The owner replicates a `leave` and is killed before it replies. The client's node takes over and repeats the request."""
+    crowd.cluster.step_seconds = 0.0
+    crowd.cluster.kill(crowd.third.name)
+    crowd.cluster.advance(1.0)
+    client = crowd.at(crowd.successor)[0]
+    crowd.owner.router.remote_clients.flush = lambda: None
+    client.request("leave")
+    crowd.cluster.kill(crowd.owner.name)
+    crowd.cluster.advance(1.0)
+    assert client.closed is not None and client.closed[0] == CloseCode.STATE_GAP
+    assert not any(crowd.successor.plane.messages.errors.values())
+
+
+# --- closing and merging ---
+
+
+def close_room(node: Node) -> int:
+    return node.plane.prepared.close("room", "over")
+
+
+def test_large_room_is_closed_in_steps(crowd: Crowd) -> None:
+    assert close_room(crowd.owner) == SIZE
+    crowd.clients[-1].request("updatePeer", name="too late")
+    assert crowd.largest_change(lambda: count_sessions(crowd.owner)) == STEP
+    assert {client.closed for client in crowd.clients} == {(CloseCode.ROOM_CLOSED, "over")}
+    assert not any(client.take("peerLeft", "peerUpdated") for client in crowd.clients)
+    assert not any(node.plane.sessions.rooms or node.router.replicas for node in crowd.cluster.nodes.values())
+
+
+def test_join_while_a_room_closes_opens_a_new_room(crowd: Crowd) -> None:
+    close_room(crowd.owner)
+    late = crowd.cluster.enter_at(crowd.third.name, "late")
+    crowd.cluster.advance(0.2)
+    request = late.request("roomInfo")
+    assert late.result(request)["counts"]["peers"] == 1
+
+
+def test_successor_completes_the_closing_of_a_room(crowd: Crowd) -> None:
+    close_room(crowd.owner)
+    crowd.cluster.pump()
+    crowd.cluster.kill(crowd.owner.name)
+    crowd.cluster.advance(1.0)
+    assert {client.closed[0] for client in crowd.at(crowd.successor, crowd.third)} == {CloseCode.ROOM_CLOSED}
+    assert not crowd.successor.plane.sessions.rooms and not crowd.third.plane.sessions.rooms
+
+
+def test_halves_of_a_room_are_merged_in_steps() -> None:
+    cluster = Cluster("a", "b")
+    cluster.partition(["a"], ["b"])
+    cluster.advance(5.0)
+    for number in range(SIZE):
+        cluster.enter_at("ab"[number % 2], f"person {number}")
+    cluster.step_seconds, cluster.turn_seconds = 2 * turns.SHARE_SECONDS, TURN
+    cluster.heal_partition()
+    sizes, end = {SIZE // 2}, cluster.now + 3
+    while cluster.now < end:
+        cluster.clock.step()
+        sizes.add(max(map(count_sessions, cluster.nodes.values())))
+    assert sorted(sizes) == [*range(SIZE // 2, SIZE + 1, STEP)]
