@@ -180,3 +180,7 @@ class Plan(Struct, frozen=True):
     tls: Tls | None = None
     returns: SessionResumePlan | None = None
     """How clients resume their session. None: disconnected clients do not reconnect."""
+    other_hosts: tuple[str, ...] = ()
+    """Further IP addresses of the server's name. The clients are spread evenly over all addresses."""
+    first_clients: tuple[int, ...] = ()
+    """Indexes of the clients that join before all others, for example to configure a room."""

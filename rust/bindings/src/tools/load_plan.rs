@@ -119,7 +119,7 @@ impl FromLoadPlanField for Duration {
 
 impl FromLoadPlanField for IpAddr {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
-        address(given.extract()?, &format!("a client's {name}"))
+        address(given.extract()?, name)
     }
 }
 
@@ -131,12 +131,14 @@ pub(super) fn plan(given: &Bound<'_, PyAny>) -> PyResult<load::Plan> {
     let host: String = field(given, "host")?;
     Ok(load::Plan {
         address: SocketAddr::new(address(&host, "host")?, field(given, "port")?),
+        other_hosts: field(given, "other_hosts")?,
         host: field(given, "authority")?,
         tls: field(given, "tls")?,
         clients: field(given, "clients")?,
         stages: field(given, "stages")?,
         flows: field(given, "flows")?,
         connecting: field(given, "connecting")?,
+        first_clients: field(given, "first_clients")?,
         error: field(given, "error")?,
         reason: field(given, "reason")?,
         refused: field(given, "refused")?,

@@ -1,4 +1,4 @@
-//! Server addresses: the one in the plan, and those that the server redirects to.
+//! Server addresses: those in the plan, and those that the server redirects to.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -9,7 +9,7 @@ use crate::stream::Trust;
 
 /// Maximum number of redirects of one client, which detects loops.
 pub(crate) const MAX_HOPS: u8 = 4;
-/// Maximum number of different redirect targets. A node has at most 64 workers.
+/// Maximum number of different redirect targets of one address. A node has at most 64 workers.
 const MAX_SERVERS: usize = 256;
 
 /// Address of a server.
@@ -24,10 +24,11 @@ pub(crate) struct ServerAddress {
     pub(crate) url: String,
 }
 
-/// The address in the plan, and all redirect targets. Each host name is resolved once.
+/// The addresses in the plan, and all redirect targets. Each host name is resolved once for each address in the plan.
 pub(crate) struct ServerAddresses {
-    pub(crate) home: Arc<ServerAddress>,
-    others: BTreeMap<String, Redirect>,
+    pub(crate) homes: Vec<Arc<ServerAddress>>,
+    /// Redirect targets, by URL and by the index of the home that has redirected there.
+    others: BTreeMap<(String, usize), Redirect>,
 }
 
 struct Redirect {
@@ -38,36 +39,45 @@ struct Redirect {
 
 impl ServerAddresses {
     pub(crate) fn new(plan: &Plan) -> Result<Self, String> {
-        let home = ServerAddress {
-            address: plan.address,
-            authority: plan.host.clone(),
-            target: None,
-            trust: plan.tls.as_ref().map(Trust::new).transpose()?,
-            url: String::new(),
-        };
-        Ok(Self { home: Arc::new(home), others: BTreeMap::new() })
+        let mut homes = Vec::new();
+        for &host in [plan.address.ip()].iter().chain(&plan.other_hosts) {
+            homes.push(Arc::new(ServerAddress {
+                address: (host, plan.address.port()).into(),
+                authority: plan.host.clone(),
+                target: None,
+                trust: plan.tls.as_ref().map(Trust::new).transpose()?,
+                url: String::new(),
+            }));
+        }
+        Ok(Self { homes, others: BTreeMap::new() })
+    }
+
+    /// Return the index of the home at which a client begins. The order rotates, or the senders of all pairs would share one of two homes.
+    pub(crate) fn home_of(&self, client: usize) -> usize {
+        (client + client / self.homes.len()) % self.homes.len()
     }
 
     /// Return the first usable URL in the reason of a close frame, if any. An encrypted server may only redirect to encrypted ones, so that
     /// tokens are not sent in plain text.
     pub(crate) fn named<'a>(&self, reason: &'a str) -> Option<&'a str> {
-        let encrypted = self.home.trust.is_some();
+        let encrypted = self.homes[0].trust.is_some();
         reason.split(' ').find(|word| word.starts_with("wss://") || (!encrypted && word.starts_with("ws://")))
     }
 
-    /// Return the server for a URL, and count a visit.
+    /// Return the server for a URL that a client of this home was redirected to, and count a visit.
     ///
     /// # Errors
     /// The reason why no client can connect there.
-    pub(crate) fn visit(&mut self, url: &str) -> Result<Arc<ServerAddress>, String> {
-        if !self.others.contains_key(url) {
-            if self.others.len() >= MAX_SERVERS {
+    pub(crate) fn visit(&mut self, url: &str, home: usize) -> Result<Arc<ServerAddress>, String> {
+        let key = (url.to_owned(), home);
+        if !self.others.contains_key(&key) {
+            if self.others.len() >= MAX_SERVERS * self.homes.len() {
                 return Err(format!("sent to more than {MAX_SERVERS} places"));
             }
-            let server = parse_server(url, &self.home).map(Arc::new);
-            self.others.insert(url.to_owned(), Redirect { server, visits: 0 });
+            let server = parse_server(url, &self.homes[home]).map(Arc::new);
+            self.others.insert(key.clone(), Redirect { server, visits: 0 });
         }
-        let known = self.others.get_mut(url).expect("it was there, or has just been put there");
+        let known = self.others.get_mut(&key).expect("it was there, or has just been put there");
         let server = known.server.clone()?;
         known.visits += 1;
         Ok(server)
@@ -75,8 +85,11 @@ impl ServerAddresses {
 
     /// Return the redirect targets with their number of visits.
     pub(crate) fn visits(&self) -> Vec<(String, u64)> {
-        let visited = self.others.iter().filter(|(_, known)| known.visits > 0);
-        visited.map(|(url, known)| (url.clone(), known.visits)).collect()
+        let mut visits = BTreeMap::new();
+        for ((url, _), redirect) in self.others.iter().filter(|(_, redirect)| redirect.visits > 0) {
+            *visits.entry(url.clone()).or_default() += redirect.visits;
+        }
+        visits.into_iter().collect()
     }
 }
 

@@ -83,7 +83,9 @@ pub(crate) struct Client {
     pub(crate) close_code: Option<u16>,
     /// URL that the close frame redirects to.
     pub(crate) redirect: Option<String>,
-    /// Server to connect to, or None for the one in the plan.
+    /// Index of the client's address among those in the plan.
+    pub(crate) home: usize,
+    /// Server to connect to, or None for `home`.
     pub(crate) server: Option<Arc<ServerAddress>>,
     /// Number of redirects while joining.
     pub(crate) hops: u8,

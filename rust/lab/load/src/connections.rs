@@ -40,7 +40,7 @@ impl Driver {
         client.reset();
         (client.close_code, client.redirect) = (None, None);
         (client.state, client.tried) = (State::Upgrading, self.now);
-        let server = client.server.as_ref().unwrap_or(&self.servers.home).clone();
+        let server = client.server.as_ref().unwrap_or(&self.servers.homes[client.home]).clone();
         let opened =
             Stream::open(server.address, spec.source, !spec.reads, server.trust.as_ref()).and_then(|mut stream| {
                 self.poll.registry().register(
@@ -66,7 +66,7 @@ impl Driver {
             return self.fail(index, &format!("sent on more than {MAX_HOPS} times"), b"");
         }
         client.hops += 1;
-        match self.servers.visit(url) {
+        match self.servers.visit(url, client.home) {
             Ok(server) => {
                 self.clients[index].server = Some(server);
                 self.connect(index);
@@ -241,6 +241,10 @@ impl Driver {
                 }
             }
             State::Ready => self.on_traffic(index, payload, head(payload)),
+            // A server that has refused the goodbye, as above its rate limit, would keep the connection open.
+            State::Leaving if !plan.error.is_empty() && memmem::find(head(payload), &plan.error).is_some() => {
+                self.push_frame(index, frame::CLOSE, &NORMAL.to_be_bytes());
+            }
             State::Disconnected | State::Upgrading | State::Leaving => {}
         }
     }

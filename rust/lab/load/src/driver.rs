@@ -42,6 +42,8 @@ pub(crate) struct Driver {
     next_entry: usize,
     /// Clients that do not churn.
     permanent: Vec<usize>,
+    /// Number of clients at the start of `permanent` that join before all others.
+    first_clients: usize,
     pub(crate) churning: Vec<usize>,
     /// Time at which data was received last.
     pub(crate) last_received: u64,
@@ -78,6 +80,9 @@ impl Driver {
         let poll = Poll::new().map_err(kernel)?;
         let timer = Timer::new(poll.registry(), Token(plan.clients.len())).map_err(kernel)?;
         let mut clients: Vec<Client> = plan.clients.iter().map(|_| Client::default()).collect();
+        for (index, client) in clients.iter_mut().enumerate() {
+            client.home = servers.home_of(index);
+        }
         let flows: Vec<Flow> = plan.flows.iter().map(Flow::new).collect();
         let mut flows_of = vec![Vec::new(); plan.stages.len()];
         for (index, (flow, state)) in plan.flows.iter().zip(&flows).enumerate() {
@@ -90,7 +95,10 @@ impl Driver {
                 clients[flow.sender].roles.push(Role { flow: index, receiver: state.replies(), is_reply: true });
             }
         }
-        let (churning, permanent) = (0..clients.len()).partition(|&index| plan.clients[index].churns.is_some());
+        let (churning, mut permanent): (Vec<_>, Vec<_>) =
+            (0..clients.len()).partition(|&index| plan.clients[index].churns.is_some());
+        let first_clients: BTreeSet<usize> = plan.first_clients.iter().copied().collect();
+        permanent.sort_by_key(|index| !first_clients.contains(index));
         Ok(Self {
             servers,
             poll,
@@ -103,6 +111,7 @@ impl Driver {
             joining: 0,
             next_entry: 0,
             permanent,
+            first_clients: first_clients.len(),
             churning,
             last_received: 0,
             due: vec![(0, 0); plan.stages.len()],
@@ -223,7 +232,7 @@ impl Driver {
                 self.leave_measuring();
                 self.begin_phase(Phase::Draining);
             }
-            Phase::Draining if since >= timing.drain || self.flows.iter().all(|flow| flow.pending == 0) => {
+            Phase::Draining if since >= timing.drain || self.is_drained() => {
                 self.count_undrained();
                 if timing.rounds {
                     self.write_report();
@@ -236,6 +245,12 @@ impl Driver {
             Phase::Closing if since > CLOSING || self.is_empty() => self.progress.phase = Phase::Done,
             _ => {}
         }
+    }
+
+    /// Return whether no message and no join is in transit. A join lasts until its connection has closed.
+    fn is_drained(&self) -> bool {
+        self.flows.iter().all(|flow| flow.pending == 0)
+            && self.churning.iter().all(|&index| self.clients[index].state == State::Disconnected)
     }
 
     fn is_empty(&self) -> bool {
@@ -273,9 +288,6 @@ impl Driver {
     }
 
     fn count_overdue(&mut self) {
-        for (spec, flow) in self.plan.flows.iter().zip(&self.flows) {
-            self.stages[spec.stage].figures.overdue += flow.postponed.len() as u64;
-        }
         for (index, stage) in self.plan.stages.iter().enumerate() {
             let due = self.due[index].0;
             if let Pace::Open { rate } | Pace::Churn { rate: Some(rate) } = stage.pace
@@ -289,6 +301,7 @@ impl Driver {
     /// Connect as many clients as are allowed at once.
     fn connect_clients(&mut self) {
         while self.joining < self.plan.connecting
+            && (self.next_entry != self.first_clients || self.joining == 0)
             && let Some(&client) = self.permanent.get(self.next_entry)
         {
             self.next_entry += 1;
@@ -330,7 +343,15 @@ impl Driver {
 
     fn count_undrained(&mut self) {
         for (flow, state) in self.plan.flows.iter().zip(&mut self.flows) {
-            self.stages[flow.stage].figures.undrained += state.give_up();
+            let figures = &mut self.stages[flow.stage].figures;
+            let unsent = std::mem::take(&mut state.postponed).len() as u64 * u64::from(flow.burst) * state.deliveries;
+            *(if state.is_cut { &mut figures.cut } else { &mut figures.undrained }) += state.give_up() + unsent;
+        }
+        for (spec, client) in self.plan.clients.iter().zip(&self.clients) {
+            if let Some(stage) = spec.churns {
+                let is_joining = matches!(client.state, State::Upgrading | State::Opening(_));
+                self.stages[stage].figures.undrained += u64::from(is_joining);
+            }
         }
     }
 

@@ -9,6 +9,8 @@ use std::time::Duration;
 pub struct Plan {
     /// Address of the server.
     pub address: SocketAddr,
+    /// Further IP addresses of the server's name, with the same port. The clients are spread evenly over all addresses.
+    pub other_hosts: Vec<IpAddr>,
     /// Host header.
     pub host: String,
     /// TLS settings, or None for unencrypted connections.
@@ -21,6 +23,8 @@ pub struct Plan {
     pub flows: Vec<Flow>,
     /// Maximum number of clients that join at once before the stages begin.
     pub connecting: usize,
+    /// Indices of the clients that join before all others, for example to configure a room.
+    pub first_clients: Vec<usize>,
     /// Text that identifies an error response.
     pub error: Vec<u8>,
     /// Text before the reason in an error response. Such a word ends before the next `"`, `,`, `}` or `<`, so it can also be a JSON number
@@ -74,7 +78,7 @@ pub struct Timing {
     pub warm_up: Duration,
     /// Duration of the measurement.
     pub measure: Duration,
-    /// Time limit for messages in transit after the measurement.
+    /// Time limit for messages and joins in transit after the measurement.
     pub drain: Duration,
     /// Whether warm-up, measurement and draining wait for [`crate::Run::go`], and can be repeated.
     pub rounds: bool,
@@ -262,6 +266,9 @@ impl Plan {
         let clients = self.clients.len();
         if clients == 0 || self.connecting == 0 {
             return Err("a plan needs clients, and at least one that connects at a time".into());
+        }
+        if !self.first_clients.iter().all(|&index| self.clients.get(index).is_some_and(|c| c.churns.is_none())) {
+            return Err("first_clients names a client that does not exist, or that churns".into());
         }
         for stage in &self.stages {
             let fits = match stage.pace {

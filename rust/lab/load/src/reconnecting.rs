@@ -26,7 +26,7 @@ impl Driver {
         }
         let client = &mut self.clients[index];
         (client.join_kind, client.since, client.hops) = (JoinKind::Resume, self.now, 0);
-        client.server = client.redirect.take().and_then(|url| self.servers.visit(&url).ok());
+        client.server = client.redirect.take().and_then(|url| self.servers.visit(&url, client.home).ok());
         for server in 0..client.sends.len() {
             let flow = &mut self.flows[client.sends[server]];
             flow.is_cut = true;
@@ -38,10 +38,11 @@ impl Driver {
         self.connect(index);
     }
 
-    /// Abandon an attempt to reconnect. The next one uses the server in the plan.
+    /// Abandon an attempt to reconnect. The next one uses the next address in the plan.
     pub(crate) fn try_later(&mut self, index: usize) {
-        self.clients[index].reset();
-        self.clients[index].server = None;
+        let client = &mut self.clients[index];
+        client.reset();
+        (client.server, client.home) = (None, (client.home + 1) % self.servers.homes.len());
     }
 
     /// Start due attempts to reconnect, and abandon those that take too long.

@@ -53,7 +53,7 @@ pub struct Figures {
     pub lost: u64,
     /// Deliveries and replies lost because the sender was disconnected.
     pub cut: u64,
-    /// Deliveries and replies missing at the end of the draining phase.
+    /// Deliveries, replies and joins missing at the end of the draining phase.
     pub undrained: u64,
     /// Time of the first refused or lost message since the start of the measurement, and the number of messages delivered after that.
     pub limited: Option<(u64, u64)>,

@@ -78,12 +78,14 @@ fn flow(sender: usize, receiver: usize, message: Message) -> Flow {
 fn plan(address: SocketAddr, clients: Vec<Client>, flows: Vec<Flow>, pace: Pace) -> Plan {
     Plan {
         address,
+        other_hosts: Vec::new(),
         host: address.to_string(),
         tls: None,
         clients,
         stages: vec![Stage { name: "notes".into(), pace }],
         flows,
         connecting: 4,
+        first_clients: Vec::new(),
         error: b"error".to_vec(),
         reason: b"why=\"".to_vec(),
         refused: b"number=".to_vec(),
