@@ -59,8 +59,8 @@ async def measured(node: RunningNode, scenario: Scenario, run: str = "t") -> Loa
 
 
 def told(figures: LoadTestResults) -> list[str]:
-    """Its notes, but for those that a busy machine gives."""
-    return [note for note in figures.notes if "the load generator" not in note]
+    """Return the errors and notes, without the notes that a busy machine causes."""
+    return [note for note in (*figures.errors, *figures.notes) if "the load generator" not in note]
 
 
 def short(name: str, **changes: Any) -> Scenario:
@@ -86,6 +86,18 @@ async def test_a_plan_in_rounds_keeps_its_clients_from_round_to_round(node: Runn
         assert stage.in_time > 0 and found.report.measured >= 200_000_000
         assert found.first is not None and found.last is not None
         assert found.last.messages > found.first.messages and found.last.cpu > found.first.cpu
+
+
+async def test_a_round_ends_after_its_joins_in_flight(node: RunningNode) -> None:
+    plan = build_plan(short("joins", clients=40, rate=1000.0), parse_target(node.url), node.token, "r")
+    timing = replace(plan.timing, settle=0.0, warm_up=0.0, measure=0.05, drain=30.0, rounds=True)
+    runner = LoadTestRun(replace(plan, timing=timing, stages=(replace(plan.stages[0], rate=None),)), None)
+    await asyncio.to_thread(runner.wait_until_ready)
+    (stage,) = (await asyncio.to_thread(runner.run_round)).report.stages
+    assert not node.node.plane.sessions.sessions
+    assert stage.arrived >= max(stage.sent, 40) and stage.undrained == 0
+    runner.stop()
+    runner.finish()
 
 
 async def test_a_plan_in_rounds_says_who_is_not_let_in(node: RunningNode) -> None:
@@ -128,6 +140,15 @@ async def test_everybody_in_a_room_is_told(name: str, node: RunningNode) -> None
     (stage,) = figures.stages
     assert told(figures) == []
     assert abs(stage.arrived - 4 * stage.sent) <= 8
+
+
+async def test_a_large_room_lists_no_more_participants_than_its_scenario_says(node: RunningNode) -> None:
+    results = await measured(node, short("large-room", sessions=210, listed_peers=2, rate=10.0))
+    (stage,) = results.stages
+    assert (results.sessions, results.errors, stage.lost) == (210, [], 0)
+    assert stage.arrived + stage.undrained >= 209 * stage.sent > 0
+    assert results.server is not None and results.server.bytes_per_join is not None
+    assert results.server.bytes_per_join < 3000, "a list of 210 participants would be ten times as large"
 
 
 async def test_joins(node: RunningNode) -> None:
@@ -179,12 +200,12 @@ async def test_limits_that_are_hit_are_told_whether_the_messages_are_requests_or
 @pytest.mark.parametrize(
     ("setting", "value", "scenario"),
     [
-        ("gateway.max_connections", 3, short("relay", pairs=2)),
-        ("gateway.max_connections_per_address", 3, short("relay", pairs=2)),
+        ("gateway.max_connections", 3, short("relay", pairs=2, rate=20.0)),
+        ("gateway.max_connections_per_address", 3, short("relay", pairs=2, rate=20.0)),
         ("gateway.max_half_open_per_address", 2, with_options(load_preset("storm"), "storm", sessions=40)),
-        ("limits.sessions", 3, short("relay", pairs=2)),
-        ("limits.rooms", 1, short("relay", pairs=2)),
-        ("limits.room_participants", 3, short("fanout", room_size=4)),
+        ("limits.sessions", 3, short("relay", pairs=2, rate=20.0)),
+        ("limits.rooms", 1, short("relay", pairs=2, rate=20.0)),
+        ("limits.room_participants", 3, short("fanout", room_size=4, rate=20.0)),
         ("limits.request_burst", 20, short("relay", pairs=1, replies=True)),
         ("limits.candidate_burst", 20, short("trickle", pairs=1, burst=30)),
         ("limits.told_burst_bytes", 8192, short("fanout", room_size=3)),

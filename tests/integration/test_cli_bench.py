@@ -22,6 +22,7 @@ from harness.operator import metrics
 from harness.process import serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate
+from palaver.bench.server_process import select_node
 from palaver.client import Client
 
 
@@ -85,18 +86,30 @@ async def test_a_scenario_of_ones_own_is_a_file(node: RunningNode, config: str, 
     assert json.loads(out)["stages"][0]["arrived"] >= 16
 
 
-async def test_ctrl_c_ends_it_with_the_figures_until_then(node: RunningNode, config: str) -> None:
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+async def test_a_signal_ends_the_run_with_the_figures_until_then(number: int, node: RunningNode, config: str) -> None:
     there = ("--url", node.url, "--config", config, "--json")
     process = await start_palaver("bench", "relay", *FAST, "--duration", "1h", "--pairs", "2", *there)
     sessions = node.node.plane.sessions.sessions
     async with asyncio.timeout(30):
         while len(sessions) < 4:
             await asyncio.sleep(0.01)
-    process.send_signal(signal.SIGINT)
+    process.send_signal(number)
     out, err = await process.communicate()
     assert (process.returncode, err) == (0, b"")
     assert json.loads(out)["notes"][0].startswith("the measurement was stopped early")
     assert not sessions, "the clients said goodbye"
+
+
+async def test_a_stopped_ramp_prints_the_highest_rate_that_has_passed(node: RunningNode, config: str) -> None:
+    steps = ("--ramp", "--pairs", "1", "--rate", "20", "--duration", "0.3", "--warm-up", "0", "--max-latency", "10000")
+    process = await start_palaver("bench", "relay", *steps, "--url", node.url, "--config", config)
+    assert process.stdout is not None
+    await process.stdout.readuntil(b"passed\n")
+    process.terminate()
+    out, err = await process.communicate()
+    assert (process.returncode, err) == (0, b"")
+    assert out.splitlines()[-1].startswith(b"capacity: at least ")
 
 
 async def test_it_speaks_tls(config: str, tmp_path: Path) -> None:
@@ -105,10 +118,10 @@ async def test_it_speaks_tls(config: str, tmp_path: Path) -> None:
         url = node.url.replace("ws://127.0.0.1", "wss://localhost")
         options = (*FAST, "--pairs", "2", "--url", url, "--config", config, "--json")
         trusting = json.loads((await bench("relay", *options, "--ca", authority))[1])
-        doubting = json.loads((await bench("relay", *options))[1])
+        code, out, err = await bench("relay", *options)
     assert trusting["sessions"] == 4 and trusting["stages"][0]["lost"] == 0
-    assert (doubting["sessions"], doubting["failed"]) == (0, 4)
-    assert "certificate" in doubting["refusals"][0]["reason"]
+    assert (code, out) == (1, "")
+    assert "certificate" in err and "with --ca" in err
 
 
 @pytest.mark.parametrize("names", [(), ("-addext", "subjectAltName=DNS:localhost")])
@@ -138,6 +151,8 @@ async def test_it_loads_workers_that_share_a_port(tmp_path: Path) -> None:
         options = ("--pairs", str(PAIRS), "--url", node.url, "--config", str(tmp_path / "palaver.toml"))
         figures = json.loads((await bench("relay", *FAST, *options, "--json"))[1])
         workers = [worker["pid"] for worker in node.where["workers"]]
+        selected, warnings = select_node([node.process.pid])
+    assert (list(selected.pids), warnings) == (sorted(workers), []), "--pid of the supervisor stands for the workers"
     assert (figures["sessions"], figures["failed"], told(figures)) == (2 * PAIRS, 0, [])
     assert figures["stages"][0]["lost"] == 0 and figures["stages"][0]["arrived"] >= 18
     assert figures["redirects"] == {}, "a worker hands a client over with its socket"
@@ -196,8 +211,8 @@ async def test_where_nobody_listens_it_says_so_and_fails(tmp_path: Path) -> None
 
 
 async def test_a_key_that_the_node_does_not_have_is_told(node: RunningNode, tmp_path: Path) -> None:
-    code, out, _ = await bench("relay", *FAST, "--pairs", "1", "--url", node.url, "--state-dir", str(tmp_path))
-    assert code == 1
+    code, out, err = await bench("relay", *FAST, "--pairs", "1", "--url", node.url, "--state-dir", str(tmp_path))
+    assert code == 1 and "palaver: 2 clients could not join: token_invalid" in err
     assert "does not know the key" in out
 
 
@@ -224,6 +239,9 @@ async def test_of_several_keys_one_must_be_chosen(node: RunningNode, config: str
         (("idle", "--sessions", "5"), "the number must be even"),
         (("joins", "--window", "2"), "joins has no window"),
         (("storm", "--rate", "2"), "storm has no rate"),
+        (("mixed", "--ramp"), "one stage with a rate"),
+        (("relay", "--max-latency", "50"), "add --ramp"),
+        (("media", "--publishers", "7"), "only 6 participants"),
     ],
 )
 async def test_a_wrong_command_line_is_told(arguments: tuple[str, ...], what: str, tmp_path: Path) -> None:

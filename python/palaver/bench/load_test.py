@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import resource
 import time
-from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -63,7 +63,7 @@ class StageReport(Struct, frozen=True):
     lost: int
     """Number of deliveries and replies that never arrived although the server answered later messages."""
     undrained: int
-    """Number of deliveries and replies still in flight when the wait after the measurement (`PhaseDurations.drain`) ended."""
+    """Number of deliveries, replies and joins still in flight at the end of `PhaseDurations.drain`."""
     limited: tuple[int, int] | None
     """Onset of rate limiting, or None if the server has rejected and lost no message.
 
@@ -119,6 +119,8 @@ class ServerSample(NamedTuple):
     cpu: float
     memory: int
     messages: int
+    received_bytes: int = 0
+    """Number of bytes that all clients have received so far."""
 
 
 class RunMeasurement(NamedTuple):
@@ -133,21 +135,34 @@ class RunMeasurement(NamedTuple):
     last: ServerSample | None
     """Server sample at the end of the measurement; `first` is the sample at its start."""
     peak_memory: int
+    ended_pids: tuple[int, ...] = ()
+    """Processes of the server that have ended during the run."""
 
 
-class LoadTestRun:
-    """Load test in progress. Iterate over `watch` until it ends, then call `finish`."""
+class LoadGenerator(Protocol):
+    """Running clients of a load test. `palaver.native.LoadRun` documents the methods."""
 
-    def __init__(self, plan: Plan, server: ServerProcess | None) -> None:
-        raise_file_limit(len(plan.clients) + SPARE_FILES)
+    def progress(self) -> dict[str, Any]: ...
+    def stop(self) -> None: ...
+    def is_finished(self) -> bool: ...
+    def finish(self) -> dict[str, Any]: ...
+
+
+class ObservedRun:
+    """Load generator whose server is sampled. Iterate over `watch` until it ends, then call `finish`.
+
+    `start` starts the load generator, after the first sample.
+    """
+
+    def __init__(self, start: Callable[[], LoadGenerator], server: ServerProcess | None) -> None:
         self._server = server
-        self._before = self._sample(0)
+        self._before = self._sample(None)
         self._settled: ServerSample | None = None
         self._first: ServerSample | None = None
         self._last: ServerSample | None = None
         self._has_final_sample = False
         self._peak = self._before.memory if self._before else 0
-        self._run = LoadRun(plan)
+        self._run = start()
 
     def watch(self) -> Iterator[RunProgress]:
         """Yield the progress every 20 ms until the end of the run."""
@@ -158,41 +173,6 @@ class LoadTestRun:
             time.sleep(POLL_SECONDS)
         self._sample_if_due(self._progress())
 
-    def wait_until_ready(self) -> None:
-        """Wait until all clients have joined, before the first `run_round`. Raises OSError if a client was rejected."""
-        while (progress := self._progress()).phase in ("connecting", "settling"):
-            time.sleep(POLL_SECONDS)
-        if progress.failed or self._run.is_finished():
-            self.stop()
-            raise OSError(f"{progress.failed} clients could not join: {self.finish().report.errors}")
-        self._settled = self._sample(0)
-
-    def run_round(self) -> RunMeasurement:
-        """Run one more warm-up, measurement and drain (`PhaseDurations.rounds`), and return the results of that round.
-
-        The server's resource usage is sampled at the start of the measurement and at the end of the round. If polling misses the
-        start, a sample from before the round is used, so that messages always arrive between the two samples.
-        """
-        self._first = self._sample(self._progress().messages)
-        self._run.go()
-        measuring = False
-        while (round_result := self._run.take_round()) is None:
-            progress = self._progress()
-            if progress.phase == "measuring" and not measuring:
-                measuring, self._first = True, self._sample(progress.messages)
-            elif progress.phase == "done":
-                raise OSError("the run ended inside a round")
-            time.sleep(ROUND_POLL_SECONDS)
-        self._last = self._sample(self._progress().messages)
-        return self._measurement(round_result)
-
-    def _progress(self) -> RunProgress:
-        return msgspec.convert(self._run.progress(), RunProgress)
-
-    def _measurement(self, native_report: dict[str, Any]) -> RunMeasurement:
-        report = msgspec.convert(native_report, LoadGeneratorReport)
-        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
-
     def stop(self) -> None:
         """End the run early and keep its results. A second call ends the run immediately."""
         self._run.stop()
@@ -200,6 +180,14 @@ class LoadTestRun:
     def finish(self) -> RunMeasurement:
         """Return the result. Raises OSError if the system does not provide enough resources for the load."""
         return self._measurement(self._run.finish())
+
+    def _progress(self) -> RunProgress:
+        return msgspec.convert(self._run.progress(), RunProgress)
+
+    def _measurement(self, native_report: dict[str, Any]) -> RunMeasurement:
+        report = msgspec.convert(native_report, LoadGeneratorReport)
+        ended_pids = () if self._server is None else tuple(self._server.ended_pids())
+        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak, ended_pids)
 
     def _sample_if_due(self, progress: RunProgress) -> None:
         """Sample the server: once when all clients are ready, every 0.1 s during the measurement, and once afterwards."""
@@ -209,7 +197,7 @@ class LoadTestRun:
         is_needed = self._settled is None or has_ended or (phase == "measuring" and due)
         if phase in ("connecting", "settling") or self._has_final_sample or not is_needed:
             return
-        sample = self._sample(progress.messages)
+        sample = self._sample(progress)
         if sample is None:
             return
         self._peak = max(self._peak, sample.memory)
@@ -218,11 +206,54 @@ class LoadTestRun:
             self._first, self._last = self._first or (self._settled if has_ended else sample), sample
         self._has_final_sample = has_ended
 
-    def _sample(self, messages: int) -> ServerSample | None:
+    def _sample(self, progress: RunProgress | None) -> ServerSample | None:
         if self._server is None:
             return None
         cpu, memory = self._server.cpu_seconds(), self._server.memory()
-        return None if cpu is None or memory is None else ServerSample(time.monotonic(), cpu, memory, messages)
+        if cpu is None or memory is None:
+            return None
+        counts = (0, 0) if progress is None else (progress.messages, progress.bytes_in)
+        return ServerSample(time.monotonic(), cpu, memory, *counts)
+
+
+class LoadTestRun(ObservedRun):
+    """Run of a plan on the native load generator, in one piece or in rounds."""
+
+    _run: LoadRun
+
+    def __init__(self, plan: Plan, server: ServerProcess | None) -> None:
+        raise_file_limit(len(plan.clients) + SPARE_FILES)
+        self._has_churn = any(stage.churn for stage in plan.stages)
+        super().__init__(lambda: LoadRun(plan), server)
+
+    def wait_until_ready(self) -> None:
+        """Wait until all clients have joined, before the first `run_round`. Raises OSError if a client was rejected."""
+        while (progress := self._progress()).phase in ("connecting", "settling"):
+            time.sleep(POLL_SECONDS)
+        if progress.failed or self._run.is_finished():
+            self.stop()
+            raise OSError(f"{progress.failed} clients could not join: {self.finish().report.errors}")
+        self._settled = self._sample(progress)
+
+    def run_round(self) -> RunMeasurement:
+        """Run one more warm-up, measurement and drain (`PhaseDurations.rounds`), and return the results of that round.
+
+        The server's resource usage is sampled at the start of the measurement and at the end of the round. If polling misses the
+        start, a sample from before the round is used, so that messages always arrive between the two samples. Rounds of joins
+        always use that earlier sample, because the joins in flight are a large part of a short round.
+        """
+        self._first = self._sample(self._progress())
+        self._run.go()
+        has_first_sample = self._has_churn
+        while (round_result := self._run.take_round()) is None:
+            progress = self._progress()
+            if progress.phase == "measuring" and not has_first_sample:
+                has_first_sample, self._first = True, self._sample(progress)
+            elif progress.phase == "done":
+                raise OSError("the run ended inside a round")
+            time.sleep(ROUND_POLL_SECONDS)
+        self._last = self._sample(self._progress())
+        return self._measurement(round_result)
 
 
 def raise_file_limit(needed: int) -> None:

@@ -28,6 +28,8 @@ from palaver.bench.plan import (
 )
 from palaver.bench.sample_sdp import candidate, offer
 from palaver.bench.scenario import (
+    LISTED_PEERS,
+    AudienceStage,
     FanoutStage,
     HeartbeatStage,
     IdleStage,
@@ -62,6 +64,8 @@ JOIN_TOKENS: Final = 20_000
 """Number of tokens for clients that join repeatedly. Exceeds the node's cache (`CACHED_TOKENS`), so each join verifies one."""
 MAX_CONNECTIONS_PER_ADDRESS: Final = 20_000
 """Maximum number of clients per source address, which only has about 28,000 ephemeral ports."""
+AUDIENCE_SETTLE_SECONDS: Final = 0.5
+"""Quiet period that ends the setup of a large room, in seconds. Longer than the interval of the room's batches."""
 
 TokenMaker = Callable[[str, str, str], str]
 """Function (identity, room, role) that returns a token."""
@@ -76,6 +80,14 @@ class NodeUnderTest(NamedTuple):
     authority: str
     path: str
     tls: Tls | None = None
+    other_hosts: tuple[str, ...] = ()
+    """Further IP addresses of the node's name."""
+    skipped: tuple[str, ...] = ()
+    """Reason for each address of the name that gets no load."""
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.host, *self.other_hosts
 
     @property
     def is_loopback(self) -> bool:
@@ -86,9 +98,14 @@ class NodeUnderTest(NamedTuple):
         return f"{self.path}{'&' if '?' in self.path else '?'}{urlencode({'room': room})}"
 
 
-def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> Plan:
-    """Return the plan for a scenario. Names of identities and rooms begin with `run`, to keep separate runs apart."""
-    builder = _PlanBuilder(scenario, target, token, run)
+def build_plan(
+    scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str, join_tokens: int = JOIN_TOKENS
+) -> Plan:
+    """Return the plan for a scenario. Names of identities and rooms begin with `run`, to keep separate runs apart.
+
+    `join_tokens` is the number of tokens for each stage of repeated joins.
+    """
+    builder = _PlanBuilder(scenario, target, token, run, join_tokens)
     for stage in scenario.stage:
         builder.add(stage)
     storm = scenario.is_storm
@@ -101,6 +118,7 @@ def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run
         flows=tuple(builder.flows),
         timing=PhaseDurations(
             connect=scenario.connect_seconds,
+            settle=AUDIENCE_SETTLE_SECONDS if builder.first_clients else PhaseDurations().settle,
             warm_up=0.0 if storm else scenario.warm_up,
             measure=0.0 if storm else scenario.seconds,
         ),
@@ -113,18 +131,25 @@ def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run
         numbered=EVENT_NUMBER_PREFIX,
         returns=RESUME_SUPPORT,
         tls=target.tls,
+        # An address of another family is left if `check_reachable` has not chosen one.
+        other_hosts=tuple(host for host in target.other_hosts if (":" in host) == (":" in target.host)),
+        first_clients=tuple(builder.first_clients),
     )
 
 
 class _PlanBuilder:
-    def __init__(self, scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> None:
+    def __init__(
+        self, scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str, join_tokens: int
+    ) -> None:
         self.clients: list[Client] = []
         self.stages: list[Stage] = []
         self.flows: list[MessageFlow] = []
+        self.first_clients: list[int] = []
         self._scenario = scenario
         self._target = target
         self._token = token
         self._run = run
+        self._join_tokens = join_tokens
         self._rooms = 0
 
     def add(self, stage: StageOptions) -> None:
@@ -149,6 +174,8 @@ class _PlanBuilder:
                 make_flow = message_flow if stage.verb == "sendMessage" else lock_flow
                 for _ in range(stage.rooms):
                     self._add_flow(make_flow(self._add_room(stage.room_size), stage.bytes))
+            case AudienceStage():
+                self._add_flow(announcement_flow(self._add_large_room(stage.sessions, stage.listed_peers), stage.bytes))
             case HeartbeatStage():
                 for first in range(0, stage.sessions, stage.room_size):
                     for client in self._add_room(min(stage.room_size, stage.sessions - first)):
@@ -162,7 +189,9 @@ class _PlanBuilder:
                 tokens = self._tokens_per_client(stage)
                 for first in range(0, stage.clients, stage.room_size):
                     size = min(stage.room_size, stage.clients - first)
-                    self._add_room(size, churns=len(self.stages) - 1, tokens=tokens)
+                    if stage.audience:
+                        self._add_large_room(stage.audience, LISTED_PEERS)
+                    self._add_room(size, same_room=stage.audience > 0, churns=len(self.stages) - 1, tokens=tokens)
             case JoinStormStage():
                 self._add_room(stage.sessions)
             case _:
@@ -201,12 +230,23 @@ class _PlanBuilder:
             )
         return list(range(first, first + size))
 
+    def _add_large_room(self, size: int, listed_peers: int) -> list[int]:
+        """Add a room whose moderator sets `listedPeers` before the other clients join. Return the clients' indexes."""
+        room = self._add_room(size)
+        moderator = self.clients[room[0]]
+        update = JoinStep(
+            b'"id":"listed","result"', _template("updateRoom", {"listedPeers": listed_peers}, id="listed")
+        )
+        self.clients[room[0]] = replace(moderator, opening=(*moderator.opening, update))
+        self.first_clients.append(room[0])
+        return room
+
     def _tokens_per_client(self, stage: JoinsStage) -> int:
         """Return how many tokens a client needs. At a fixed rate, this is twice its average share, because shares are uneven."""
         if stage.rate is None:
-            return math.ceil(JOIN_TOKENS / stage.clients)
+            return math.ceil(self._join_tokens / stage.clients)
         due = stage.rate * (self._scenario.warm_up + self._scenario.seconds)
-        return math.ceil(min(2 * due, JOIN_TOKENS) / stage.clients) + 1
+        return math.ceil(min(2 * due, self._join_tokens) / stage.clients) + 1
 
     def _source_address(self, index: int) -> str | None:
         """Return a client's source IP, or None for the default. It changes every 20,000 clients, so that ports suffice."""
@@ -278,6 +318,16 @@ def message_flow(room: Sequence[int], size: int) -> MessageFlow:
     """Return a flow of chat messages to all participants."""
     params = {"topic": "chat", "data": _TEXT_NUMBER + "m" * (size - 10)}
     return _broadcast_flow(room, "sendMessage", params, b'"method":"message"')
+
+
+def announcement_flow(room: Sequence[int], size: int) -> MessageFlow:
+    """Return a flow of chat messages to a large room, as requests.
+
+    A barrier request cannot detect losses there, because its reply overtakes the batches for the receivers.
+    """
+    flow = message_flow(room, size)
+    assert flow.inquiry is not None, "a broadcast has a loss probe"
+    return replace(flow, messages=flow.inquiry.requests, reply=b'"result"', inquiry=None)
 
 
 def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arrival: bytes) -> MessageFlow:

@@ -1,4 +1,7 @@
-"""Warnings about the results of a load test, with their thresholds."""
+"""Errors and warnings about the results of a load test, with their thresholds.
+
+A sentence names a cause only if the run has evidence of the cause, such as an error reply or a process that has ended.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,11 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from palaver.bench.scenario import (
+    AudienceStage,
     FanoutStage,
     IdleStage,
     JoinsStage,
+    MediaStage,
     Scenario,
     SlowReaderStage,
     StageOptions,
@@ -59,7 +64,11 @@ def rate_limits_of(load: StageOptions) -> tuple[str, ...]:
     """Return the names of the rate-limit settings that apply to the messages of a stage."""
     if isinstance(load, TrickleStage):
         return CANDIDATE_LIMITS
-    return OUTGOING_LIMITS + REQUEST_LIMITS if isinstance(load, FanoutStage | SlowReaderStage) else REQUEST_LIMITS
+    return (
+        OUTGOING_LIMITS + REQUEST_LIMITS
+        if isinstance(load, FanoutStage | SlowReaderStage | AudienceStage)
+        else REQUEST_LIMITS
+    )
 
 
 def error_message(refusal: str) -> str:
@@ -80,6 +89,7 @@ def options_to_raise(settings: Iterable[str]) -> str:
     return " ".join(f"--set {name}={HIGH_LIMITS[name]}" for name in dict.fromkeys(settings))
 
 
+RATE_LIMITED: Final = "rate_limited"
 BUSY_SHARE: Final = 0.9
 """CPU usage at which the load generator counts as the bottleneck, as a fraction of a core."""
 WAITING_SHARE: Final = 0.1
@@ -91,21 +101,84 @@ UNSENT_SHARE: Final = 0.01
 LIMITS_HINT: Final = "benches/gateway.toml sets all limits that high (docs/load-testing.md)"
 ABRUPT_CLOSES: Final = {"closed by the server", "connection reset"}
 """Failure reasons that the load generator reports if the server drops a connection during the join without an error reply."""
+LIMIT_DETECTION_SECONDS: Final = 1.0
+"""Time that a flow may need to reach a rate limit again after its first lost message, in seconds."""
 LARGE_BYTES: Final = 4096
 """Message size from which a node also applies limits.received_bytes_per_second, in bytes."""
 SPARE_FILES: Final = 64
 """Number of file descriptors that a node needs besides one per client."""
 
 
-def warnings_of(scenario: Scenario, results: LoadTestResults, stopped: bool) -> list[str]:
-    """Return warnings about conditions that distort the results of a load test, most important first."""
-    warnings = ["the measurement was stopped early: the results cover the time until then"] if stopped else []
-    warnings += _load_generator_warnings(scenario, results)
-    warnings += _rate_limit_warnings(scenario, results)
-    warnings += _join_warnings(scenario, results)
+def errors_of(scenario: Scenario, results: LoadTestResults, stopped: bool) -> Iterator[str]:
+    """Yield the reasons why a run has failed. Rate limits and a slow node are results instead of failures."""
+    refusals = ", ".join(_describe_rejection(refusal) for refusal in results.refusals if refusal.reason != RATE_LIMITED)
+    if results.failed:
+        yield f"{results.failed:,} clients could not join: {refusals or RATE_LIMITED}"
+    elif refusals:
+        yield f"refused: {refusals}"
+    disconnected = sum(_unexpected_closes(scenario, results).values()) - (results.pauses.count if results.pauses else 0)
+    if disconnected > 0:
+        yield f"{disconnected:,} clients were disconnected, and had not come back by the end"
+    if results.anew:
+        yield f"of the clients that reconnected, {results.anew:,} had lost their sessions and joined again"
+    if results.is_empty:
+        if not results.refusals and not results.closes:
+            yield "no client has joined"
+        return
     for stage, load in zip(results.stages, scenario.stage, strict=True):
-        warnings += _stage_warnings(stage, load, quiet=scenario.is_storm or isinstance(load, IdleStage))
+        if stage.lost and not is_rate_limited(stage, results) and not isinstance(load, MediaStage):
+            yield f"{stage.name}: {stage.lost:,} deliveries or replies never arrived{_late_loss_advice(stage, results)}"
+        if not stage.arrived and _expects_arrivals(scenario, results, load) and not stopped:
+            yield f"{stage.name}: nothing arrived"
+
+
+def _late_loss_advice(stage: StageResults, results: LoadTestResults) -> str:
+    """Return advice for a loss so late that no request could follow and reveal a rate limit, or an empty string."""
+    if results.closes or stage.limited_after is None or stage.limited_after < results.seconds - LIMIT_DETECTION_SECONDS:
+        return ""
+    return "; the run ended too soon to tell whether the node's rate limits dropped them: use a longer --duration"
+
+
+def _expects_arrivals(scenario: Scenario, results: LoadTestResults, load: StageOptions) -> bool:
+    """Return whether a stage had something to deliver during the measurement. At a low rate, no message may have been due."""
+    return not (scenario.is_storm or isinstance(load, IdleStage)) and (
+        load.rate is None or load.rate * results.seconds >= 2
+    )
+
+
+def is_rate_limited(stage: StageResults, results: LoadTestResults) -> bool:
+    """Return whether the node has said that it limits a stage. Lost messages alone can have other causes, such as a proxy."""
+    return stage.limited_after is not None and any(refusal.reason == RATE_LIMITED for refusal in results.refusals)
+
+
+def has_hit_limits(results: LoadTestResults) -> bool:
+    """Return whether the node has refused or closed anything because of one of its settings."""
+    return "4013" in results.closes or any(
+        refusal.reason == RATE_LIMITED or limits_behind(error_message(refusal.sample)) for refusal in results.refusals
+    )
+
+
+def warnings_of(scenario: Scenario, results: LoadTestResults, stopped: bool, *, has_outage: bool = False) -> list[str]:
+    """Return warnings about conditions that distort the results of a load test, most important first.
+
+    After an outage of the node, late and missing messages say nothing about capacity or limits, and get no warnings.
+    """
+    warnings = ["the measurement was stopped early: the results cover the time until then"] if stopped else []
+    if not has_outage:
+        warnings += _load_generator_warnings(scenario, results)
+        warnings += _rate_limit_warnings(scenario, results)
+        warnings += _join_warnings(results)
+    if closes := _unexpected_closes(scenario, results):
+        warnings.append("connections ended: " + ", ".join(f"{count} with {code}" for code, count in closes.items()))
+    if not has_outage:
+        for stage, load in zip(results.stages, scenario.stage, strict=True):
+            warnings += _stage_warnings(stage, load, has_all_clients=not closes and not results.failed)
     return warnings
+
+
+def _unexpected_closes(scenario: Scenario, results: LoadTestResults) -> dict[str, int]:
+    expected = {"4002"} if any(isinstance(stage, SlowReaderStage) for stage in scenario.stage) else set()
+    return {code: count for code, count in results.closes.items() if code not in expected}
 
 
 def _load_generator_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str]:
@@ -142,14 +215,14 @@ def _rate_limit_warnings(scenario: Scenario, results: LoadTestResults) -> Iterat
     retry_delays = {refusal.reason: refusal.after_ms for refusal in results.refusals}
     settings: list[str] = []
     for stage, load in zip(results.stages, scenario.stage, strict=True):
-        if stage.limited_after is None:
+        if not is_rate_limited(stage, results):
             continue
         parts = []
         if stage.limited_per_second is not None:
             when = f"from {stage.limited_after:.1f} s on " if stage.limited_after else ""
             parts.append(f"{when}{stage.limited_per_second:,.0f} per second were accepted")
         if stage.refused:
-            wait = retry_delays.get("rate_limited")
+            wait = retry_delays.get(RATE_LIMITED)
             parts.append(f"{stage.refused:,} were refused" + (f" (afterMs up to {wait})" if wait else ""))
         if stage.lost:
             parts.append(f"{stage.lost:,} deliveries dropped (refused notifications get no reply)")
@@ -167,25 +240,19 @@ def _rate_limit_warnings(scenario: Scenario, results: LoadTestResults) -> Iterat
         )
 
 
-def _join_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str]:
-    reasons = {refusal.reason: refusal for refusal in results.refusals if refusal.reason != "rate_limited"}
-    if reasons:
-        yield "refused: " + ", ".join(map(_describe_rejection, reasons.values()))
+def _join_warnings(results: LoadTestResults) -> Iterator[str]:
+    reasons = {refusal.reason: refusal for refusal in results.refusals if refusal.reason != RATE_LIMITED}
     if "token_invalid" in reasons:
         yield "the node does not know the key of the tokens: select its settings with --config, or its --state-dir"
-    if "connection refused" in reasons:
-        yield "no server listens there: start a node with `palaver dev` or `palaver serve`, or select one with --url"
     limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
     if ABRUPT_CLOSES & reasons.keys():
         yield (
-            "probably too many clients connected at once: a node closes connections above "
+            "connections were closed without a reason, as by a proxy, or by a node above "
             "gateway.max_half_open_per_address"
         )
         limits += HALF_OPEN_LIMITS
     if limits:
         yield f"to admit more clients, start the node with {options_to_raise(limits)}"
-    if results.failed:
-        yield f"{results.failed} clients could not join"
     files = None if results.server is None else results.server.file_limit
     clients = results.sessions + results.failed
     if results.failed and files is not None and files < clients + SPARE_FILES:
@@ -193,11 +260,6 @@ def _join_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str
             f"the node can open {files:,} files, and each client needs one: start the node with a limit of "
             f"{clients + SPARE_FILES:,} (ulimit -Hn, LimitNOFILE of systemd)"
         )
-    expected = {"4002"} if any(isinstance(stage, SlowReaderStage) for stage in scenario.stage) else set()
-    if lost := {code: count for code, count in results.closes.items() if code not in expected}:
-        yield "closed by the server: " + ", ".join(f"{count} with {code}" for code, count in lost.items())
-    if results.anew:
-        yield f"of the clients that reconnected, {results.anew:,} had lost their sessions and joined again"
 
 
 def _describe_rejection(refusal: RejectionSummary) -> str:
@@ -205,17 +267,21 @@ def _describe_rejection(refusal: RejectionSummary) -> str:
     return f"{refusal.reason} ({refusal.count}{f', {message}' if message else ''})"
 
 
-def _stage_warnings(stage: StageResults, load: StageOptions, *, quiet: bool) -> Iterator[str]:
-    if stage.lost and stage.limited_after is None:
-        yield f"{stage.name}: {stage.lost:,} deliveries or replies never arrived"
+def _stage_warnings(stage: StageResults, load: StageOptions, *, has_all_clients: bool) -> Iterator[str]:
+    if stage.lost and isinstance(load, MediaStage):
+        yield f"{stage.name}: {stage.lost:,} of {stage.lost + stage.arrived:,} frames did not arrive"
+    if stage.arrived and stage.latency is None and isinstance(load, MediaStage):
+        yield f"{stage.name}: the node encodes the video again (media.engine is aiortc), so latency and loss are unknown"
     if stage.cut:
         yield f"{stage.name}: {stage.cut:,} deliveries or replies were lost because the sender's connection ended"
+    if not has_all_clients:  # messages from and to missing clients say nothing about the rate
+        if missing := stage.undrained + stage.left_out:
+            yield f"{stage.name}: {missing:,} messages were skipped or still missing, in a run that has lost clients"
+        return
     if stage.undrained:
         why = "the rate exceeds the capacity of the node or of the load generator" if load.rate else "the node is slow"
-        yield (
-            f"{stage.name}: {stage.undrained:,} deliveries or replies were still missing when the measurement "
-            f"ended: {why}"
-        )
+        what = "joins" if isinstance(load, JoinsStage) else "deliveries or replies"
+        yield f"{stage.name}: {stage.undrained:,} {what} were still missing when the measurement ended: {why}"
     if stage.left_out and isinstance(load, JoinsStage):
         yield (
             f"{stage.name}: {stage.left_out:,} joins were skipped, because all {load.clients} clients were busy: "
@@ -229,5 +295,3 @@ def _stage_warnings(stage: StageResults, load: StageOptions, *, quiet: bool) -> 
             f"{stage.name}: {stage.left_out:,} messages were skipped, because too many were in flight: the rate is too "
             f"high{limited}"
         )
-    if not stage.arrived and not quiet:
-        yield f"{stage.name}: nothing arrived"

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.bench.load_test import Buckets, RunMeasurement, ServerSample, StageReport
-from palaver.bench.result_warnings import warnings_of
+from palaver.bench.result_warnings import errors_of, warnings_of
 from palaver.bench.scenario import JoinsStage, Scenario, SlowReaderStage, StageOptions, TrickleStage
 from palaver.bench.server_process import ServerProcess
 
@@ -69,6 +69,10 @@ class ServerUsage(Struct, frozen=True, rename="camel"):
     """Growth of the server's resident memory per joined session, in bytes."""
     file_limit: int | None = None
     """Maximum number of open files per process."""
+    cpu_micros_per_join: float | None = None
+    """CPU time until all clients that stay had joined, divided by their number. None if there are none."""
+    bytes_per_join: float | None = None
+    """Bytes that all clients had received by the end of the setup, divided by the number of clients."""
 
 
 class RejectionSummary(Struct, frozen=True, rename="camel"):
@@ -107,6 +111,10 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     """Time that unexpectedly disconnected clients took to reconnect."""
     anew: int = 0
     """Number of reconnecting clients that had lost their session and joined as new participants."""
+    errors: list[str] = []
+    """Reasons why the run has failed, the most fundamental first. Empty for a successful run."""
+    has_outage: bool = False
+    """Whether a process of the node has ended, or an address no longer accepted clients after the run."""
 
     @property
     def is_empty(self) -> bool:
@@ -115,9 +123,17 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
 
 
 def results_of(
-    name: str, url: str, scenario: Scenario, measurement: RunMeasurement, pids: Sequence[int]
+    name: str,
+    url: str,
+    scenario: Scenario,
+    measurement: RunMeasurement,
+    pids: Sequence[int],
+    outages: Sequence[str] = (),
 ) -> LoadTestResults:
-    """Return all results of a measurement. `pids` are the processes of the node, if known."""
+    """Return all results of a measurement. `pids` are the processes of the node, if known.
+
+    `outages` are sentences about addresses that no longer accepted clients after the run.
+    """
     report = measurement.report
     seconds = report.measured / 1e9
     cpu, waited, time = report.cpu, report.waited, report.measured
@@ -146,7 +162,13 @@ def results_of(
         redirects=dict(report.moves),
         notes=[],
     )
-    return replace(results, notes=warnings_of(scenario, results, report.stopped))
+    outages = [f"process {pid} of the node has ended during the run" for pid in measurement.ended_pids] or outages
+    return replace(
+        results,
+        notes=warnings_of(scenario, results, report.stopped, has_outage=bool(outages)),
+        errors=[*outages, *errors_of(scenario, results, report.stopped)],
+        has_outage=bool(outages),
+    )
 
 
 def _stage_results(stage: StageReport, options: StageOptions, seconds: float) -> StageResults:
@@ -200,10 +222,11 @@ def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence
     before, first, last = measurement.before, measurement.first, measurement.last
     if scenario.is_storm:
         first, last = before, measurement.settled
-    if before is None or first is None or last is None:
+    if before is None or first is None or last is None or measurement.ended_pids:
         return None
     wall, cpu = last.time - first.time, last.cpu - first.cpu
     messages = measurement.report.ready if scenario.is_storm else last.messages - first.messages
+    settled, joins = measurement.settled, measurement.report.ready
     return ServerUsage(
         pids=list(pids),
         cpu_share=cpu / wall if wall > 0 else None,
@@ -213,6 +236,8 @@ def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence
         memory_peak=measurement.peak_memory,
         memory_per_session=_memory_per_session(scenario, measurement, before, last),
         file_limit=ServerProcess(*pids).file_limit(),
+        cpu_micros_per_join=(settled.cpu - before.cpu) / joins * 1e6 if settled and joins else None,
+        bytes_per_join=settled.received_bytes / joins if settled and settled.received_bytes and joins else None,
     )
 
 

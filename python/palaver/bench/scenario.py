@@ -28,7 +28,11 @@ PRESETS: Final = (
     "mixed",
     "people-1k",
     "people-15k",
+    "large-room",
+    "media",
 )
+LISTED_PEERS: Final = 50
+"""Default number of participants that a large room lists."""
 
 Count = Annotated[int, Meta(ge=1, le=200_000)]
 Rate = Annotated[float, Meta(gt=0, le=1e6)]
@@ -91,6 +95,28 @@ class JoinsStage(StageOptions, frozen=True, tag="joins"):
     clients: Count = 64
     """Number of clients that join and leave at the same time."""
     room_size: Count = 1
+    audience: Annotated[int, Meta(ge=0, le=200_000)] = 0
+    """Number of further clients that stay in each room. Such a room lists LISTED_PEERS participants."""
+
+
+class AudienceStage(StageOptions, frozen=True, tag="audience"):
+    """Stage in which a moderator sends messages to a large room, whose audience is counted instead of listed."""
+
+    sessions: Annotated[int, Meta(ge=2, le=200_000)] = 5000
+    listed_peers: Annotated[int, Meta(ge=0, le=1000)] = LISTED_PEERS
+    """Property `listedPeers` of the room. 0 lists everybody."""
+    bytes: MessageBytes = 320
+
+
+class MediaStage(StageOptions, frozen=True, tag="media"):
+    """Stage in which some participants of each room send video through the media node, and all others receive the video."""
+
+    rooms: Annotated[int, Meta(ge=1, le=1000)] = 1
+    room_size: Annotated[int, Meta(ge=2, le=1000)] = 6
+    publishers: Count = 1
+    """Number of participants in each room who send."""
+    bytes: Annotated[int, Meta(ge=512, le=20_000)] = 2048
+    """Size of each frame, in bytes."""
 
 
 class JoinStormStage(StageOptions, frozen=True, tag="storm"):
@@ -125,7 +151,16 @@ class SlowReaderStage(StageOptions, frozen=True, tag="slow-reader"):
 
 
 AnyStage = (
-    RelayStage | TrickleStage | FanoutStage | JoinsStage | JoinStormStage | IdleStage | HeartbeatStage | SlowReaderStage
+    RelayStage
+    | TrickleStage
+    | FanoutStage
+    | JoinsStage
+    | JoinStormStage
+    | IdleStage
+    | HeartbeatStage
+    | SlowReaderStage
+    | AudienceStage
+    | MediaStage
 )
 
 
@@ -141,6 +176,8 @@ class Scenario(Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
     """Number of simultaneous connection attempts during the setup."""
     connect_seconds: Annotated[float, Meta(gt=0, le=3600)] = 60.0
     """Timeout of the setup, in seconds."""
+    max_latency_ms: Annotated[float, Meta(gt=0, le=60_000)] = 100.0
+    """Highest 99th percentile of the latency at which a step of a ramp passes, in ms."""
 
     @property
     def is_storm(self) -> bool:
@@ -182,8 +219,9 @@ def _convert_scenario(document: dict[str, Any], where: str) -> Scenario:
         scenario = msgspec.convert(document, Scenario)
     except msgspec.ValidationError as error:
         raise ScenarioError(f"{where}: {error}{_hint(str(error))}") from None
-    if len(scenario.stage) > 1 and any(isinstance(stage, JoinStormStage) for stage in scenario.stage):
-        raise ScenarioError(f"{where}: a storm is the only stage of its scenario")
+    for stage in scenario.stage:
+        if len(scenario.stage) > 1 and isinstance(stage, JoinStormStage | MediaStage):
+            raise ScenarioError(f"{where}: {stage.label} must be the only stage of its scenario")
     labels = [stage.label for stage in scenario.stage]
     if len(set(labels)) < len(labels):
         raise ScenarioError(f"{where}: two stages have the same name; give them a `name` each")

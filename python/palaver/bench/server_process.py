@@ -5,7 +5,10 @@ from __future__ import annotations
 import os
 import resource
 import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
@@ -13,11 +16,13 @@ from palaver.errors import PalaverError
 from palaver.settings.addresses import can_bind
 
 _LISTEN: Final = "0A"
+_NATIVE_CORE: Final = b"/palaver/core/_native"
+"""Part of the path of the library that every node has loaded, however the node was started."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 
 
 class ServerProcessError(PalaverError):
-    """The process named with --pid does not exist, or its resource usage cannot be read."""
+    """The process of the node cannot be found, or its resource usage cannot be read."""
 
 
 class ServerProcess:
@@ -35,6 +40,10 @@ class ServerProcess:
             if ServerProcess(pid).cpu_seconds() is None:
                 raise ServerProcessError(f"process {pid} cannot be inspected: does it belong to another user?")
 
+    def ended_pids(self) -> list[int]:
+        """Return the processes that have ended, including zombies, whose files in /proc still exist and contain zeros."""
+        return [pid for pid in self.pids if _status_fields(pid)[:1] in ([], ["Z"], ["X"])]
+
     def cpu_seconds(self) -> float | None:
         """Return the total CPU time of all threads, or None if a process has ended."""
         total = 0
@@ -50,9 +59,10 @@ class ServerProcess:
     def memory(self) -> int | None:
         """Return the resident memory in bytes, or None if a process has ended. Shared memory counts for each process."""
         try:
-            return sum(int((folder / "statm").read_bytes().split()[1]) for folder in self._folders) * _PAGE_BYTES
+            pages = [int((folder / "statm").read_bytes().split()[1]) for folder in self._folders]
         except (OSError, IndexError):
             return None
+        return sum(pages) * _PAGE_BYTES if all(pages) else None
 
     def file_limit(self) -> int | None:
         """Return the lowest limit for open files of the processes, or None if one has ended."""
@@ -62,41 +72,112 @@ class ServerProcess:
             return None
 
 
+def find_node(hosts: Sequence[str], port: int) -> ServerProcess:
+    """Return the processes of the nodes that listen at a port of all these IP addresses.
+
+    Raises ServerProcessError with the reason if one address has no visible node, because a part of the processes would give wrong
+    figures per message.
+    """
+    pids: set[int] = set()
+    for host in hosts:
+        listener = find_listener(port, host)
+        if listener is None:
+            raise ServerProcessError(
+                f"port {port} of {host} belongs to another machine, container or user; if the node runs on this "
+                "machine, name its process with --pid"
+            )
+        nodes = list(filter(_is_node, listener.pids))
+        if not nodes:
+            raise ServerProcessError(
+                f"port {port} of {host} belongs to {_describe_process(listener.pids[0])}, which is not a Palaver node; "
+                "if the node behind that process runs on this machine, name the node's process with --pid"
+            )
+        pids.update(nodes)
+    return ServerProcess(*sorted(pids))
+
+
+def select_node(pids: Sequence[int]) -> tuple[ServerProcess, list[str]]:
+    """Return the processes to measure for --pid, and a warning for each process that is not a node. Raises ServerProcessError.
+
+    A supervisor of workers, or a script that has started a node, stands for the nodes among its descendants.
+    """
+    ServerProcess(*pids).check()
+    selected: set[int] = set()
+    warnings = []
+    for pid in pids:
+        nodes = list(_listening_nodes(pid))
+        if not nodes:
+            warnings.append(f"CPU and memory are those of {_describe_process(pid)}, which is not a Palaver node")
+        selected.update(nodes or [pid])
+    return ServerProcess(*sorted(selected)), warnings
+
+
 def find_listener(port: int, host: str = "127.0.0.1") -> ServerProcess | None:
     """Return the server that listens at a local TCP port, or None if the host is remote or its processes are not visible."""
     if not can_bind(host):  # address of another machine
         return None
-    sockets = {f"socket:[{inode}]" for inode in _listening_inodes(port, host)}
-    if not sockets:
-        return None
-    pids = []
-    for entry in os.scandir("/proc"):
-        if not entry.name.isdigit():
-            continue
-        try:
-            if any(os.readlink(descriptor.path) in sockets for descriptor in os.scandir(f"{entry.path}/fd")):
-                pids.append(int(entry.name))
-        except OSError:  # process of another user, or a process or descriptor that has just disappeared
-            continue
+    at_port = [(address, name) for address, number, name in _listening_sockets("self") if number == port]
+    target = _as_ipv6(ip_address(host).packed)
+    # The kernel prefers a socket that is bound to the address over one that is bound to all addresses.
+    sockets = {name for address, name in at_port if address == target}
+    sockets = sockets or {name for address, name in at_port if address in _ANY_ADDRESS}
+    pids = [pid for pid in _all_pids() if not sockets.isdisjoint(_open_files(pid))] if sockets else []
     return ServerProcess(*sorted(pids)) if pids else None
 
 
-def _listening_inodes(port: int, host: str) -> set[str]:
-    target = _as_ipv6(ip_address(host).packed)
-    inodes = set()
+def _listening_nodes(pid: int) -> Iterator[int]:
+    """Yield the process if it is a node with a listening socket, and otherwise such nodes among its descendants."""
+    if _is_node(pid) and not {name for *_, name in _listening_sockets(pid)}.isdisjoint(_open_files(pid)):
+        yield pid
+        return
+    for child in _all_pids():
+        if _status_fields(child)[1:2] == [str(pid)]:
+            yield from _listening_nodes(child)
+
+
+def _is_node(pid: int) -> bool:
+    try:
+        return _NATIVE_CORE in Path(f"/proc/{pid}/maps").read_bytes()
+    except OSError:
+        return False
+
+
+def _describe_process(pid: int) -> str:
+    try:
+        return f"process {pid} ({Path(f'/proc/{pid}/comm').read_text(errors='replace').strip()})"
+    except OSError:
+        return f"process {pid}"
+
+
+def _all_pids() -> list[int]:
+    return [int(name) for name in os.listdir("/proc") if name.isdigit()]
+
+
+def _status_fields(pid: int) -> list[str]:
+    """Return the fields after the name in proc_pid_stat(5), which begin with state and parent. Empty if there is no process."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
+    except OSError:
+        return []
+
+
+def _open_files(pid: int) -> Iterator[str]:
+    """Yield the targets of a process's descriptors. A process of another user seems to have none."""
+    with suppress(OSError):
+        for descriptor in os.listdir(f"/proc/{pid}/fd"):
+            with suppress(OSError):  # a busy server closes descriptors all the time
+                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
+
+
+def _listening_sockets(pid: int | str) -> Iterator[tuple[IPv6Address, int, str]]:
+    """Yield address, port and descriptor target of each listening TCP socket in the network namespace of a process."""
     for table in ("tcp", "tcp6"):
-        try:
-            lines = Path("/proc/net", table).read_text().splitlines()[1:]
-        except OSError:
-            continue
-        for line in lines:
-            fields = line.split()
-            address, _, number = fields[1].partition(":")
-            if fields[3] == _LISTEN and int(number, 16) == port:
-                listening = _as_ipv6(_parse_address(address))
-                if listening == target or listening in _ANY_ADDRESS:
-                    inodes.add(fields[9])
-    return inodes
+        with suppress(OSError), open(f"/proc/{pid}/net/{table}") as lines:
+            next(lines, None)
+            # Listening sockets come first (Linux, proc_net_tcp.rst). After a load test, the rest takes seconds.
+            for fields in takewhile(lambda fields: fields[3] == _LISTEN, map(str.split, lines)):
+                address, _, port = fields[1].partition(":")
+                yield _as_ipv6(_parse_address(address)), int(port, 16), f"socket:[{fields[9]}]"
 
 
 def _parse_address(text: str) -> bytes:

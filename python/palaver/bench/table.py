@@ -9,6 +9,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
+from palaver.bench.ramp import RampResults, RampStep
 from palaver.bench.results import LatencyDistribution, LoadTestResults, ServerUsage, StageResults
 
 HEADINGS: Final = ("count", "per s", "mean", "p50", "p90", "p99", "p99.9", "max")
@@ -18,6 +19,13 @@ MIN_NAME_WIDTH: Final = 14
 """Minimum width of the name column, in characters. Longer names are wrapped."""
 PIPE_WIDTH: Final = 1_000
 """Line width for output to a pipe or file, in characters. Large enough that no row wraps."""
+RAMP_ENDINGS: Final = {
+    "node": "the node did not keep up with a higher rate",
+    "limits": "the settings of the node allow no higher rate",
+    "load generator": "the load generator was busy or had to wait for a core at a higher rate",
+    None: "the ramp ended before the node had reached its limit",
+}
+"""Explanation of each value of `RampResults.limited_by`."""
 
 
 def show(results: LoadTestResults, console: Console) -> None:
@@ -32,6 +40,26 @@ def show(results: LoadTestResults, console: Console) -> None:
         console.print(escape(line), highlight=False, soft_wrap=is_pipe)
     for note in results.notes:
         console.print(f"[yellow]note[/yellow]: {escape(note)}", highlight=False, soft_wrap=is_pipe)
+
+
+def show_ramp(ramp: RampResults, console: Console) -> None:
+    """Print the results of the fastest step that has passed, and the capacity."""
+    if ramp.results is not None:
+        show(ramp.results, console)
+    for note in ramp.notes:
+        if ramp.results is None or note not in ramp.results.notes:
+            console.print(f"[yellow]note[/yellow]: in the failed step, {escape(note)}", highlight=False, soft_wrap=True)
+    if ramp.capacity is not None:
+        bound = "" if ramp.limited_by in ("node", "limits") else "at least "
+        capacity = f"capacity: {bound}{ramp.capacity:,.0f} per second with a p99 of at most {ramp.max_latency_ms:g} ms"
+        console.print(f"{capacity}; {RAMP_ENDINGS[ramp.limited_by]}", highlight=False, soft_wrap=True)
+
+
+def describe_step(step: RampStep) -> str:
+    """Return the line that reports one step of a ramp."""
+    latency = "" if step.p99 is None else f"p99 {_number(step.p99)} ms, "
+    cpu = "" if step.cpu_share is None else f"node at {step.cpu_share:.0%} of a core, "
+    return f"{step.rate:>9,.0f} per second: {latency}{cpu}{f'failed: {step.failure}' if step.failure else 'passed'}"
 
 
 def _table(results: LoadTestResults, console: Console) -> Table:
@@ -54,7 +82,7 @@ def _table(results: LoadTestResults, console: Console) -> Table:
 
 def _rows(results: LoadTestResults) -> Iterator[tuple[str, int, float, LatencyDistribution | None]]:
     if results.entering:
-        yield "getting in", results.sessions, 0.0, results.entering
+        yield "getting in", results.entering.count, 0.0, results.entering
     if results.pauses:
         yield "coming back", results.pauses.count, 0.0, results.pauses
     for stage in results.stages:
@@ -80,9 +108,13 @@ def _number(value: float) -> str:
 
 def _observations(results: LoadTestResults) -> Iterator[str]:
     if results.server is None:
-        yield "server: CPU and memory are unknown, because the process is on another machine or belongs to another user"
+        yield "server: CPU and memory are unknown"
     else:
         yield "server: " + "; ".join(_server_observations(results.server, results.stages))
+        if results.server.cpu_micros_per_join is not None:
+            size = results.server.bytes_per_join
+            received = "" if size is None else f", and {size / 1024:.1f} KiB to all clients"
+            yield f"getting in: {results.server.cpu_micros_per_join:,.0f} µs of the server's CPU per join{received}"
     if results.redirects:
         targets = ", ".join(f"{count:,} to {url}" for url, count in results.redirects.items())
         yield f"redirects (4001): {sum(results.redirects.values()):,}, of which {targets}"

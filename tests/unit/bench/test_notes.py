@@ -36,7 +36,7 @@ RELAY, STORM = load_preset("relay"), load_preset("storm")
 
 
 def test_of_a_quiet_run_nothing_is_noted() -> None:
-    assert figures(RELAY).notes == []
+    assert (figures(RELAY).notes, figures(RELAY).errors) == ([], [])
 
 
 def test_a_load_thread_that_is_busy_or_waits_for_a_core_is_told() -> None:
@@ -68,9 +68,29 @@ def test_where_all_clients_were_on_their_way_more_of_them_are_advised() -> None:
 def test_what_is_under_way_in_the_end_is_told_apart_from_what_was_lost() -> None:
     (undrained,) = figures(with_options(RELAY, "relay", rate=50.0), {"undrained": 7}).notes
     assert "7 deliveries or replies were still missing" in undrained
-    lost, hint = figures(RELAY, {"lost": 7, "limited": (SECOND, 40)}).notes
+    lost, hint = figures(RELAY, {"lost": 7, "limited": (SECOND, 40)}, errors=[("rate_limited", 1, "{…}", 12)]).notes
     assert "limits were hit: from 1.0 s on 40 per second were accepted, 7 deliveries dropped" in lost
     assert "start the node with --set limits.requests_per_second=1000000 --set limits.request_burst=1000000;" in hint
+
+
+def test_lost_messages_are_an_error_and_not_blamed_on_limits_that_the_node_has_not_named() -> None:
+    results = figures(RELAY, {"lost": 11, "limited": (0, 40)})
+    assert (results.notes, results.errors) == ([], ["relay: 11 deliveries or replies never arrived"])
+
+
+def test_a_loss_at_the_end_of_a_run_advises_a_longer_run() -> None:
+    (error,) = figures(RELAY, {"lost": 1, "limited": (2 * SECOND, 0)}).errors
+    assert error.endswith("use a longer --duration")
+
+
+def test_messages_to_disconnected_clients_are_not_blamed_on_the_rate() -> None:
+    results = figures(with_options(RELAY, "relay", rate=50.0), {"undrained": 7, "left_out": 3}, closes=[(1006, 1)])
+    assert results.errors == ["1 clients were disconnected, and had not come back by the end"]
+    assert not any("rate" in note for note in results.notes)
+
+
+def test_clients_that_have_resumed_are_no_error() -> None:
+    assert figures(RELAY, closes=[(4001, 2)], pauses=[(MS, 2)]).errors == []
 
 
 def test_a_refusal_tells_how_long_to_wait() -> None:

@@ -37,7 +37,7 @@ def test_a_narrow_terminal_shows_fewer_figures_and_none_of_them_cut(width: int) 
 
 def test_in_a_pipe_a_row_is_a_line() -> None:
     _, _, entering, stage, late = printed(None)
-    assert (entering.split()[:3], late.split()[:4]) == (["getting", "in", "15,000"], ["sent", "late", "by", "12,345"])
+    assert (entering.split()[:3], late.split()[:4]) == (["getting", "in", "12,345"], ["sent", "late", "by", "12,345"])
     assert stage.split()[-8:] == ["1,234,567", "123,456", "142", "137", "184", "243", "24,311", "24,311"]
     assert stage.startswith(NAME)
 
