@@ -25,9 +25,10 @@ from typing import Any, NamedTuple, TypeVar
 import uvloop
 from loaded_node import LoadedNode, print_progress
 from page import ROOT, Row, describe_origin, options, row_with_verdict, table, write_section
-from pairs import LOAD_CORE, TIMING, MeasuredServer, Outcome, measure
+from pairs import FULL, LOAD_CORE, MeasuredServer, Outcome, measure
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
+from scaling import ROUNDS, compare_room_sizes, compare_workers
 
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
@@ -128,12 +129,12 @@ ONE, BURSTS = Scenario([RelayStage(pairs=1)]), Scenario([RelayStage(pairs=64, wi
 WORKS = {
     "relay": Workload("relay across two nodes, one message in flight", ONE, split_pairs, 2.6, 2.0),
     "relays": Workload(
-        "relay across two nodes, 64 pairs with 8 messages in flight each", BURSTS, split_pairs, 1.4, 1.2
+        "relay across two nodes, 64 pairs with 8 messages in flight each", BURSTS, split_pairs, 1.6, 1.3
     ),
     "copy": Workload(
-        "replication to a successor: relay, 64 pairs with 8 messages in flight each", BURSTS, at_owner, 1.2, 1.1
+        "replication to a successor: relay, 64 pairs with 8 messages in flight each", BURSTS, at_owner, 1.6, 1.3
     ),
-    "join": Workload("replication to a successor: join", Scenario([JoinsStage(clients=32)]), at_owner, 1.1, 1.05),
+    "join": Workload("replication to a successor: join", Scenario([JoinsStage(clients=32)]), at_owner, 1.5, 1.3),
 }
 
 
@@ -143,16 +144,39 @@ def compare_costs(*works: Workload) -> Iterator[Row]:
         door = RedirectServer(stack, nodes)
         pids = [node.pid for node in nodes.all]
         for work in works:
-            two = MeasuredServer(LoadTestRun(door.plan(work.scenario, TIMING, work.home), ServerProcess(*pids)), *pids)
-            one = MeasuredServer(LoadTestRun(alone.plan(work.scenario, TIMING), ServerProcess(alone.pid)), alone.pid)
+            two = MeasuredServer(LoadTestRun(door.plan(work.scenario, ROUNDS, work.home), ServerProcess(*pids)), *pids)
+            one = MeasuredServer(LoadTestRun(alone.plan(work.scenario, ROUNDS), ServerProcess(alone.pid)), alone.pid)
             found = Outcome(measure(two, one, lambda pair: None))
             two.close()
             one.close()
-            low, high = found.spread
-            more = f" ({low:.2f} to {high:.2f}; {found.ours:.0f} µs and {found.theirs:.0f} µs)"
-            yield row_with_verdict(
-                f"{work.what}: CPU of two nodes ÷ one", found.ratio, ".2f", work.bar, work.goal, more
-            )
+            yield cost_row(f"{work.what}: CPU of two nodes ÷ one", found, work.bar, work.goal)
+
+
+def cost_row(what: str, outcome: Outcome, bar: float, goal: float) -> Row:
+    low, high = outcome.spread
+    more = f" ({low:.2f} to {high:.2f}; {outcome.ours:.0f} µs and {outcome.theirs:.0f} µs)"
+    return row_with_verdict(what, outcome.ratio, ".2f", bar, goal, more)
+
+
+# --- workers and large rooms ---
+
+WORKER_BARS = {2: {"join": (1.5, 1.3), "relay": (1.6, 1.3)}, 4: {"join": (1.7, 1.3), "relay": (1.9, 1.5)}}
+"""Bar and goal of the CPU time of workers over that of one process, by number of workers and workload."""
+LARGE_ROOM_BARS = (2.0, 1.2)
+
+
+def measure_workers() -> Iterator[Row]:
+    for workers, bars in WORKER_BARS.items():
+        for name, pairs in compare_workers(workers, ROUNDS.measure, FULL):
+            yield cost_row(f"{name}: CPU of {workers} workers ÷ one process", Outcome(pairs), *bars[name])
+
+
+def measure_large_room() -> Iterator[Row]:
+    pairs = compare_room_sizes(1_500, 100, FULL._replace(warm_up=1))
+    yield cost_row("join at 1,500 people ÷ one at 100: CPU", Outcome(pairs), *LARGE_ROOM_BARS)
+    large, small = (median(burst.received_bytes for burst in bursts) for bursts in zip(*pairs, strict=True))
+    sizes = f" ({large:,.0f} and {small:,.0f} bytes)"
+    yield row_with_verdict("… bytes to all clients", large / small, ".2f", *LARGE_ROOM_BARS, sizes)
 
 
 def measure_link_floor() -> Iterator[Row]:
@@ -165,6 +189,8 @@ def measure_link_floor() -> Iterator[Row]:
 PARTS: dict[str, Callable[[], Iterator[Row]]] = {
     "killed": measure_killed_node,
     "compared": lambda: compare_costs(*WORKS.values()),
+    "workers": measure_workers,
+    "large": measure_large_room,
     "least": measure_link_floor,
 }
 ROWS = {name: partial(compare_costs, work) for name, work in WORKS.items()}

@@ -34,6 +34,7 @@ from media_floor import KernelFloor
 from page import ROOT, describe_origin, table
 from pairs import LOAD_CORE, Effort, quartiles
 from program import Skipped
+from scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
 
 from palaver.bench.load_test import raise_file_limit
 
@@ -70,14 +71,19 @@ class WorkAmount(NamedTuple):
     broadcast_pairs: int = 7
     broadcasts: int = 90_000
     """Messages of one measurement. They take more than twice the origin's log, so the figure includes back-pressure."""
+    audiences: tuple[int, int] = (1_500, 100)
+    """Numbers of people in the large and in the small room."""
+    audience_seconds: float = AUDIENCE_SIZE_SECONDS
 
 
-QUICK: Final = WorkAmount(Effort(1, 1, 0, needs_quiet=False), 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900)
+QUICK: Final = WorkAmount(
+    Effort(1, 1, 0, needs_quiet=False, join_tokens=1), 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900, (60, 3), 0.3
+)
 """Bursts are long, because a busy machine may have no time for a server in a short one."""
 
 
 class CostPair(NamedTuple):
-    """Processor time of one operation, in microseconds, measured back to back."""
+    """Cost of one operation, measured back to back: processor time in microseconds, or bytes."""
 
     ours: float
     baseline: float
@@ -89,6 +95,11 @@ class HeadlineFigure(NamedTuple):
     what: str
     baseline: str
     pairs: list[CostPair]
+    is_size: bool = False
+    """Whether the costs are bytes instead of processor time."""
+
+    def format_cost(self, cost: float) -> str:
+        return f"{cost:.0f} bytes" if self.is_size else format_figure(cost * 1e3)
 
     @property
     def ratios(self) -> list[float]:
@@ -108,8 +119,8 @@ class HeadlineFigure(NamedTuple):
         low, high = quartiles(self.ratios)
         return [
             self.what,
-            format_figure(median(pair.ours for pair in self.pairs) * 1e3),
-            f"{format_figure(median(pair.baseline for pair in self.pairs) * 1e3)}, {self.baseline}",
+            self.format_cost(median(pair.ours for pair in self.pairs)),
+            f"{self.format_cost(median(pair.baseline for pair in self.pairs))}, {self.baseline}",
             f"{self.ratio:.2g} ×",
             f"{low:.2g} to {high:.2g}",
             "" if self.is_certain else "**uncertain**",
@@ -151,6 +162,24 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Headline
             yield HeadlineFigure(what, baseline, found[row])
         else:
             skipped[f"{what} ÷ {baseline}"] = missing.get(row.rival, NOTHING_ARRIVED)
+
+
+def measure_workers(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
+    """Compare a node of two workers with one process."""
+    effort = amount.effort._replace(pairs=amount.effort.starts * amount.effort.pairs)
+    for name, pairs in compare_workers(2, amount.burst_seconds, effort):
+        costs = [CostPair(ours.cost, theirs.cost) for ours, theirs in pairs]
+        yield HeadlineFigure(f"{name} at two workers, both saturated", "one process", costs)
+
+
+def measure_large_room(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
+    """Compare a join of a large room with a join of a small one. Both rooms list the same number of participants."""
+    large, small = amount.audiences
+    pairs = compare_room_sizes(large, small, amount.effort, amount.audience_seconds)
+    what, baseline = f"join of a room of {large:,}", f"room of {small:,}"
+    yield HeadlineFigure(what, baseline, [CostPair(ours.cost, theirs.cost) for ours, theirs in pairs])
+    sizes = [CostPair(ours.received_bytes, theirs.received_bytes) for ours, theirs in pairs]
+    yield HeadlineFigure(f"{what}, bytes to all clients", baseline, sizes, is_size=True)
 
 
 class CoreBenchmark(NamedTuple):
@@ -240,6 +269,8 @@ def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator
     """Measure all figures. Figures that this machine cannot measure before the time limit are skipped."""
     parts: dict[str, Callable[[WorkAmount, Skipped], Iterator[HeadlineFigure]]] = {
         "signaling": measure_signaling,
+        "workers": measure_workers,
+        "large room": measure_large_room,
         "core": measure_core,
         "broadcasts": measure_broadcasts,
         "media": partial(measure_media, callers),
@@ -284,7 +315,7 @@ def draw_chart(figures: list[HeadlineFigure], head: str, file: Path) -> None:
     axes.axvline(1, color="black")
     axes.set(
         xscale="log",
-        xlabel="processor time of Palaver ÷ that of the baseline (black: quartiles; grey: uncertain)",
+        xlabel="cost of Palaver ÷ that of the baseline (black: quartiles; grey: uncertain)",
     )
     axes.xaxis.set_major_formatter("{x:g}")
     axes.margins(x=0.15)
@@ -296,9 +327,11 @@ def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, fold
     """Write the table and the chart, and return the table with its notes."""
     head = describe_origin("bench")
     notes = [
-        "Each figure is processor time. A ratio below 1 means that Palaver needs less time than the baseline. The relay in C"
-        " reads only the receiver of a message, so its time is mostly that of the kernel. The relay on uvloop also parses"
-        " messages. Neither relay checks tokens, limits or permissions.",
+        "Figures are processor time, except for bytes. A ratio below 1 means that Palaver needs less than the baseline."
+        " The relay in C reads only the receiver of a message, so its time is mostly that of the kernel. The relay on"
+        " uvloop also parses messages. Neither relay checks tokens, limits or permissions.",
+        "Two workers share one core, so a ratio of 2 would mean that a second core adds nothing. The join of a room includes"
+        " leaving it, and both rooms list 50 participants.",
         "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline is"
         " one thread that signs each batch of nine messages, and for each reader seals, sends, receives and opens the batch and"
         " creates the events. The baseline has no acknowledgements, queues or switches between threads.",

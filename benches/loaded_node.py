@@ -15,7 +15,7 @@ from server import PEERS, SERVER_CORE, Server
 
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations, Plan
-from palaver.bench.plan_builder import build_plan
+from palaver.bench.plan_builder import JOIN_TOKENS, build_plan
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import Scenario
 from palaver.bench.server_process import ServerProcess
@@ -48,10 +48,10 @@ class LoadedNode:
         self.token = token_maker(CONFIG, None, None)
         self._runs = 0
 
-    def plan(self, scenario: Scenario, timing: PhaseDurations | None = None) -> Plan:
+    def plan(self, scenario: Scenario, timing: PhaseDurations | None = None, join_tokens: int = JOIN_TOKENS) -> Plan:
         """Return the plan of a scenario for this node, with identities and rooms that no earlier plan has used."""
         self._runs += 1
-        plan = build_plan(scenario, parse_target(self.url), self.token, f"b{self._runs}")
+        plan = build_plan(scenario, parse_target(self.url), self.token, f"b{self._runs}", join_tokens)
         return plan if timing is None else replace(plan, timing=timing)
 
     def measure(self, name: str, scenario: Scenario) -> tuple[LoadTestResults, RunMeasurement]:

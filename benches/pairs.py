@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations
+from palaver.bench.plan_builder import JOIN_TOKENS
 
 LOAD_CORE = max(os.sched_getaffinity(0))
 """Core of the clients. The servers have another one, unless there is only one."""
@@ -50,6 +51,8 @@ class Effort(NamedTuple):
     """Number of ignored pairs after each start, while just-in-time compilers (V8) are still at work."""
     needs_quiet: bool = True
     """Whether a pair is measured again if other processes were busy."""
+    join_tokens: int = JOIN_TOKENS
+    """Number of tokens for repeated joins. Signing them takes seconds, but with fewer the node finds them in its cache."""
 
 
 FULL: Final = Effort()
@@ -64,6 +67,8 @@ class Burst(NamedTuple):
     """Processor time that other processes used, as a share of one core."""
     load: float
     """Share of its core that the load thread used."""
+    received_bytes: float = 0.0
+    """Number of bytes that all clients received for each message."""
 
 
 class Pair(NamedTuple):
@@ -163,7 +168,8 @@ class MeasuredServer:
         messages = last.messages - first.messages
         cost = (last.cpu - first.cpu) / messages * 1e6
         rate = messages / (last.time - first.time)
-        return Burst(cost, rate, foreign, report.cpu / report.measured), measured
+        received_bytes = (last.received_bytes - first.received_bytes) / messages
+        return Burst(cost, rate, foreign, report.cpu / report.measured, received_bytes), measured
 
     def close(self) -> None:
         self._runner.stop()

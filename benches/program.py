@@ -30,7 +30,7 @@ class Duration(NamedTuple):
 
 
 DURATIONS: Final = {
-    "bench": Duration(3, 9),
+    "bench": Duration(4, 12),
     "bench-broadcasts": Duration(3, 12),
     "bench-cluster": Duration(11, 30),
     "bench-core": Duration(4, 25),
@@ -39,7 +39,7 @@ DURATIONS: Final = {
     "bench-media": Duration(9, 40),
     "bench-networks": Duration(7, 25),
     "bench-people": Duration(5, 20),
-    "bench-rooms": Duration(5, 20),
+    "bench-rooms": Duration(7, 25),
     "bench-signaling": Duration(3, 15),
     "bench-start": Duration(2, 20),
 }
