@@ -73,7 +73,8 @@ class OwnerRequestForwarder:
 
         def on_owner(owner: NodeIncarnation | None) -> None:
             if owner == self.links.me and room in self.turns.operations:
-                self.turns.after_operation(room, partial(self.ownership.find, room, on_owner, is_wanted))
+                send_again = partial(self.send_to_owner, room, request, on_reply, attempts, by_client, is_wanted)
+                self.turns.after_operation(room, send_again)
             elif owner in (None, NO_OWNER, self.links.me):
                 on_reply(owner, None)
             else:
