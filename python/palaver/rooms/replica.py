@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Iterator
 from functools import cache
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final, Literal, TypeVar
 
 from msgspec import Struct, field
@@ -58,15 +58,19 @@ R = TypeVar("R", bound=Record)
 
 def record_of(kind: type[R], source: object, /, **others: Any) -> R:
     """Create a record by copying the attributes of the same names from `source`. `others` gives the remaining fields."""
-    names, get_values = _common_fields(kind, *others)
-    return kind(**dict(zip(names, get_values(source), strict=True)), **others)
+    get_values, in_field_order = _layout(kind, *others)
+    return kind(*in_field_order((*get_values(source), *others.values())))  # keywords would take twice as long
 
 
 @cache
-def _common_fields(kind: type[Record], *others: str) -> tuple[list[str], attrgetter[tuple[Any, ...]]]:
-    """Return the names of a record's fields except `others`, and a getter for their values. At least two fields must remain."""
+def _layout(kind: type[Record], *others: str) -> tuple[attrgetter[tuple[Any, ...]], itemgetter[tuple[Any, ...]]]:
+    """Return a getter for a record's fields except `others`, and one that sorts these values and then `others` by field.
+
+    At least two fields must remain besides `others`.
+    """
     names = [name for name in kind.__struct_fields__ if name not in others]
-    return names, attrgetter(*names)
+    assert len(names) + len(others) == len(kind.__struct_fields__), "`others` are fields of the record"
+    return attrgetter(*names), itemgetter(*map([*names, *others].index, kind.__struct_fields__))
 
 
 def fields(record: Record, *excluded: str) -> dict[str, Any]:
