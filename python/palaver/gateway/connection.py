@@ -209,6 +209,8 @@ class FrameReader(asyncio.BufferedProtocol):
 class ConnectionState(Enum):
     """State of a WebSocket connection, from open through the closing handshake to closed."""
 
+    __hash__ = object.__hash__  # the hash of Enum is a Python function, which slows down each transition
+
     OPEN = auto()
     """Messages are sent and received. The only state in which reading may be paused."""
     CLOSING = auto()
@@ -223,6 +225,8 @@ class ConnectionState(Enum):
 
 class ConnectionEvent(Enum):
     """Event that changes the state of a WebSocket connection."""
+
+    __hash__ = object.__hash__  # the hash of Enum is a Python function, which slows down each transition
 
     CLOSE = auto()
     """This node closes the connection."""
