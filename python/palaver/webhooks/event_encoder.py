@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from copy import copy
 from itertools import count
 from typing import Final
@@ -30,6 +30,7 @@ from palaver.protocol.webhooks import (
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 
 ID_BYTES: Final = 9
+IDS_PER_BLOCK: Final = 256
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
 _FIELDS: Final[dict[object, str]] = {
     WebhookLock: "lock",
@@ -71,7 +72,7 @@ class EventEncoder:
         """Number of this node's newest event in the journal. The next encoded event gets `last + 1`."""
         self._node = node
         self._wall = wall
-        self._entropy = entropy
+        self._random_ids = _random_ids(entropy)
         self._sid_numbers = count(int.from_bytes(entropy(ID_BYTES)) // 2)
         """Numbers for the ids of room incarnations, counted up from a random start. The journal's indexes then grow at one place,
         whereas each random id would change a page of its own."""
@@ -79,7 +80,7 @@ class EventEncoder:
         self._with_metadata = with_metadata
         self._metadata: dict[str, str] = {}
         """Metadata of the open rooms at their last event, by room name, which the events at a shutdown repeat."""
-        self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
+        self._no_room = RoomIncarnation(f"ND_{next(self._random_ids)}", "", 0)
         """Stand-in room incarnation, which provides the `sid` and sequence numbers of events that belong to no open room."""
 
     def encode(self, observed: RoomChangeEvent) -> JournalRecord:
@@ -149,7 +150,7 @@ class EventEncoder:
         created = self._wall()
         webhook_event = WebhookEvent(
             event,
-            self._new_id("EV"),
+            f"EV_{next(self._random_ids)}",
             int(created),
             self.last,
             incarnation.seq,
@@ -171,8 +172,11 @@ class EventEncoder:
         current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)
         return JournalRecord(self.last, current, created, msgspec.json.encode(webhook_event), ends)
 
-    def _new_id(self, prefix: str) -> str:
-        return f"{prefix}_{self._entropy(ID_BYTES).hex()}"
+
+def _random_ids(entropy: Callable[[int], bytes]) -> Iterator[str]:
+    """Yield random hexadecimal ids forever. The bytes are drawn in blocks, which saves a system call for each event."""
+    while True:
+        yield from entropy(ID_BYTES * IDS_PER_BLOCK).hex(" ", ID_BYTES).split()
 
 
 def _participant(peer: PeerInfo) -> WebhookParticipant:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -17,7 +18,6 @@ from msgspec import Struct
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
-from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
@@ -147,7 +147,7 @@ class WebhookService:
         self._journal_writer = JournalWriter(journal, settings.queue_events, self._written)
         self.newest = journal.last()
         """Number of the newest room event in this node's journal. Events are numbered consecutively."""
-        self._encoder = EventEncoder(node, self.newest, time.time, RandomBytePool(), settings.format == "livekit")
+        self._encoder = EventEncoder(node, self.newest, time.time, os.urandom, settings.format == "livekit")
         self._events_stored = asyncio.Event()
         self._http_deliveries = [
             HttpEventSender(
