@@ -12,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.node import RunningNode, running_node
+from harness.process import poll_until
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.plot import latency_plot
@@ -28,6 +29,7 @@ from palaver.bench.scenario import (
 )
 from palaver.bench.server_process import ServerProcess
 from palaver.bench.target import parse_target
+from palaver.native import LoadRun
 
 HIGH = 1_000_000
 LIMITS = {
@@ -89,15 +91,13 @@ async def test_a_plan_in_rounds_keeps_its_clients_from_round_to_round(node: Runn
 
 
 async def test_a_round_ends_after_its_joins_in_flight(node: RunningNode) -> None:
-    plan = build_plan(short("joins", clients=40, rate=1000.0), parse_target(node.url), node.token, "r")
-    timing = replace(plan.timing, settle=0.0, warm_up=0.0, measure=0.05, drain=30.0, rounds=True)
-    runner = LoadTestRun(replace(plan, timing=timing, stages=(replace(plan.stages[0], rate=None),)), None)
-    await asyncio.to_thread(runner.wait_until_ready)
-    (stage,) = (await asyncio.to_thread(runner.run_round)).report.stages
+    plan = build_plan(short("joins", clients=8), parse_target(node.url), node.token, "r", join_tokens=8)
+    run = LoadRun(replace(plan, timing=replace(plan.timing, warm_up=0.0, measure=0.05, drain=60.0, rounds=True)))
+    run.go()
+    poll_until(lambda: run.progress()["phase"] == "draining", 10)  # blocks the node, so that all joins are in flight
+    report = await asyncio.to_thread(poll_until, run.take_round)
+    assert (report["stages"][0]["arrived"], report["stages"][0]["undrained"]) == (8, 0)
     assert not node.node.plane.sessions.sessions
-    assert stage.arrived >= max(stage.sent, 40) and stage.undrained == 0
-    runner.stop()
-    runner.finish()
 
 
 async def test_a_plan_in_rounds_says_who_is_not_let_in(node: RunningNode) -> None:
