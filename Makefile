@@ -196,7 +196,7 @@ test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with th
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
 upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=4f86923)
-	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py $(ARGS)
+	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_rooms.py $(ARGS)
 
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)
 	@$(BIN)/python tests/autobahn/run.py $(CASES)
