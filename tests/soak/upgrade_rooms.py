@@ -40,7 +40,9 @@ def open_room(cluster: ProcessCluster, owner: str, successor: str) -> str:
     raise AssertionError("the names never end")
 
 
-@pytest.mark.parametrize(("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", False), ("c", "a", False)])
+@pytest.mark.parametrize(
+    ("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", False), ("c", "a", False)]
+)
 async def test_nobody_misses_a_message(tmp_path: Path, owner: str, successor: str, has_audience: bool) -> None:
     earlier = earlier_python(RELEASE_0_2)
     with process_cluster(tmp_path) as cluster:
