@@ -18,7 +18,7 @@ from harness.nodes import Cluster, ClusterClient, ConnectionBroken, Node, Waitin
 from harness.plane import Refusal
 from harness.settings import node_settings
 from harness.suites import seeds
-from palaver.rooms import replica
+from palaver.rooms import replica, turns
 from palaver.sharing import wire
 
 NAMES = ("a", "b", "c")
@@ -86,6 +86,8 @@ class History:
         self.host = self.join(role="owner")
         for _ in range(45):
             self.join()
+        if seed % 4 in (1, 2):  # takeovers, messages and timers are spread over turns
+            self.cluster.step_seconds, self.cluster.turn_seconds = turns.SHARE_SECONDS, 0.00005
 
     def join(self, role: str = "participant") -> Person:
         identity = f"person-{next(self.numbers)}"
@@ -196,7 +198,8 @@ class History:
 
 
 @pytest.mark.parametrize("seed", seeds(8, quick=2))
-def test_an_audience_misses_nothing_while_nodes_fail(seed: int) -> None:
+def test_an_audience_misses_nothing_while_nodes_fail(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(turns, "ITEMS_PER_STEP", 4)
     history = History(seed)
     for _ in range(STEPS):
         history.step()

@@ -260,7 +260,15 @@ class ClientProxies:
         proxy.token = proxy.last_token
         proxy.heartbeats = HeartbeatReplyCache(self.caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
-        self.ownership.find(proxy.room, partial(self._owner_found, proxy))
+        self.ownership.find(proxy.room, partial(self._new_owner_found, proxy))
+
+    def _new_owner_found(self, proxy: _ProxiedClient, owner: NodeIncarnation | None) -> None:
+        """Continue at the new owner within the room's share of a turn, because thousands of clients may move together."""
+        turns = self.signaling.sessions.turns
+        if owner is not None and proxy.room in turns.queues:  # the owner may change again while the client waits
+            turns.call(proxy.room, partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy)))
+        else:
+            turns.call(proxy.room, partial(self._owner_found, proxy, owner))
 
     def update_slow_clients(self) -> None:
         """Notify the room owners of clients that have caught up with their send queue. Must be called regularly."""
