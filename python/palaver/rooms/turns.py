@@ -6,8 +6,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
-SHARE_SECONDS: Final = 0.01
-"""Time after which a room begins no further step in the same turn of the event loop, in seconds."""
+SHARE_SECONDS: Final = 0.025
+"""Time after which a room begins no further step in the same turn of the event loop, in seconds. Each turn ends with a
+write to every socket that has events, so a shorter share multiplies the writes of a busy room."""
 ITEMS_PER_STEP: Final = 50
 """Number of participants that a bulk operation handles in one step. An operation on a smaller room is never interrupted."""
 
