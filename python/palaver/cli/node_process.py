@@ -23,8 +23,9 @@ if TYPE_CHECKING:
     from palaver.node.engine_switch import EngineBuild
     from palaver.settings import Settings, Worker
 
-GARBAGE_THRESHOLDS: Final = (10_000, 10, 20)
-"""Number of new objects before a collection of the youngest generation, and ratios for the older ones (gc.set_threshold)."""
+GARBAGE_THRESHOLDS: Final = (10_000, 2, 76)
+"""Number of new objects before a collection of the youngest generation, and ratios for the older ones (gc.set_threshold).
+The middle generation is kept small, because collecting 100,000 objects holds up all rooms for about 50 ms."""
 LARGE_BYTES: Final = 64 * 1024
 """Block size from which malloc uses mmap, in bytes, so that freed blocks such as a room's event log return to the system."""
 M_MMAP_THRESHOLD: Final = -3
