@@ -13,9 +13,11 @@ async def test_the_page_and_the_element_show_the_size_of_the_audience(meeting: M
     await olga.wait_until_connected(1)
     asker = await meeting.bot("asker", name="Asker")
     viewer = await meeting.page_with_element(token=node.token("viewer", room=ROOM, canPublish=False), auto="")
-    await expect(olga.page.locator("#count")).to_have_text("1 + 2")
+    guest = await meeting.join("guest", canPublish=False)
+    for person in olga, guest:
+        await expect(person.page.locator("#count")).to_have_text("1 + 3")
     await expect(olga.page.locator("#alone")).to_be_hidden()
-    await expect(viewer.locator("[part=audience]")).to_have_text("Audience: 2")
+    await expect(viewer.locator("[part=audience]")).to_have_text("Audience: 3")
     await olga.click("people-button")
     await expect(olga.page.locator("#audience")).to_contain_text("In the audience")
 
@@ -23,5 +25,8 @@ async def test_the_page_and_the_element_show_the_size_of_the_audience(meeting: M
     await expect(olga.page.locator("#chat")).to_contain_text("Asker")
     await asker.call("updatePeer", attributes={"hand": "1"})
     await expect(olga.page.locator('#roll li[data-identity="asker"]')).to_be_visible()
-    await expect(olga.page.locator("#count")).to_have_text("2 + 1")
+    await expect(olga.page.locator("#count")).to_have_text("2 + 2")
+    await guest.click("hand")
+    for person in olga, guest:
+        await expect(person.page.locator("#count")).to_have_text("3 + 1")
     assert olga.problems == []

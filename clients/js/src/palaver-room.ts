@@ -153,8 +153,10 @@ export class Room {
       Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
     else if (type === "roomUpdated" && this.details)
       Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers, listedPeers: params.listedPeers });
-    else if (type === "audienceSize" && this.details) this.details.audience = params.size;
-    else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
+    else if (type === "audienceSize" && this.details) {
+      this.details.audience = params.size;
+      if (this.you?.unlisted && params.listed > this.peers.size) this.you.unlisted = false;
+    } else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
     else if (type === "producerClosed") (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
     else if (type === "producerPaused" && producer) producer.paused = params.paused ?? true;
     else if (type === "producerResumed" && producer) producer.paused = false;

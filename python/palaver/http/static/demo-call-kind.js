@@ -22,8 +22,8 @@ export function createCall(client, preferred) {
   const kind = chooseCallKind(client, preferred);
   const CallClass = kind === "p2p" ? PeerToPeerCall : MediaNodeCall;
   const call = kind === client.room?.call ? callOf(client) : new CallClass(client);
-  // The request fails for participants who may not change their attributes.
-  const announce = () => void client.call("updatePeer", { attributes: { call: kind } }).catch(() => {});
+  // The request fails for participants who may not change their attributes. It would take a viewer out of the audience.
+  const announce = () => void (client.you?.unlisted || client.call("updatePeer", { attributes: { call: kind } }).catch(() => {}));
   call.listen({ snapshot: ({ fresh }) => fresh && announce() });
   announce();
   return call;

@@ -34,9 +34,10 @@ export function setUpPeopleList(call, qualityMonitor) {
       const quality = qualityMonitor.qualityOf(who);
       row.draw(who, quality ? translate(QUALITY_LABELS[quality]) : "", actionsFor(client, you, who));
     });
+    const listed = participants.length - (client.you?.unlisted ? 1 : 0);
     const inAudience = translate("people.audience", { count: audience });
     const count = translate("people.count", { count: participants.length });
-    $("count").textContent = audience ? `${participants.length} + ${audience}` : String(participants.length);
+    $("count").textContent = audience ? `${listed} + ${audience}` : String(participants.length);
     $("people-button").setAttribute("aria-label", audience ? `${count}. ${inAudience}` : count);
     $("audience").textContent = inAudience;
     $("audience").hidden = !audience;
