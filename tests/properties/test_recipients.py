@@ -14,7 +14,7 @@ from palaver.protocol.events import ProducerClosed
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_dispatcher import EventDispatcher
 from palaver.rooms.participant import Participant
-from palaver.rooms.session import LogEntry
+from palaver.rooms.session import LogEntry, SignalingSession
 
 MUCH = 10**9
 STEPS = 1000
@@ -30,18 +30,18 @@ def is_told_late(entry: LogEntry, participant: Participant) -> bool:
 @pytest.mark.parametrize("seed", range(4))
 def test_those_are_told_for_whom_an_event_is_visible(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     met = Counter[str]()
-    tell_many = EventDispatcher._send_to_many
+    broadcast = EventDispatcher._broadcast
 
-    def compare(telling: EventDispatcher, entry: LogEntry) -> None:
-        reached = {id(session) for session in telling._recipients(entry)}
+    def compare(telling: EventDispatcher, entry: LogEntry, recipients: list[SignalingSession]) -> None:
+        reached = {id(session) for session in recipients}
         for each in telling.participants.values():
             is_reached = id(each.session) in reached and each.peer != entry.but
             assert is_reached == telling.is_visible(entry, each) or is_told_late(entry, each), (entry, each.peer)
             if entry.kind.of_producers:
                 met[f"{each.subscribe} {'told' if is_reached else 'spared'}"] += 1
-        tell_many(telling, entry)
+        broadcast(telling, entry, recipients)
 
-    monkeypatch.setattr(EventDispatcher, "_send_to_many", compare)
+    monkeypatch.setattr(EventDispatcher, "_broadcast", compare)
     chance = random.Random(seed)
     limits = {"requests_per_second": MUCH, "request_burst": MUCH, "errors_per_window": MUCH}
     stage = Stage(node_settings(limits=limits))
