@@ -234,8 +234,8 @@ async def test_a_node_as_it_comes_is_loaded_up_to_its_limits(name: str) -> None:
         **{"requests_per_second": 50, "request_burst": 20},
         **{"candidates_per_second": 250, "candidate_burst": 100, "told_burst_bytes": 38 * 1024},
     }
-    changes: dict[str, Any] = {"pairs": 2} if name in ("relay", "trickle") else {}
-    scenario = with_options(load_preset(name), name, seconds=1.0, warm_up=0.7, **changes)
+    changes = {"relay": {"pairs": 2}, "trickle": {"pairs": 2}, "fanout": {"room_size": 5}}.get(name, {})
+    scenario = with_options(load_preset(name), name, seconds=2.0, warm_up=0.7, **changes)
     async with running_node(limits=limits) as node:
         figures = await measured(node, scenario)
     (stage,) = figures.stages

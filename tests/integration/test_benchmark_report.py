@@ -49,7 +49,7 @@ def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) 
         assert ratio > 0
     assert "![ratios](report.png)" in text
     height, width, _ = imread(tmp_path / "report.png").shape
-    assert width > height > 100
+    assert width > 600 and height > 50 * len(FIGURES), "each row has room for its label"
 
 
 def test_every_measurement_of_broadcasts_has_a_row() -> None:
