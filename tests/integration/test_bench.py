@@ -181,7 +181,8 @@ async def test_mixed(node: RunningNode) -> None:
     assert [stage.name for stage in figures.stages] == ["idle", "joins", "relay", "trickle", "fanout"]
     assert all(stage.arrived for stage in figures.stages[1:])
     assert (figures.failed, figures.refusals, figures.closes) == (0, [], {})
-    assert latency_plot(figures).count("<polyline") == 5
+    has_heartbeats = figures.stages[0].latency is not None  # a run this short only sometimes includes one
+    assert latency_plot(figures).count("<polyline") == 5 + has_heartbeats
 
 
 async def test_limits_that_are_hit_are_told_whether_the_messages_are_requests_or_not() -> None:
