@@ -8,6 +8,8 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,6 +25,7 @@ from palaver.bench.benchmark import Benchmark
 from palaver.bench.load_test import RunProgress
 from palaver.bench.results import LoadTestResults
 from palaver.bench.scenario import load_preset, parse_scenario, with_options
+from palaver.bench.server_process import ServerProcess
 from palaver.bench.target import TargetError, check_reachable, parse_target
 
 RELAY = with_options(load_preset("relay"), "relay", pairs=4, rate=50.0, seconds=0.3, warm_up=0.0)
@@ -159,3 +162,15 @@ async def test_a_url_without_the_path_of_the_gateway_gets_the_right_url() -> Non
     async with running_node() as node:
         with pytest.raises(TargetError, match=f"HTTP 404.*gateway.path, by default {node.url}$"):
             await asyncio.to_thread(check_reachable, parse_target(node.url.removesuffix("/v1")))
+
+
+def test_the_cpu_time_of_a_thread_still_counts_after_the_thread_has_ended() -> None:
+    def work() -> None:
+        while time.thread_time() < 0.05:
+            pass
+
+    process, thread = ServerProcess(os.getpid()), threading.Thread(target=work)
+    before = process.cpu_seconds()
+    thread.start()
+    thread.join()
+    assert process.cpu_seconds() >= before + 0.05

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import resource
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
@@ -45,16 +46,11 @@ class ServerProcess:
         return [pid for pid in self.pids if _status_fields(pid)[:1] in ([], ["Z"], ["X"])]
 
     def cpu_seconds(self) -> float | None:
-        """Return the total CPU time of all threads, or None if a process has ended."""
-        total = 0
+        """Return the total CPU time of all threads, including those that have ended, or None if a process has ended."""
         try:
-            for folder in self._folders:
-                for thread in os.scandir(folder / "task"):
-                    with open(f"{thread.path}/schedstat", "rb") as file:
-                        total += int(file.read().split()[0])
-        except (OSError, IndexError):  # a thread can end during the loop; the next sample will succeed
+            return sum(time.clock_gettime(_cpu_clock_of(pid)) for pid in self.pids)
+        except (OSError, OverflowError):
             return None
-        return total / 1e9
 
     def memory(self) -> int | None:
         """Return the resident memory in bytes, or None if a process has ended. Shared memory counts for each process."""
@@ -70,6 +66,11 @@ class ServerProcess:
             return min(resource.prlimit(pid, resource.RLIMIT_NOFILE)[0] for pid in self.pids)
         except OSError:
             return None
+
+
+def _cpu_clock_of(pid: int) -> int:
+    """Return Linux's id of a process's CPU clock, as clock_getcpuclockid(3) does, which Python lacks."""
+    return ~pid << 3 | 2
 
 
 def find_node(hosts: Sequence[str], port: int) -> ServerProcess:
