@@ -123,6 +123,12 @@ class NodeRoster:
         return frozenset(self._statuses)
 
     @property
+    def statuses(self) -> dict[str, wire.NodeStatus]:
+        """Latest statuses of the linked members and of this node, by node id."""
+        others = {member.node: status for member, status in self._statuses.items()}
+        return others | {self.links.me.node: self._own_status}
+
+    @property
     def failover_urls(self) -> tuple[str, ...]:
         """WebSocket URLs at which clients can resume if their node fails. Empty if this node has no links.
 
@@ -170,7 +176,11 @@ class NodeRoster:
         self.set_capacity(weight, self._own_status.media_capacity)
 
     def set_capacity(self, weight: int, media: int) -> None:
-        status = replace(self._own_status, weight=weight, media_capacity=media)
+        self.set_status(weight=weight, media_capacity=media)
+
+    def set_status(self, **fields: object) -> None:
+        """Change fields of this node's `wire.NodeStatus`, and announce the status if it has changed."""
+        status = replace(self._own_status, **fields)
         if status != self._own_status:
             self._own_status = status
             self._update_client_urls()
@@ -179,9 +189,7 @@ class NodeRoster:
 
     def announce_new_engine(self) -> None:
         """Tell the other nodes that this node has replaced its media engine."""
-        self._own_status = replace(self._own_status, engine_generation=self._own_status.engine_generation + 1)
-        if self.is_settled:
-            self._announce_status()
+        self.set_status(engine_generation=self._own_status.engine_generation + 1)
 
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = wire.NodeStatus(0)

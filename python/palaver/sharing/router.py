@@ -17,7 +17,7 @@ wait until all members have answered.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import Any, Final, get_args
 
@@ -645,9 +645,9 @@ class DeferredRoomRouter:
     def is_minority(self) -> bool:
         return self.router is not None and self.router.roster.is_minority
 
-    def place_media(self, client: object) -> str:
+    def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         assert self.router is not None, "rooms are only opened after `start`"
-        return self.router.media.choose_node(client)
+        return self.router.media.choose_node(client, candidates, used)
 
     def owns(self, room: str) -> bool:
         return self.router is not None and self.router.ownership.owns(room)

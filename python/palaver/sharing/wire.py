@@ -143,6 +143,14 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
     features: frozenset[str] = frozenset()
     """Additions to this protocol that the sender understands: its FEATURES."""
+    region: str = ""
+    zone: str = ""
+    load: int = 50
+    """Use of the sender's scarcest resource, in percent. Releases that report no load count as half loaded."""
+    is_full: bool = False
+    """Whether the sender's load is so high that new rooms and calls should go to other nodes."""
+    pipe_addresses: tuple[str, ...] = ()
+    """`MediaNode.pipe_addresses` of the sender's media engine."""
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):

@@ -7,7 +7,7 @@ import hashlib
 import hmac
 import re
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from typing import Final, Protocol, TypeVar
@@ -100,7 +100,7 @@ class StreamRouter:
     nodes: Mapping[str, MediaNode]
     settings: LiveSettings
     wall: Callable[[], float]
-    place: Callable[[object], str] | None = None
+    place: Callable[[object, Collection[str], Mapping[str, int]], str] | None = None
     """Function that returns the media node for a room whose first offer comes from a given client. None: the media node with
     the fewest rooms."""
     expects_media: bool = False
@@ -122,7 +122,7 @@ class StreamRouter:
         open_room = self.sessions.rooms.get(room)
         if open_room is not None and open_room.media.media_at in self.nodes:
             return self.nodes[open_room.media.media_at]
-        return self.nodes[self._least_busy() if self.place is None else self.place(client)]
+        return self.nodes[self._least_busy() if self.place is None else self.place(client, self.nodes, {})]
 
     def _least_busy(self) -> str:
         if len(self.nodes) == 1:

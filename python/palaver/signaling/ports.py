@@ -6,7 +6,7 @@ same test suite.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeGuard
 
 from msgspec import Struct
@@ -384,8 +384,11 @@ class ClientForwarder(Protocol):
     def is_minority(self) -> bool:
         """Whether this node reaches fewer than half of the cluster's nodes, itself included."""
 
-    def place_media(self, client: object) -> str:
-        """Return the id of the media node for a room whose first offer comes from this client."""
+    def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
+        """Return the id of the media node, one of `candidates`, for the participant with this connection.
+
+        `used` has the number of the room's other participants at each media node.
+        """
 
 
 class RoomOwnedByOtherNode(PalaverError):

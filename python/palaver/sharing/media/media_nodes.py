@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, cast
 
@@ -53,8 +53,8 @@ class MediaNodes:
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
 
-    def choose_node(self, client: object) -> str:
-        """Return the id of the media node for a room, given the client that sends the room's first offer.
+    def choose_node(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
+        """Return the id of the media node for a participant. See `ClientForwarder.place_media` for the arguments.
 
         Prefer the node that has the client's socket, which a load balancer may have chosen for its proximity, then a node on the
         same machine, then the engine with the most free capacity.
@@ -68,7 +68,7 @@ class MediaNodes:
                 return True, False, False, -free_capacity, node
             return False, node != home, self._machines.get(node, node) != machine, -free_capacity, node
 
-        return min(self.by_node, key=rank)
+        return min(candidates, key=rank)
 
     def replace_own_engine(self, engine: MediaNode) -> None:
         """Use another engine in this process, and notify the rooms that the previous one has served."""
