@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import random
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from itertools import count, permutations
 from typing import Any
 
@@ -20,6 +20,7 @@ from palaver.rooms.turns import TurnScheduler
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
+from palaver.sharing.roster import DEFAULT_REGION
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
@@ -96,6 +97,7 @@ class Node:
             is_sibling=lambda member: name in stage.workers and member.node in map(_id, stage.workers),
             name=name,
         )
+        self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
         self.forwarding.start(self.router, self.plane.messages)
         self.router.set_capacity(1, 1000 if self.engine else 0)
         self.clients: list[ClusterClient] = []
@@ -267,7 +269,11 @@ class Cluster(Stage):
     handed_over = 0
     """Number of clients handed to another worker."""
 
-    def __init__(self, *names: str, seed: int = 1, **options: Any) -> None:
+    def __init__(
+        self, *names: str, seed: int = 1, locations: Mapping[str, tuple[str, str]] | None = None, **options: Any
+    ) -> None:
+        self.locations = dict(locations or {})
+        """Region and zone that each node has when it starts, by name. Other nodes have the default settings."""
         self.clock = VirtualTime(1000.0)
         super().__init__(**options)
         self.network = MemoryNetwork(self.clock.later, random.Random(seed), delay=self.delay)

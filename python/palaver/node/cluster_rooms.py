@@ -32,7 +32,9 @@ RETRY_SECONDS: Final = 1.0
 class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
-    def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
+    def __init__(
+        self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int, region: str, zone: str
+    ) -> None:
         """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
@@ -41,6 +43,7 @@ class RoomRouterDriver:
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
         self._weight = weight
+        self._location = region, zone
         self._is_draining = False
         self._idle_cpu = IdleCpuMeter()
         self._cluster: Membership
@@ -73,6 +76,7 @@ class RoomRouterDriver:
             client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
         )
+        router.roster.set_location(*self._location)
         self.forwarding.start(router, plane.messages)
         if self._worker_handoff is not None:
             gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner))

@@ -20,6 +20,8 @@ STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 seconds."""
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
+DEFAULT_REGION: Final = "local"
+"""Default of `node.region`. It is announced as no region, so that such nodes are in one region with nodes of release 0.2."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -180,12 +182,19 @@ class NodeRoster:
 
     def set_status(self, **fields: object) -> None:
         """Change fields of this node's `wire.NodeStatus`, and announce the status if it has changed."""
-        status = replace(self._own_status, **fields)
-        if status != self._own_status:
-            self._own_status = status
+        before, self._own_status = self._own_status, replace(self._own_status, **fields)
+        if self._own_status == before:
+            return
+        if self.is_settled:
+            self._announce_status()
+        if _affects_rooms(before, self._own_status):
             self._update_client_urls()
             if self.is_settled:
-                self._announce_status()
+                self._report_change()
+
+    def set_location(self, region: str, zone: str) -> None:
+        """Announce this node's `node.region` and `cluster.zone`."""
+        self.set_status(region="" if region == DEFAULT_REGION else region, zone=zone)
 
     def announce_new_engine(self) -> None:
         """Tell the other nodes that this node has replaced its media engine."""
@@ -208,8 +217,9 @@ class NodeRoster:
         self._report_change()
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
-        self._statuses[member] = status
-        self._report_change()
+        before, self._statuses[member] = self._statuses[member], status
+        if _affects_rooms(before, status):
+            self._report_change()
 
     def settle_if_complete(self) -> None:
         """Allow this node to own rooms after a start or stall, once all expected members have answered and the bans are in sync.
@@ -224,11 +234,12 @@ class NodeRoster:
         if not self.is_settled:
             self.is_settled = True
             self._announce_status()
+            self._report_change()
 
     def _announce_status(self) -> None:
+        status = wire.encode(self._own_status)
         for member in self._statuses:
-            self.links.send(member, wire.encode(self._own_status))
-        self._report_change()
+            self.links.send(member, status)
 
     def _update_client_urls(self) -> None:
         statuses = (*self._statuses.values(), self._own_status)
@@ -242,3 +253,8 @@ class NodeRoster:
         if self.is_settled and self._own_status.weight:
             weights[self.links.me.node] = self._own_status.weight
         self.on_change(self.members, weights, self.is_settled)
+
+
+def _affects_rooms(before: wire.NodeStatus, after: wire.NodeStatus) -> bool:
+    """Return whether two statuses differ in more than the figures that change all the time, which move no room or replica."""
+    return replace(before, load=after.load, media_capacity=after.media_capacity) != after

@@ -144,7 +144,9 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     features: frozenset[str] = frozenset()
     """Additions to this protocol that the sender understands: its FEATURES."""
     region: str = ""
+    """Sender's `node.region`; empty if that has its default, and from releases that announce none."""
     zone: str = ""
+    """Sender's `cluster.zone`, which only has a meaning within its region."""
     load: int = 50
     """Use of the sender's scarcest resource, in percent. Releases that report no load count as half loaded."""
     is_full: bool = False
