@@ -19,6 +19,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
+from random import Random
 from typing import Any, Final, get_args
 
 from msgspec.structs import replace
@@ -39,6 +40,7 @@ from palaver.sharing.clients.proxies import (
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes
+from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike
 from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
@@ -177,6 +179,8 @@ class RoomRouter:
             ownership=self.ownership,
             plane=plane,
             hosted_media=hosted_media,
+            # The seed differs between processes, and keeps simulated histories reproducible.
+            placement=MediaPlacement(lambda: self.roster.statuses, clock, Random(repr(links.me))),
             later=later,
             new_future=promise,
         )
@@ -221,7 +225,6 @@ class RoomRouter:
 
     def set_capacity(self, weight: int, media: int) -> None:
         """Set this node's share of rooms and the free capacity of its media engine; see `wire.NodeStatus`."""
-        self.media.set_own_capacity(media)
         self.roster.set_capacity(weight, media)
 
     def replace_engine(self, engine: MediaNode) -> None:
@@ -231,7 +234,7 @@ class RoomRouter:
 
     def set_machines(self, machines: Mapping[str, str], own: str) -> None:
         """Record on which machine each node runs, by node id. `own` is this node's machine."""
-        self.media.set_machines(machines)
+        self.media.placement.machines = machines
         self._local_nodes = frozenset(node for node, machine in machines.items() if machine == own)
 
     def ask_owner(self, room: str, request: bytes, on_reply: OwnerReplyCallback) -> None:

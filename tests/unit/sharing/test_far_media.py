@@ -61,10 +61,10 @@ def test_audio_levels_reach_clients_from_the_media_node_of_this_and_the_previous
     assert announced == [([call.alice.peer], [0.25]), ([call.bob.peer], None)]
 
 
-def test_a_full_home_leaves_it_to_the_freest(call: Call) -> None:
+def test_a_call_at_a_full_home_goes_to_a_node_that_is_not_full(call: Call) -> None:
     free = next(name for name in call.cluster.nodes if name not in (call.owner, call.home, call.spare))
-    for name, share in ((call.home, 1), (call.spare, 300), (call.owner, 300)):
-        call.cluster.nodes[name].router.set_capacity(1, share)
+    for name in (call.home, call.spare, call.owner):
+        call.cluster.nodes[name].router.roster.set_status(load=90, is_full=True)
     call.cluster.pump()
     call.begin()
     assert call.media_nodes == {free}

@@ -12,14 +12,13 @@ from palaver.links.port import CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.media.hosted_media import MediaRpcServer
+from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike, RemoteMediaNode
 from palaver.sharing.media.rpc import EVENTS, room_of
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
-MIN_FREE_CAPACITY: Final = 100
-"""Free capacity below which a media engine counts as full, in thousandths of its total capacity."""
 REMOVAL_DELAY_AFTER_STALL_SECONDS: Final = 1.0
 """Time that a disconnected media node gets to reconnect if this process has just stalled, in seconds. The stall has probably
 closed the link, and the media node still works."""
@@ -37,16 +36,14 @@ class MediaNodes:
     ownership: Ownership
     plane: SignalingPlane
     hosted_media: MediaRpcServer
+    placement: MediaPlacement
     later: CallLater
     new_future: Callable[[], FutureLike]
 
     def __post_init__(self) -> None:
         if self.hosted_media.engine is not None:
             self.by_node[self.links.me.node] = self.hosted_media.engine
-        self._machines: Mapping[str, str] = {}
         self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
-        self._free_capacities: dict[str, int] = {}
-        """Free capacity of the engines by node id."""
         self._engine_generations: dict[str, int] = {}
         """Last announced `NodeStatus.engine_generation` by node id."""
         self._unreachable: set[NodeIncarnation] = set()
@@ -56,19 +53,11 @@ class MediaNodes:
     def choose_node(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         """Return the id of the media node for a participant. See `ClientForwarder.place_media` for the arguments.
 
-        Prefer the node that has the client's socket, which a load balancer may have chosen for its proximity, then a node on the
-        same machine, then the engine with the most free capacity.
+        A call without a client is only a question, and does not count as a placement.
         """
         home = client.home.node if isinstance(client, RemoteClient) else self.links.me.node
-        machine = self._machines.get(home, home)
-
-        def rank(node: str) -> tuple[bool, bool, bool, int, str]:
-            free_capacity = self._free_capacities.get(node, 0)
-            if free_capacity < MIN_FREE_CAPACITY:
-                return True, False, False, -free_capacity, node
-            return False, node != home, self._machines.get(node, node) != machine, -free_capacity, node
-
-        return min(candidates, key=rank)
+        choose = self.placement.choose if client is None else self.placement.place
+        return choose(home, candidates, used)
 
     def replace_own_engine(self, engine: MediaNode) -> None:
         """Use another engine in this process, and notify the rooms that the previous one has served."""
@@ -78,19 +67,11 @@ class MediaNodes:
 
     # --- membership ---
 
-    def set_machines(self, machines: Mapping[str, str]) -> None:
-        """Record on which machine each node runs, by node id."""
-        self._machines = machines
-
-    def set_own_capacity(self, free_capacity: int) -> None:
-        self._free_capacities[self.links.me.node] = free_capacity
-
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
-        """Record a member's free media capacity. Stop using a draining member at once if there is another media node.
+        """Add a member that announces a media engine. Stop using a draining member at once if there is another media node.
 
         A member that has replaced its engine counts as a lost media node and a new one.
         """
-        self._free_capacities[member.node] = status.media_capacity
         if status.engine_generation != self._engine_generations.get(member.node, 0):
             self._engine_generations[member.node] = status.engine_generation
             self._remove(member)
