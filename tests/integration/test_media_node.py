@@ -42,13 +42,12 @@ async def test_a_picture_and_a_tone_reach_two_subscribers() -> None:
         ]
         for sink in sinks:
             await sink.wait_for_frames(10)
-        assert node.stats() | {"framesForwarded": 0} == {
-            "transports": 3,
-            "producers": 2,
-            "consumers": 3,
-            "framesForwarded": 0,
-        }
-        assert node.stats()["framesForwarded"] >= 30
+        stats = node.stats()
+        assert (stats["transports"], stats["producers"], stats["consumers"]) == (3, 2, 3)
+        assert stats["framesForwarded"] >= 30
+        if media.ENGINE == "native":
+            assert stats["bytesSent"] > stats["framesForwarded"]
+            assert stats["busyMicros"] > 0
 
 
 async def test_the_picture_that_arrives_is_the_picture_that_was_sent() -> None:
@@ -427,7 +426,7 @@ async def test_unknown_ids_are_ignored() -> None:
         node.close_consumer("r", "x")
         node.close_transport(nobody)
         await node.accept_answer(nobody, ANSWER)
-        assert set(node.stats().values()) == {0}
+        assert not any(count for name, count in node.stats().items() if name != "busyMicros")
 
 
 async def test_a_closed_node_serves_nobody() -> None:

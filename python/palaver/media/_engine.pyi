@@ -58,6 +58,14 @@ class Engine:
     def heard(self) -> tuple[int, int]:
         """Number of datagrams received over UDP, and of packets received over TCP."""
 
+    @property
+    def bytes_sent(self) -> int:
+        """Size of all sent packets in bytes, without the headers of IP, UDP and TCP."""
+
+    @property
+    def busy_micros(self) -> int:
+        """Wall time in which the engine's thread did not wait for work, in microseconds. A starved thread counts as busy."""
+
     def fileno(self) -> int: ...
     def events(self) -> list[_Event]:
         """Return the replies to requests and the notifications, such as state changes, that were queued since the last call."""

@@ -128,7 +128,12 @@ class NativeMediaNode(EmbeddedMediaNode):
         return issues
 
     def stats(self) -> dict[str, int]:
-        return super().stats() | {"framesForwarded": self._engine.engine.forwarded}
+        engine = self._engine.engine
+        return super().stats() | {
+            "framesForwarded": engine.forwarded,
+            "busyMicros": engine.busy_micros,
+            "bytesSent": engine.bytes_sent,
+        }
 
     async def close(self) -> None:
         await super().close()

@@ -72,6 +72,16 @@ impl Engine {
         (self.counters.udp_packets.load(Relaxed), self.counters.tcp_packets.load(Relaxed))
     }
 
+    #[getter]
+    fn bytes_sent(&self) -> u64 {
+        self.counters.bytes_sent.load(Relaxed)
+    }
+
+    #[getter]
+    fn busy_micros(&self) -> u128 {
+        self.counters.busy_time.total().as_micros()
+    }
+
     fn fileno(&self) -> i32 {
         self.event_queue.descriptor()
     }

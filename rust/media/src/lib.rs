@@ -2,6 +2,7 @@
 // A test binary would have to link libpython for `engine`, so the Python tests cover that module, with real peers.
 #![cfg_attr(test, allow(dead_code))]
 
+mod busy_time;
 mod data_window;
 #[cfg(not(test))]
 mod engine;

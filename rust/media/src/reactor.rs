@@ -15,6 +15,7 @@ use mio::{Events, Interest, Poll, Token};
 use palaver_datagrams::{Inbox, ReceivedDatagram};
 use palaver_sfu::{Datagram, PeerId, Protocol, Sfu};
 
+use crate::busy_time::BusyTime;
 use crate::data_window::DataWindows;
 use crate::events::{EngineEvent, EventQueue};
 use crate::send_pool::SendPool;
@@ -37,12 +38,15 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a panic, so that a crash loop does not starve other threads of CPU time.
 const PAUSE_AFTER_PANIC: Duration = Duration::from_millis(100);
 
-/// Packet counters for metrics. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
+/// Counters for metrics and for the node's load. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
 #[derive(Default)]
 pub(crate) struct ReactorCounters {
     pub(crate) forwarded: AtomicU64,
     pub(crate) udp_packets: AtomicU64,
     pub(crate) tcp_packets: AtomicU64,
+    /// Size of all outgoing datagrams in bytes, without the headers of IP, UDP and TCP.
+    pub(crate) bytes_sent: AtomicU64,
+    pub(crate) busy_time: BusyTime,
 }
 
 /// Request from Python, to be run on the media thread.
@@ -83,7 +87,7 @@ impl Reactor {
             poll.registry().register(&mut pair.tcp, Token(token + 1), Interest::READABLE)?;
         }
         let connections = TcpConnections::new(FIRST_SOCKET + 2 * sockets.len());
-        let send_pool = SendPool::new(&sockets)?;
+        let send_pool = SendPool::new(&sockets, &counters)?;
         Ok(Self {
             sfu,
             event_queue,
@@ -128,7 +132,7 @@ impl Reactor {
         let now = Instant::now();
         let until_due = self.sfu.deadline().map_or(SWEEP_INTERVAL, |due| due.saturating_duration_since(now));
         let timeout = if self.has_input() { Duration::ZERO } else { until_due.min(SWEEP_INTERVAL) };
-        if let Err(error) = self.poll.poll(events, Some(timeout))
+        if let Err(error) = self.counters.busy_time.idle(timeout, || self.poll.poll(events, Some(timeout)))
             && error.kind() != io::ErrorKind::Interrupted
         {
             panic!("cannot poll the sockets: {error}");
@@ -168,7 +172,8 @@ impl Reactor {
         let pause = self.wakeups.end_round(self.sfu.peer_count(), now);
         if !pause.is_zero() && !self.has_input() {
             let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
-            std::thread::sleep(pause.min(until_packets));
+            let pause = pause.min(until_packets);
+            self.counters.busy_time.idle(pause, || std::thread::sleep(pause));
         }
     }
 
@@ -241,6 +246,7 @@ impl Reactor {
             for (route, bytes) in self.sfu.outbox.iter().filter(|(route, _)| route.protocol != Protocol::Udp) {
                 self.connections.send(route.to, bytes);
             }
+            self.counters.bytes_sent.fetch_add(self.sfu.outbox.size() as u64, Relaxed);
             self.sfu.outbox.clear();
         }
         for event in self.sfu.events.drain(..) {

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, available_parallelism};
@@ -12,6 +13,7 @@ use std::time::Instant;
 use palaver_datagrams::DatagramSocket;
 use palaver_sfu::{Outbox, SendBatch, Sfu};
 
+use crate::reactor::ReactorCounters;
 use crate::sockets::{UdpTcpSocketPair, send_outbox};
 
 /// Maximum number of threads. With more, the reactor spends its time on waiting for them.
@@ -38,15 +40,17 @@ struct Worker {
     finished: Sender<(SendBatch, Outcome)>,
     sockets: Vec<DatagramSocket>,
     outbox: Outbox,
+    counters: Arc<ReactorCounters>,
 }
 
 impl SendPool {
     /// Start one thread for each processor except the reactor's.
-    pub(crate) fn new(sockets: &[UdpTcpSocketPair]) -> io::Result<Self> {
+    pub(crate) fn new(sockets: &[UdpTcpSocketPair], counters: &Arc<ReactorCounters>) -> io::Result<Self> {
         let (queue, (sender, finished)) = (Arc::<Queue>::default(), channel());
         let new_worker = || -> io::Result<Worker> {
             let sockets = sockets.iter().map(|pair| pair.udp.try_clone()).collect::<io::Result<_>>()?;
-            Ok(Worker { queue: queue.clone(), finished: sender.clone(), sockets, outbox: Outbox::default() })
+            let (queue, finished, counters) = (queue.clone(), sender.clone(), counters.clone());
+            Ok(Worker { queue, finished, sockets, outbox: Outbox::default(), counters })
         };
         let mut wakers = Vec::new();
         for number in 1..available_parallelism()?.get().min(MAX_THREADS + 1) {
@@ -86,7 +90,7 @@ impl Worker {
     fn drain_queue(&mut self) {
         let next = || self.queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         while let Some((mut batch, now)) = next() {
-            let run = || batch.run(now, &mut self.outbox, |outbox| send_all(&self.sockets, outbox));
+            let run = || batch.run(now, &mut self.outbox, |outbox| send_all(&self.sockets, outbox, &self.counters));
             let outcome = catch_unwind(AssertUnwindSafe(run));
             let _ = self.finished.send((batch, outcome)); // fails only if the reactor has ended
         }
@@ -94,9 +98,10 @@ impl Worker {
 }
 
 /// Send all datagrams of the outbox, and clear it.
-fn send_all(sockets: &[DatagramSocket], outbox: &mut Outbox) {
+fn send_all(sockets: &[DatagramSocket], outbox: &mut Outbox, counters: &ReactorCounters) {
     for socket in sockets {
         send_outbox(socket, outbox);
     }
+    counters.bytes_sent.fetch_add(outbox.size() as u64, Relaxed);
     outbox.clear();
 }

@@ -37,6 +37,11 @@ impl Outbox {
         self.datagrams.len()
     }
 
+    /// Return the total size of the datagrams in bytes.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Return whether the outbox has no datagrams.
     pub fn is_empty(&self) -> bool {
         self.datagrams.is_empty()
