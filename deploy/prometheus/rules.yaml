@@ -58,6 +58,14 @@ groups:
           summary: "{{ $labels.instance }} responds {{ $value | humanizeDuration }} late, because its processor core is fully used"
           runbook: "Add nodes, or workers (gateway.workers) if the machine has idle cores. Other settings do not help."
 
+      - alert: PalaverFull
+        expr: palaver_node_attention{kind="full"} == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} is near the limit of a resource"
+          runbook: "New rooms and calls go to other nodes, if any has room. `palaver doctor` and palaver_node_resource_ratio name the resource. Add nodes, or raise the limit."
+
       - alert: PalaverSlowJoins
         expr: histogram_quantile(0.95, sum by (job, instance, le) (rate(palaver_signaling_join_seconds_bucket[5m]))) > 1
         for: 5m

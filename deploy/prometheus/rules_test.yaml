@@ -53,6 +53,7 @@ tests:
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="ill"}', values: "0.3x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="full"}', values: "1x90"}
       - {series: 'palaver_signaling_join_seconds_bucket{job="palaver", instance="ill", le="2.5"}', values: "0+50x90"}
       - {series: 'palaver_signaling_join_seconds_bucket{job="palaver", instance="ill", le="+Inf"}', values: "0+60x90"}
       - {series: 'palaver_gateway_accept_pauses_total{job="palaver", instance="ill"}', values: "0+1x90"}
@@ -91,6 +92,7 @@ tests:
           - {labels: '{alertname="PalaverSettingsBroken"}', value: 1}
           - {labels: '{alertname="PalaverKeySetMissing"}', value: 1}
           - {labels: '{alertname="PalaverBusy"}', value: 1}
+          - {labels: '{alertname="PalaverFull"}', value: 1}
           - {labels: '{alertname="PalaverSlowJoins"}', value: 1}
           - {labels: '{alertname="PalaverOutOfDescriptors"}', value: 1}
           - {labels: '{alertname="PalaverBroken"}', value: 1}

@@ -51,6 +51,7 @@ ALERTS = {
     "descriptors": "PalaverNotReady",
     "disk": "PalaverNotReady",
     "busy": "PalaverBusy",
+    "full": "PalaverFull",
     "certificate": "PalaverCertificateEnds",
     "settings": "PalaverSettingsBroken",
     "keys": "PalaverKeySetMissing",
@@ -169,6 +170,12 @@ async def busy(directory: Path) -> AsyncIterator[RunningNode]:
             yield node
         finally:
             blocking.cancel()
+
+
+@asynccontextmanager
+async def full(directory: Path) -> AsyncIterator[RunningNode]:
+    async with watched(limits={"sessions": 1}) as node, joined_client(node, "alice"):
+        yield node
 
 
 def certificate(directory: Path) -> Scene:

@@ -14,10 +14,11 @@ from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.node.membership import InterNodeLinks, Membership, links_of
 from palaver.node.worker_handoff import WorkerHandoff
-from palaver.observe import IdleCpuMeter
+from palaver.observe.load import Load
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
+from palaver.sharing.media.media_placement import media_capacity
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.signaling.plane import SignalingPlane
@@ -45,7 +46,7 @@ class RoomRouterDriver:
         self._weight = weight
         self._location = region, zone
         self._is_draining = False
-        self._idle_cpu = IdleCpuMeter()
+        self._load = Load()
         self._cluster: Membership
         self._knows_all_members = False
         """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""
@@ -99,14 +100,24 @@ class RoomRouterDriver:
         self._is_draining = draining
         self.announce_capacity()
 
+    def set_load(self, load: Load) -> None:
+        """Announce this node's load if it has changed."""
+        if load != self._load:
+            self._load = load
+            self.announce_capacity()
+
     def announce_capacity(self) -> None:
-        """Announce this node's capacity for rooms and media. Must be called regularly."""
+        """Announce this node's load, and its capacity for rooms and media."""
         if not self.has_started:
             return
-        if self._is_draining:
-            self.router.set_capacity(0, 0)
-        else:
-            self.router.set_capacity(self._weight, self._idle_cpu.share if self.hosted_media.engine else 0)
+        load, takes_media = self._load, self.hosted_media.engine is not None and not self._is_draining
+        self.router.roster.set_status(
+            weight=0 if self._is_draining else self._weight,
+            media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,
+            load=load.percent,
+            is_full=load.is_full,
+            scarcest_resource=load.resource,
+        )
 
     async def hand_over(self, seconds: float) -> bool:
         """Move the rooms of this node to others, spread over some time. Return whether any room was moved."""

@@ -38,6 +38,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "descriptors": HealthIssuePolicy(refuses_clients=True),
     "disk": HealthIssuePolicy(refuses_clients=True),
     "busy": HealthIssuePolicy(report_after_seconds=60),
+    "full": HealthIssuePolicy(report_after_seconds=60),
     "certificate": HealthIssuePolicy(log_after_seconds=0),
     "settings": HealthIssuePolicy(),
     "keys": HealthIssuePolicy(),

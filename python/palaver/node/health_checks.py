@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
+from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
 
 if TYPE_CHECKING:
@@ -19,6 +20,16 @@ BUSY_SECONDS: Final = 0.1
 """Average delay of the event loop at which the processor core counts as overloaded, in seconds."""
 WAITING_SECONDS: Final = 60.0
 """Age of an undelivered webhook at which a health issue is reported, in seconds. Allows for a restart of the receiver."""
+RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
+    "event_loop": ("event loop", "add nodes or workers (gateway.workers), or stop programs that compete for the cores"),
+    "media_thread": ("media thread", "add media nodes, or stop programs that compete for the cores"),
+    "cpu": ("CPU time", "raise the CPU limit of the container or service, or add cores or nodes"),
+    "bandwidth": ("bandwidth", "add media nodes, or raise media.max_bits_per_second if the network allows more"),
+    "sessions": ("sessions", "add nodes, or raise limits.sessions"),
+    "rooms": ("rooms", "add nodes, or raise limits.rooms"),
+    "connections": ("connections", "add nodes, or raise gateway.max_connections"),
+}
+"""Name of each resource in a health issue, and the advice for a node that runs out of the resource."""
 
 
 def find_issues(node: NodeComponents) -> Iterator[HealthIssue]:
@@ -54,6 +65,9 @@ def check_load(node: NodeComponents) -> Iterator[HealthIssue]:
     if node.lag.seconds > BUSY_SECONDS:
         advice = "add nodes, or workers (gateway.workers) if the machine has idle cores"
         yield HealthIssue("busy", "the node uses its processor core completely", advice)
+    if (load := node.load.current).is_full:
+        name, advice = RESOURCE_ADVICE[load.resource]
+        yield HealthIssue("full", f"the node is near the limit of its {name}", advice, may_wait=True)
 
 
 def check_settings(node: NodeComponents) -> Iterator[HealthIssue]:

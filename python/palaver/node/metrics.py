@@ -17,7 +17,9 @@ from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.expiry import find_expiries
 from palaver.node.membership import Membership
 from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
+from palaver.observe.load import LoadMeter
 from palaver.protocol.errors import REASONS
+from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
 
@@ -66,6 +68,7 @@ def metric_sources(node: NodeComponents) -> dict[str, MetricSource]:
         "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
         "agents": lambda: agent_metrics(node.agents),
         "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],
+        "load": lambda: load_metrics(node.load, node.live.tree),
         "attention": lambda: [*node.health.metrics(), certificate_expiries(node)],
     }
     if node.spans is not None:
@@ -289,6 +292,26 @@ def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
         "draining": (float(draining), "Whether the node refuses new clients because it drains."),
     }
     return gauges("node", levels)
+
+
+def load_metrics(load: LoadMeter, settings: Settings) -> list[Metric]:
+    levels = {
+        "load_ratio": (max(load.shares.values()), "Used fraction of the node's scarcest resource."),
+        "full": (float(load.current.is_full), "Whether new rooms and calls go to other nodes because of the load."),
+    }
+    shares: dict[tuple[str, ...], float] = {(resource,): share for resource, share in load.shares.items()}
+    location: dict[tuple[str, ...], float] = {(settings.node.region, settings.cluster.zone): 1.0}
+    return [
+        *gauges("node", levels),
+        Metric("node_resource_ratio", "gauge", "Used fraction of each resource of the node.", shares, ("resource",)),
+        Metric(
+            "node_location_info",
+            "gauge",
+            "Always 1. The labels contain the node's region and zone.",
+            location,
+            ("region", "zone"),
+        ),
+    ]
 
 
 @cache

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from palaver.ledger import SqliteBanStorage
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
+from palaver.node.load_sampler import LoadSampler
 from palaver.node.reload import ReloadContext
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
@@ -56,7 +57,7 @@ class SignalingNode:
         self.cluster, self.rooms = parts.cluster, parts.rooms
         self.webhooks, self.spans = parts.webhooks, parts.spans
         self.health, self.recorders = parts.health, parts.recorders
-        self.reloader, self.lag = parts.reloader, parts.lag
+        self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
         self._drain = parts.drain
         self._background_tasks: list[asyncio.Task[None]] = []
         self._closes_quickly = False
@@ -217,19 +218,21 @@ class SignalingNode:
             parts.lock.release(self)
 
     async def _run_timers(self) -> None:
+        sampler = LoadSampler(self._parts, TICK_SECONDS)
         before = time.monotonic()
         while True:
             await asyncio.sleep(TICK_SECONDS)
             now = time.monotonic()
-            self.plane.admission.update_overload(self.lag.record_tick(now - before))
-            before = now
+            elapsed, before = now - before, now
+            self.plane.admission.update_overload(self.lag.record_tick(elapsed))
             try:
+                sampler.record_tick(elapsed)
                 if self.rooms is None or self.rooms.router.may_read():
                     self.plane.sessions.advance(now)
                     self._parts.agents.tick()
                 if self.rooms is not None:
                     self.rooms.router.tick()
-                    self.rooms.announce_capacity()
+                    self.rooms.set_load(self.load.announced)
                 if self._parts.worker is not None:
                     self.plane.catch_up()
                     self.plane.sessions.deliver_all()

@@ -28,10 +28,9 @@ OPERATOR: Final = "palaver-operator"
 
 
 def node_vitals(node: NodeComponents) -> Vitals:
-    """Return the node's load: the greater of its connections and the event loop's delay, relative to their limits."""
-    gateway = node.gateway
-    load = round(1_000 * max(len(gateway.table.sockets) / gateway.settings.max_connections, node.lag.share))
-    return Vitals(min(load, 1_000), len(node.plane.sessions.sessions), node.drain.is_on)
+    """Return the figures that gossip spreads about this node."""
+    load = round(1_000 * max(node.load.shares.values()))
+    return Vitals(load, len(node.plane.sessions.sessions), node.drain.is_on)
 
 
 def node_report(node: NodeComponents) -> NodeSetupReport:

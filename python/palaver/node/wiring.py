@@ -39,6 +39,7 @@ from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
+from palaver.observe.load import LoadMeter
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
@@ -167,6 +168,7 @@ class NodeComponents:
         self.worker = worker
         name = self.name = settings.node.name or socket.gethostname()
         self.lag = LoopLag(TICK_SECONDS)
+        self.load = LoadMeter()
         tasks = self.tasks = MediaRequestTasks()
 
         # Persistent state, and the delivery of events.

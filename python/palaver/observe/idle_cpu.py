@@ -1,4 +1,7 @@
-"""Measurement of the idle CPU time of this process."""
+"""Measurement of the idle CPU time of this process, for programs that import it from `palaver.observe`.
+
+Nodes use `LoadMeter` instead, because a process that is starved or throttled also uses little CPU time.
+"""
 
 from __future__ import annotations
 

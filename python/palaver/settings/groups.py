@@ -31,6 +31,7 @@ Count = Annotated[int, Meta(ge=1, le=10_000_000)]
 Weight = Annotated[int, Meta(ge=0, le=100)]
 Workers = Annotated[int, Meta(ge=1, le=64)]
 Bytes = Annotated[int, Meta(ge=1, le=1 << 30)]
+BitRate = Annotated[int, Meta(ge=0, le=10**13)]
 Share = Annotated[float, Meta(ge=0, le=1)]
 AskSeconds = Annotated[float, Meta(gt=0, le=60)]
 Attempts = Annotated[int, Meta(ge=1, le=5)]
@@ -427,6 +428,11 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "IP addresses that the native engine announces to clients in place of media.addresses. Behind NAT and in "
         "containers: the addresses at which media.port is reachable from outside.",
     ] = ()
+    max_bits_per_second: Annotated[
+        BitRate,
+        "Outgoing bandwidth that the native engine may use. From 80 % of it, new calls go to other nodes of the cluster; "
+        "running calls are not throttled. 0: bandwidth does not count as load.",
+    ] = 0
 
 
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):

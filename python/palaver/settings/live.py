@@ -52,7 +52,9 @@ RELOADABLE: Final[dict[str, frozenset[str] | None]] = {
     "http": frozenset({"admin_token", "tls_certificate", "tls_key"}),
     "limits": None,
     "log": None,
-    "media": frozenset({"answer_seconds", "ice_servers", "turn_secret", "turn_servers", "turn_ttl_seconds"}),
+    "media": frozenset(
+        {"answer_seconds", "ice_servers", "max_bits_per_second", "turn_secret", "turn_servers", "turn_ttl_seconds"}
+    ),
     "recording": None,
     "rooms": None,
 }

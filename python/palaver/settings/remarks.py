@@ -32,6 +32,8 @@ def remarks(settings: Settings) -> Iterator[str]:
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
     yield from _ice_remarks(settings.media)
+    if settings.media.max_bits_per_second and settings.media.engine == "aiortc":
+        yield "media.max_bits_per_second has no effect, because only the native engine counts the bytes that it sends"
     for path, secret in _all_secrets(settings):
         if _PLACEHOLDER.fullmatch(normalize_secret(secret)):
             yield (

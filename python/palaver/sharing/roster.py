@@ -257,4 +257,5 @@ class NodeRoster:
 
 def _affects_rooms(before: wire.NodeStatus, after: wire.NodeStatus) -> bool:
     """Return whether two statuses differ in more than the figures that change all the time, which move no room or replica."""
-    return replace(before, load=after.load, media_capacity=after.media_capacity) != after
+    figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}
+    return replace(before, **figures) != after

@@ -153,6 +153,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Whether the sender's load is so high that new rooms and calls should go to other nodes."""
     pipe_addresses: tuple[str, ...] = ()
     """`MediaNode.pipe_addresses` of the sender's media engine."""
+    scarcest_resource: str = ""
+    """Name of the resource that `load` refers to, for operators; empty from releases that report no load."""
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):

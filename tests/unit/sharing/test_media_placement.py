@@ -11,7 +11,12 @@ import pytest
 from harness.clock import Clock
 from harness.nodes import MediaCluster
 from palaver.sharing import wire
-from palaver.sharing.media.media_placement import LARGE_ROOM_PARTICIPANTS, RECENT_SECONDS, MediaPlacement
+from palaver.sharing.media.media_placement import (
+    LARGE_ROOM_PARTICIPANTS,
+    RECENT_SECONDS,
+    MediaPlacement,
+    media_capacity,
+)
 
 SEEDS = range(20)
 
@@ -102,6 +107,11 @@ def test_the_load_of_an_older_release_follows_from_its_free_capacity() -> None:
     assert choices({"home": wire.NodeStatus(1, media_capacity=900), "b": status()}) == {"home"}
     assert choices({"home": wire.NodeStatus(1, media_capacity=600), "b": status()}) == {"b"}
     assert choices({"home": wire.NodeStatus(1, media_capacity=200), "b": status(70)}, used={"home": 1}) == {"b"}
+
+
+def test_an_older_release_sees_a_full_node_as_nearly_out_of_capacity_but_not_as_gone() -> None:
+    assert [media_capacity(load, False) for load in (0, 30, 80)] == [1000, 700, 200]
+    assert [media_capacity(load, True) for load in (70, 100)] == [30, 1]
 
 
 def test_placements_stop_counting_after_ten_seconds() -> None:

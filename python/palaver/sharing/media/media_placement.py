@@ -33,6 +33,11 @@ def media_load(status: wire.NodeStatus) -> tuple[int, bool]:
     return load, load >= FULL_LOAD
 
 
+def media_capacity(load: int, is_full: bool) -> int:
+    """Return `NodeStatus.media_capacity` for an engine with this load. Release 0.2.0 avoids nodes with less than 100."""
+    return max(1, 100 - load) if is_full else 1000 - 10 * load
+
+
 class MediaPlacement:
     """Chooser of media nodes for the participants of the rooms that this node owns.
 
@@ -82,7 +87,7 @@ class MediaPlacement:
             return min(among, key=loads.__getitem__)
 
         region = statuses.get(home, _UNKNOWN).region
-        regional = [node for node in nodes if not region or known[node].region == region]
+        regional = [node for node in nodes if known[node].region == region]
         if not regional:
             return lightest([node for node in nodes if used.get(node)] or nodes)
 
