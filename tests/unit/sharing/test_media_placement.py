@@ -75,10 +75,15 @@ def test_a_full_region_overflows_to_a_used_node_or_else_to_the_lightest() -> Non
 
 
 def test_the_home_or_its_machine_is_preferred_within_ten_points() -> None:
-    assert choices({"home": status(30), "b": status(20), "c": status(20)}) == {"home"}
-    assert choices({"home": status(40), "b": status(20), "c": status(20)}) == {"b", "c"}
-    statuses = {"home": status(media_capacity=0), "b": status(30), "c": status(20)}
+    assert choices({"home": status(60), "b": status(50), "c": status(50)}) == {"home"}
+    assert choices({"home": status(70), "b": status(50), "c": status(50)}) == {"b", "c"}
+    statuses = {"home": status(media_capacity=0), "b": status(60), "c": status(50)}
     assert choices(statuses, machines={"home": "one", "b": "one"}) == {"b"}
+
+
+def test_lightly_loaded_nodes_count_as_equal() -> None:
+    assert choices({"home": status(40), "b": status()}) == {"home"}
+    assert choices({"home": status(media_capacity=0), "b": status(), "c": status(30)}) == {"b", "c"}
 
 
 def test_a_small_call_stays_on_one_node_and_a_large_room_spreads_to_the_homes() -> None:
@@ -105,7 +110,7 @@ def test_a_full_node_is_chosen_before_a_draining_one() -> None:
 
 def test_the_load_of_an_older_release_follows_from_its_free_capacity() -> None:
     assert choices({"home": wire.NodeStatus(1, media_capacity=900), "b": status()}) == {"home"}
-    assert choices({"home": wire.NodeStatus(1, media_capacity=600), "b": status()}) == {"b"}
+    assert choices({"home": wire.NodeStatus(1, media_capacity=500), "b": status()}) == {"b"}
     assert choices({"home": wire.NodeStatus(1, media_capacity=200), "b": status(70)}, used={"home": 1}) == {"b"}
 
 

@@ -13,6 +13,8 @@ LARGE_ROOM_PARTICIPANTS: Final = 10
 """Number of participants at media nodes from which a room spreads over the homes of its newcomers."""
 HOME_MARGIN: Final = 10
 """Load by which a client's home may exceed the lightest node of its region and still get a new call, in percentage points."""
+LIGHT_LOAD: Final = 30
+"""Load up to which nodes count as equally loaded, in percent. Smaller figures mostly reflect bursts and other processes."""
 RECENT_SECONDS: Final = 10.0
 """Time for which a placement counts as load, in seconds. After that, the node's announced load includes the participant."""
 FULL_LOAD: Final = 80
@@ -77,7 +79,9 @@ class MediaPlacement:
             return next(iter(candidates))
         statuses = self._statuses()
         known = {node: statuses.get(node, _UNKNOWN) for node in candidates}
-        loads = {node: media_load(status)[0] + self._recent_load[node] for node, status in known.items()}
+        loads = {
+            node: max(media_load(status)[0], LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()
+        }
         serving = [node for node, status in known.items() if status.media_capacity]
         not_full = [node for node in serving if not media_load(known[node])[1]]
         nodes = not_full or serving or [*known]

@@ -1,0 +1,45 @@
+"""Load of real nodes, as metrics and other nodes show it."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from pathlib import Path
+
+from harness.node import running_node, wait_until
+from harness.operator import metrics
+from harness.process import poll_until, serving_process
+from harness.raw_client import joined_client
+from palaver.sharing import wire
+
+
+def test_a_starved_process_is_loaded_although_it_uses_little_cpu_time(tmp_path: Path) -> None:
+    with serving_process(tmp_path) as node:
+
+        def starve() -> bool:
+            node.process.send_signal(signal.SIGSTOP)
+            threading.Event().wait(0.9)  # `poll_until` then lets the process run for a tenth of a second
+            node.process.send_signal(signal.SIGCONT)
+            return metrics(node.http)['palaver_node_resource_ratio{resource="event_loop"}'] > 0.5
+
+        poll_until(starve)
+
+
+async def test_other_nodes_learn_that_a_node_has_reached_its_limit_and_has_room_again() -> None:
+    quiet = {"media": {"embedded": False}}
+    async with running_node(cluster={"enabled": True}, limits={"sessions": 1}, **quiet) as limited:
+        assert limited.node.cluster is not None
+        node_id, seeds = limited.node.cluster.node_id, (limited.node.cluster.address,)
+        async with running_node(cluster={"enabled": True, "seeds": seeds, "weight": 0}, **quiet) as other:
+
+            def status() -> wire.NodeStatus:
+                assert other.node.rooms is not None
+                return other.node.rooms.router.roster.statuses.get(node_id, wire.NodeStatus(0))
+
+            await wait_until(lambda: status().weight)
+            async with joined_client(limited, "alice"):
+                await wait_until(lambda: (status().load, status().scarcest_resource) == (100, "sessions"))
+                assert status().is_full
+                assert limited.node.why_not_ready() is None
+                limited.node.plane.administration.prepared.close("room", "")
+            await wait_until(lambda: status().scarcest_resource != "sessions")
