@@ -88,6 +88,7 @@ class Node:
             later=clock.later,
             soon=soon,
             clock=lambda: clock.now,
+            random=random.Random(f"{name} {life}").random,
             next_id=self.connections.__next__,
             promise=lambda: VirtualFuture(clock.later),
             read=self.read_delayed_input,

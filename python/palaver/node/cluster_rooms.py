@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import random
 import time
 from collections.abc import Callable
 from functools import partial
@@ -67,6 +68,7 @@ class RoomRouterDriver:
             later=_call_later,
             soon=_call_soon,
             clock=time.monotonic,
+            random=random.random,
             next_id=gateway.table.next_id,
             promise=asyncio.get_running_loop().create_future,
             read=gateway.table.read_deferred,

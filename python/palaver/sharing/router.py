@@ -19,7 +19,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from random import Random
 from typing import Any, Final, get_args
 
 from msgspec.structs import replace
@@ -82,6 +81,7 @@ class RoomRouter:
         later: CallLater,
         soon: CallSoon,
         clock: Callable[[], float],
+        random: Callable[[], float],
         next_id: Callable[[], int],
         promise: Callable[[], FutureLike],
         read: Callable[[], object],
@@ -179,8 +179,7 @@ class RoomRouter:
             ownership=self.ownership,
             plane=plane,
             hosted_media=hosted_media,
-            # The seed differs between processes, and keeps simulated histories reproducible.
-            placement=MediaPlacement(lambda: self.roster.statuses, clock, Random(repr(links.me))),
+            placement=MediaPlacement(lambda: self.roster.statuses, clock, random),
             later=later,
             new_future=promise,
         )

@@ -26,7 +26,7 @@ def status(load: int = 0, weight: int = 1, media_capacity: int = 1000, **fields:
 
 
 def placement(statuses: dict[str, wire.NodeStatus], seed: int = 0) -> MediaPlacement:
-    return MediaPlacement(lambda: statuses, Clock(0.0), Random(seed))
+    return MediaPlacement(lambda: statuses, Clock(0.0), Random(seed).random)
 
 
 def choices(
@@ -121,7 +121,7 @@ def test_an_older_release_sees_a_full_node_as_nearly_out_of_capacity_but_not_as_
 
 def test_placements_stop_counting_after_ten_seconds() -> None:
     clock = Clock(0.0)
-    chooser = MediaPlacement(lambda: {"home": status(), "b": status()}, clock, Random(0))
+    chooser = MediaPlacement(lambda: {"home": status(), "b": status()}, clock, Random(0).random)
     for _ in range(20):
         chooser.place("home", ["home"], {})
     assert chooser.choose("home", ["home", "b"], {}) == "b"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping
-from random import Random
 from typing import Final
 
 from palaver.sharing import wire
@@ -56,9 +55,15 @@ class MediaPlacement:
     """
 
     def __init__(
-        self, statuses: Callable[[], Mapping[str, wire.NodeStatus]], clock: Callable[[], float], random: Random
+        self,
+        statuses: Callable[[], Mapping[str, wire.NodeStatus]],
+        clock: Callable[[], float],
+        random: Callable[[], float],
     ) -> None:
-        """Create a chooser. `statuses` returns the latest status of every node, including this one, by node id."""
+        """Create a chooser.
+
+        `statuses` returns the latest status of every node, including this one, by node id. `random` returns a random number.
+        """
         self._statuses = statuses
         self._clock = clock
         self._random = random
@@ -85,7 +90,9 @@ class MediaPlacement:
         serving = [node for node, status in known.items() if status.media_capacity]
         not_full = [node for node in serving if not media_load(known[node])[1]]
         nodes = not_full or serving or [*known]
-        self._random.shuffle(nodes)  # `min` returns the first of equal nodes, and all owners would agree on it
+        nodes.sort(
+            key=lambda _: self._random()
+        )  # `min` returns the first of equal nodes, and all owners would agree on it
 
         def lightest(among: list[str]) -> str:
             return min(among, key=loads.__getitem__)
