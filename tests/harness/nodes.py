@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import random
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from functools import partial
 from itertools import count, permutations
 from typing import Any
 
@@ -432,9 +433,18 @@ class MediaCluster(Cluster):
     """Cluster with media engines on all nodes except those in `without`."""
 
     without: tuple[str, ...] = ()
+    without_pipes: tuple[str, ...] = ()
+    """Nodes whose engines support no pipes, like those of release 0.2."""
+    firewalled: frozenset[str] = frozenset()
+    """Nodes whose engines exchange no datagrams with other nodes."""
 
     def engine_at(self, name: str, events: MediaEventListener) -> SimulatedMediaNode | None:
-        return None if name in self.without else SimulatedMediaNode(name, events, self.clock.later)
+        reach = None if name in self.without_pipes else partial(self._reach_engine, name)
+        return None if name in self.without else SimulatedMediaNode(name, events, self.clock.later, reach=reach)
+
+    def _reach_engine(self, sender: str, receiver_id: str) -> SimulatedMediaNode | None:
+        node = next(node for node in self.nodes.values() if node.member.node == receiver_id)
+        return node.engine if node.runs and not self.firewalled & {sender, node.name} else None
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
         run_coroutine(work)

@@ -142,7 +142,7 @@ class SimulatedMeeting:
             (to.peer, by.peer)
             for engine in self._engines()
             for to, by in engine.seen
-            if all(at.peer in people and people[at.peer].is_connected(at.transport, engine.node) for at in (to, by))
+            if all(at.peer in people and people[at.peer].is_connected(at.transport, at.node) for at in (to, by))
         }
 
     @property

@@ -12,6 +12,7 @@ class QuietMedia:
 
     node = "media"
     data_channels = False
+    pipe_addresses = ()
 
     def __getattr__(self, name: str) -> Any:
         return lambda *_: None

@@ -18,7 +18,9 @@ from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 NAMES = ("a", "b", "c", "d")
 PEOPLE = ("alice", "bob", "carol", "dave")
 STEPS = 12
-SEEDS = 40
+SEEDS = 60
+KINDS = ("one region", "regions", "partly upgraded")
+REGIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1"), "d": ("asia", "1")}
 
 
 class Flickering(MediaCluster):
@@ -26,10 +28,15 @@ class Flickering(MediaCluster):
     delay = (0.0001, 0.001)
 
 
+class PartlyUpgraded(Flickering):
+    without_pipes = ("b",)
+
+
 class History:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, kind: str) -> None:
         self.chance = random.Random(seed)
-        self.cluster = Flickering(*NAMES, seed=seed)
+        cluster = PartlyUpgraded if kind == "partly upgraded" else Flickering
+        self.cluster = cluster(*NAMES, seed=seed, locations=None if kind == "one region" else REGIONS)
         self.meeting = SimulatedMeeting(self.cluster)
         self.seen: Counter[str] = Counter()
 
@@ -45,6 +52,17 @@ class History:
         assert self.meeting.video_pairs == self.meeting.all_pairs
         transports = sum(len(node.engine.connected) for node in self.cluster.nodes.values())
         assert transports <= 2 * len(self.meeting.people), "something is left"
+        self.check_pipes()
+
+    def check_pipes(self) -> None:
+        """Check that each camera has one pipe to each other media node, and that no key was used twice."""
+        engines = [node.engine for node in self.cluster.nodes.values()]
+        pipes = len(self.meeting.people) * (len(self.meeting.media_nodes) - 1)
+        assert sum(len(engine.pipes) for engine in engines) == 2 * pipes
+        assert sum(len(engine.piped) for engine in engines) == pipes
+        keys = [key for engine in engines for key in engine.used_keys]
+        assert len(set(keys)) == len(keys)
+        self.seen["pipes"] += pipes
 
     def come(self) -> None:
         missing = [each for each in PEOPLE if each not in self.meeting.people]
@@ -58,6 +76,9 @@ class History:
     def kill(self) -> None:
         name = self.chance.choice(NAMES)
         owner, cuts = self.cluster.owner(), self.meeting.cuts
+        elsewhere = {
+            person: person.cuts for person in self.meeting.people.values() if not person.is_connected("send", name)
+        }
         is_carrying = name in self.meeting.media_nodes
         self.cluster.kill(name)
         self.meeting.run(2.0)
@@ -65,6 +86,7 @@ class History:
         self.seen["killed media node"] += is_carrying
         if not is_carrying:
             assert self.meeting.cuts == cuts, "their media node is there"
+        assert {person: person.cuts for person in elsewhere} == elsewhere
         assert self.meeting.video_pairs == self.meeting.all_pairs
         self.cluster.start(name)
 
@@ -95,12 +117,12 @@ class History:
 def test_everybody_sees_everybody_again(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 4):
-        history = History(seed)
+        history = History(seed, KINDS[seed % len(KINDS)])
         try:
             history.run()
         except BaseException as error:
             error.add_note(f"seed {seed}")
             raise
         seen += history.seen
-    for each in ("killed owner", "killed media node", "handed over", "freeze", "cut"):
+    for each in ("killed owner", "killed media node", "handed over", "freeze", "cut", "pipes"):
         assert seen[each] > 0, "the histories have what they are for"

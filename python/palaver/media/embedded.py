@@ -52,6 +52,7 @@ class EmbeddedMediaNode(ABC):
 
     kinds: frozenset[Kind] = frozenset({"audio", "video"})
     data_channels = False
+    pipe_addresses: tuple[str, ...] = ()
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
 

@@ -233,6 +233,11 @@ class Producer(Struct, eq=False):
                 self.backup_viewers += delta
 
     @property
+    def source_ids(self) -> tuple[str, ...]:
+        """Ids of the producer's sources at media nodes: `media_id`, and that of the backup codec if the publisher sends one."""
+        return (self.media_id,) if self.backup_mid is None else (self.media_id, self.media_id + BACKUP_SUFFIX)
+
+    @property
     def needs_backup(self) -> bool:
         return bool(self.backup_codec and self.backup_viewers)
 
@@ -701,6 +706,8 @@ class Participant(Struct, eq=False):
     """State of the reliable data channel, or None for a client that gets messages. Set by `Room.expect_data_channel`."""
     media_session: bytes = b""
     """Encoded record with which the room's owner can continue the session of a WHIP or WHEP client; otherwise empty."""
+    media_at: str = ""
+    """Id of the media node that has all transports of the participant, or an empty string. Set by `RoomMedia.set_node`."""
     shown_grants: dict[str, Any] = {}
     """Cached result of `grants.shown_to_others()`, which every later join needs. `Room.set_grants` updates it."""
 

@@ -199,6 +199,8 @@ class ParticipantRecord(Record, frozen=True):
     traits: dict[str, str] = {}
     data_client: DataClient | None = None
     media_session: bytes = b""
+    media_at: str | None = None
+    """Id of the participant's media node. None in records of release 0.2, where all use `RoomRecord.media_at`."""
 
 
 class PeerConnectionRecord(Record, frozen=True):
@@ -247,6 +249,7 @@ class RoomRecord(Record, frozen=True):
     plan: PreparedRoomSettings | None = None
     recording: str = ""
     media_at: str = ""
+    """Id of the media node with the most participants. A successor of release 0.2 makes the others reconnect to that node."""
     jobs: dict[str, Job] = {}
     listed_peers: int | None = None
     mix: Mix | None = None
@@ -419,14 +422,13 @@ def restore_in_steps(
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
-    yield from restorer.restore_participants(participants)
+    yield from restorer.restore_participants(participants, record.media_at)
     yield from in_steps(snapshot.connections, restorer.restore_connection)
     manager.add_room(room)
     if record.recording:
         manager.index.record(room, record.recording, record.mix)
     if record.jobs:
         manager.index.staffed[room.id] = room
-    room.media.media_at = record.media_at
     room.incarnation = record.incarnation or room.incarnation
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
     room.undelivered_events.events.update(snapshot.undelivered_events)
@@ -463,8 +465,11 @@ class RoomRestorer:
         self.manager = manager
         self.clock_offset = clock_offset
 
-    def restore_participants(self, records: Iterable[ParticipantRecord]) -> Steps:
-        """Add participants with their media to a room that is not open yet. Their sessions keep the replicated state."""
+    def restore_participants(self, records: Iterable[ParticipantRecord], media_at: str) -> Steps:
+        """Add participants with their media to a room that is not open yet. Their sessions keep the replicated state.
+
+        `media_at` is the media node for records that name none.
+        """
         room = self.room
         producers: dict[tuple[str, str], Producer] = {}
         consumers: list[tuple[Participant, ConsumerRecord]] = []
@@ -473,6 +478,10 @@ class RoomRestorer:
             participant = self.restore_participant(record)
             participant.session.state = record.session.state
             room.dispatcher.add(participant)
+            if record.media_at is not None:
+                room.media.restore_node(participant, record.media_at)
+            elif record.transports:
+                room.media.restore_node(participant, media_at)
             for producer_record in record.producers:
                 producer = producer_record.restore(record.peer, record.identity)
                 producers[record.peer, producer.id] = participant.producers[producer.id] = producer
@@ -498,7 +507,7 @@ class RoomRestorer:
             manager.updates.schedule(self.room, participant)
 
     def restore_participant(self, record: ParticipantRecord) -> Participant:
-        """Create a participant with transports but without producers and consumers. The caller must add it to the room."""
+        """Create a participant with transports, but no media node, producers or consumers. The caller must add it to the room."""
         session_record = record.session
         session = SignalingSession(session_record.session_id, None)
         for name, value in fields(session_record, "session_id", "state").items():
@@ -516,6 +525,7 @@ class RoomRestorer:
             "kicks",
             "changed",
             "encodings",
+            "media_at",
         )
         participant = Participant(
             session=session,

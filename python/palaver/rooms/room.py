@@ -761,6 +761,8 @@ class Room:
             self.media.close_consumer(participant, consumer)
         for transport in list(participant.transports.values()):
             self.media.close_transport(participant, transport)
+        if participant.media_at:
+            self.media.set_node(participant, "")
         self.negotiation.connections.close_all_of(participant, self.participants)
         self.end_leases(participant.peer, "left")
 

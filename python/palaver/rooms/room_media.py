@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Encoding, Source, layer_sizes
+from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
 from palaver.rooms.participant import (
     BACKUP_SUFFIX,
     LOSSY_CHANNEL,
@@ -16,7 +17,6 @@ from palaver.rooms.participant import (
     Participant,
     Producer,
     ProducerRegistry,
-    SfuCommands,
     SfuTransportId,
     WebRtcTransport,
 )
@@ -28,18 +28,69 @@ if TYPE_CHECKING:
 
 
 class RoomMedia:
-    """Media that participants of one room send and receive through a media node."""
+    """Media that participants of one room send and receive through media nodes. Each participant uses one media node."""
 
     def __init__(self, room: Room, timers: TimerQueue) -> None:
         self._room = room
         self._timers = timers
         self.producers = ProducerRegistry()
-        self.commands: SfuCommands | None = None
-        self.media_node = ""
-        self.media_at = ""
-        """Cluster-wide id of the media node (SFU) that serves the room; empty until one is assigned."""
+        self.router: RoomMediaRouter | None = None
+        """Router to the media nodes, or None while this node does not control the room's media."""
+        self._participants_at: dict[str, int] = {}
         self._data_channels: dict[str, dict[str, SfuTransportId]] = {}
         """Transports with an open data channel, by label and peer id."""
+
+    # --- media nodes ---
+
+    def nodes(self) -> Mapping[str, int]:
+        """Return the number of participants at each of the room's media nodes, by node id."""
+        return self._participants_at
+
+    @property
+    def media_at(self) -> str:
+        """Id of the media node with the most participants, or an empty string if nobody has a media node."""
+        counts = self._participants_at
+        return max(counts, key=lambda node: (counts[node], node)) if counts else ""
+
+    @property
+    def media_node(self) -> str:
+        """Name of the media node `media_at`."""
+        return self.name_of(self.media_at)
+
+    def name_of(self, node: str) -> str:
+        """Return the name of one of the room's media nodes, or an empty string if the node is not under control."""
+        commands = self._commands(node)
+        return "" if commands is None else commands.node
+
+    def node_name(self, participant: Participant) -> str:
+        return self.name_of(participant.media_at)
+
+    def commands_for(self, participant: Participant) -> RoutedSfu | None:
+        """Return a participant's media node, or None if there is none or the node is not under control."""
+        return self._commands(participant.media_at)
+
+    def _commands(self, node: str) -> RoutedSfu | None:
+        return None if self.router is None else self.router.nodes.get(node)
+
+    def set_node(self, participant: Participant, node: str) -> None:
+        """Record a participant's media node; an empty string means none. Stop using a node that has no participants left."""
+        main_node, previous = self.media_at, participant.media_at
+        self.restore_node(participant, node)
+        if previous:
+            self._participants_at[previous] -= 1
+            if not self._participants_at[previous]:
+                del self._participants_at[previous]
+                if self.router is not None:
+                    self.router.remove_node(previous)
+        self._room.mark_changed(participant.peer)
+        if self.media_at != main_node:
+            self._room.mark_changed("")
+
+    def restore_node(self, participant: Participant, node: str) -> None:
+        """Record the media node of a participant who had none, without replicating the change."""
+        participant.media_at = node
+        if node:
+            self._participants_at[node] = self._participants_at.get(node, 0) + 1
 
     # --- data channels ---
 
@@ -60,10 +111,6 @@ class RoomMedia:
             if peer in channels and transport in (None, channels[peer].transport):
                 del channels[peer]
 
-    def lose_all_data_channels(self) -> None:
-        """Record that all data channels of the room are closed, because its media node was lost."""
-        self._data_channels.clear()
-
     def send_data(
         self, label: str, peers: Iterable[str], data: bytes, *, is_text: bool = False, sender: str | None = None
     ) -> list[str]:
@@ -72,7 +119,7 @@ class RoomMedia:
         If the message has come from a participant's data channel with the same label (`sender`), that participant is slowed down
         while others read too slowly.
         """
-        if self.commands is None:
+        if self.router is None:
             return list(peers)
         channels, to, without_channel = self.data_channels(label), [], []
         for peer in peers:
@@ -80,15 +127,13 @@ class RoomMedia:
                 to.append(channels[peer])
             else:
                 without_channel.append(peer)
-        if to:
-            source = None if sender is None else channels.get(sender)
-            self.commands.send_data(self._room.id, to, label, data, is_text, source)
+        self._send_to_channels(to, label, data, is_text, None if sender is None else channels.get(sender))
         return without_channel
 
     def send_lossy(self, entry: LogEntry, recipients: list[SignalingSession]) -> list[SignalingSession]:
         """Send a droppable message over data channels. Return the sessions without a channel, which need it by WebSocket."""
         channels = self.data_channels(LOSSY_CHANNEL)
-        if not channels or self.commands is None:
+        if not channels or self.router is None:
             return recipients
         without_channel, to = [], []
         for session in recipients:
@@ -98,8 +143,23 @@ class RoomMedia:
             elif peer != entry.but:
                 to.append(channels[peer])
         if to:
-            self.commands.send_data(self._room.id, to, LOSSY_CHANNEL, entry.unnumbered(), True)
+            self._send_to_channels(to, LOSSY_CHANNEL, entry.unnumbered(), True, None)
         return without_channel
+
+    def _send_to_channels(
+        self, to: list[SfuTransportId], label: str, data: bytes, is_text: bool, sender: SfuTransportId | None
+    ) -> None:
+        """Send one copy of a message to each media node that has some of these transports."""
+        by_node: dict[str, list[SfuTransportId]] = {}
+        if len(self._participants_at) == 1:
+            by_node = dict.fromkeys(self._participants_at, to)
+        else:
+            participants = self._room.participants
+            for handle in to:
+                by_node.setdefault(participants[handle.peer].media_at, []).append(handle)
+        for node, handles in by_node.items():
+            if handles and (commands := self._commands(node)) is not None:
+                commands.send_data(self._room.id, handles, label, data, is_text, sender)
 
     # --- transports ---
 
@@ -121,11 +181,19 @@ class RoomMedia:
         del participant.transports[transport.id]
         self.lose_data_channels(participant.peer, transport.id)
         transport.early_candidates.clear()
-        if self.commands is not None:
-            self.commands.close_transport(self.handle(participant, transport.id))
+        self.disconnect_transport(participant, transport.id)
+
+    def disconnect_transport(self, participant: Participant, transport: str) -> None:
+        """Close a transport at the media node only, which drops its producers and consumers until the next offer."""
+        if self.router is not None and (commands := self.commands_for(participant)) is not None:
+            self.router.lose_producers(p for p in participant.producers.values() if p.transport == transport)
+            for consumer in participant.consumers.values():
+                if consumer.transport == transport:
+                    self._unroute(participant, consumer)
+            commands.close_transport(self.handle(participant, transport))
 
     def handle(self, participant: Participant, transport: str) -> SfuTransportId:
-        return SfuTransportId(self.media_node, self._room.id, participant.peer, transport)
+        return SfuTransportId(self.node_name(participant), self._room.id, participant.peer, transport)
 
     def announce_transport_state(self, peer: str, transport: WebRtcTransport) -> None:
         self._room.notify(events.TransportState(transport.id, transport.state), to=peer)
@@ -189,9 +257,8 @@ class RoomMedia:
         closed = events.ProducerClosed(producer.id, owner.peer, reason)
         self._room.notify(closed, to=self.viewers_of(producer), but=by)
         self._room.observe("track_unpublished", owner, producer, reason)
-        if self.commands is not None:
-            self.commands.close_producer(self._room.id, producer.media_id)
-        self.set_backup_mid(producer, None)
+        if self.router is not None:
+            self.router.close_producer(producer)
         # Sorted, so that a successor sends the events in the same order.
         for _, consumer in sorted(producer.consumers.items()):
             subscriber = self._room.participants[consumer.peer]
@@ -220,10 +287,10 @@ class RoomMedia:
         self._room.version += 1
         kind = events.ProducerPaused if producer.paused else events.ProducerResumed
         self._room.notify(kind(producer.id, producer.peer), to=self.viewers_of(producer), but=by)
-        if self.commands is not None:
+        if self.router is not None:
             # The media of an expired token stay blocked, also if a moderator resumes them.
             is_blocked = self._room.participants[producer.peer].session.blocked_channels is not None
-            self.commands.pause_producer(self._room.id, producer.media_id, producer.paused or is_blocked)
+            self.router.pause_producer(producer, producer.paused or is_blocked)
         return True
 
     def replace_track(
@@ -238,8 +305,8 @@ class RoomMedia:
             producer.label = label
         if mid is not None and mid != producer.mid:
             producer.mid = mid
-            if self.commands is not None:
-                self.commands.move_producer(self._room.id, producer.media_id, mid)
+            if (commands := self.commands_for(self._room.participants[producer.peer])) is not None:
+                commands.move_producer(self._room.id, producer.media_id, mid)
         self._room.version += 1
         replaced = events.ProducerReplaced(producer.id, producer.peer, source, generation, producer.label, producer.mid)
         self._room.notify(replaced, to=self.viewers_of(producer), but=producer.peer)
@@ -254,8 +321,8 @@ class RoomMedia:
 
     def set_backup_mid(self, producer: Producer, mid: str | None) -> None:
         """Record the media section of a producer's backup codec, and close the previous source at the media node."""
-        if producer.backup_mid is not None and self.commands is not None:
-            self.commands.close_producer(self._room.id, producer.media_id + BACKUP_SUFFIX)
+        if producer.backup_mid is not None and self.router is not None:
+            self.router.close_source(producer, producer.media_id + BACKUP_SUFFIX)
         producer.backup_mid = mid
         self._room.mark_changed(producer.peer)
 
@@ -308,15 +375,22 @@ class RoomMedia:
         room.dispatcher.subscribers.remove(participant, source.id, is_lost=is_lost)
         if not is_lost:
             self.announce_wanted_layers(source)
-        if self.commands is not None:
-            self.commands.close_consumer(room.id, consumer.media_id)
+        if (commands := self.commands_for(participant)) is not None:
+            commands.close_consumer(room.id, consumer.media_id)
+            self._unroute(participant, consumer)
+
+    def _unroute(self, participant: Participant, consumer: Consumer) -> None:
+        """Close the pipes that only this consumer needs."""
+        if self.router is not None:
+            publisher = self._room.participants[consumer.source.peer]
+            self.router.remove_consumer(consumer, participant.media_at, publisher.media_at)
 
     def pause_consumer(self, consumer: Consumer, paused: bool) -> bool:
         if consumer.paused == paused:
             return False
         consumer.source.change_consumer(consumer, paused=paused)
-        if self.commands is not None:
-            self.commands.pause_consumer(self._room.id, consumer.media_id, paused)
+        if (commands := self.commands_for(self._room.participants[consumer.peer])) is not None:
+            commands.pause_consumer(self._room.id, consumer.media_id, paused)
         self.announce_wanted_layers(consumer.source)
         return True
 
@@ -334,10 +408,8 @@ class RoomMedia:
         self.apply_layers(consumer)
 
     def apply_layers(self, consumer: Consumer) -> None:
-        if self.commands is not None:
-            self.commands.set_layers(
-                self._room.id, consumer.media_id, consumer.spatial, consumer.temporal, consumer.rank
-            )
+        if (commands := self.commands_for(self._room.participants[consumer.peer])) is not None:
+            commands.set_layers(self._room.id, consumer.media_id, consumer.spatial, consumer.temporal, consumer.rank)
 
 
 def _added(producer: Producer) -> events.ProducerAdded:

@@ -336,7 +336,7 @@ class SessionManager:
         self.resumes = {"replayed": 0, "snapshot": 0}
         self._observer = observer
         self._clock = clock
-        self._entropy = entropy
+        self.entropy = entropy
         self._owner = owner
         self._on_closed = closed
         self._epoch = 0
@@ -380,7 +380,7 @@ class SessionManager:
         return self.rooms.get(id)
 
     def new_id(self, prefix: str) -> str:
-        return f"{prefix}_{self._entropy(9).hex()}"
+        return f"{prefix}_{self.entropy(9).hex()}"
 
     def new_session(self, sink: MessageSink, id: str | None = None) -> SignalingSession:
         """Create a session for a new socket, with a new id or the client's previous one. Joining a room registers the session."""
@@ -671,7 +671,7 @@ class SessionManager:
         check_not_reserved(room.id)
         if len(room.jobs) >= MAX_JOBS:
             raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
-        job = Job(f"{agent[:100]}-{self._entropy(6).hex()}", agent, metadata, restart)
+        job = Job(f"{agent[:100]}-{self.entropy(6).hex()}", agent, metadata, restart)
         room.jobs[job.id] = job
         self.index.staffed[room.id] = room
         room.mark_changed("")
@@ -931,7 +931,7 @@ class SessionManager:
         return session if matches else None
 
     def _new_ticket(self) -> str:
-        return "t_" + self._entropy(20).hex()
+        return "t_" + self.entropy(20).hex()
 
     # --- delivery and timers ---
 

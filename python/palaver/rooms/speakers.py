@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from heapq import merge
 from typing import Final
 
 from msgspec import Struct
@@ -29,7 +30,7 @@ class SpeakerTracker(
     levels: dict[str, tuple[float, float]] = {}
     """Reported audio level and its expiry time, by peer id."""
     detected: list[str] = []
-    """Speakers detected by the media node, loudest first."""
+    """Speakers detected by the media nodes, loudest first."""
     heard_by_node: set[str] = set()
     """Peers that the media node has detected as speakers before. The audio levels that they report themselves are ignored."""
     detected_levels: dict[str, float] = {}
@@ -47,10 +48,18 @@ class SpeakerTracker(
         self.levels[peer] = level, now + HOLD_SECONDS
         return has_started
 
-    def set_detected(self, peers: Sequence[str], levels: Mapping[str, float]) -> bool:
-        """Set the speakers that the media node has detected, and their levels. Return whether the announced list has changed."""
+    def set_detected(self, peers: Sequence[str], levels: Mapping[str, float], elsewhere: Collection[str] = ()) -> bool:
+        """Set the speakers that a media node has detected, and their levels. Return whether the announced list has changed.
+
+        `elsewhere` are the current speakers at other media nodes, who remain speakers.
+        """
         before = self.loudest
-        self.detected, self.detected_levels = [*peers], {**levels}
+        levels = {**{peer: level for peer, level in self.detected_levels.items() if peer in elsewhere}, **levels}
+        # A speaker overtakes one at another node only if clearly louder, so that the order does not change with each report.
+        bonus = {peer: LEVEL_CHANGE ** (len(self.detected) - rank) for rank, peer in enumerate(self.detected)}
+        others = [peer for peer in self.detected if peer in elsewhere]
+        self.detected = [*merge(others, peers, key=lambda peer: -levels.get(peer, 0.0) * bonus.get(peer, 1.0))]
+        self.detected_levels = levels
         self.heard_by_node.update(peers)
         for peer in peers:
             self.levels.pop(peer, None)

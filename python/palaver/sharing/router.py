@@ -184,6 +184,8 @@ class RoomRouter:
             new_future=promise,
         )
         self._handlers = self._message_handlers()
+        if hosted_media.engine is not None:
+            self.roster.set_status(pipe_addresses=hosted_media.engine.pipe_addresses)
 
     def tick(self) -> None:
         self.check_stall()
@@ -228,7 +230,7 @@ class RoomRouter:
 
     def replace_engine(self, engine: MediaNode) -> None:
         """Use another media engine. The owners of all rooms handle the previous engine as a lost media node."""
-        self.roster.announce_new_engine()
+        self.roster.announce_new_engine(engine.pipe_addresses)
         self.media.replace_own_engine(engine)
 
     def set_machines(self, machines: Mapping[str, str], own: str) -> None:
@@ -313,7 +315,7 @@ class RoomRouter:
             replica.clock_offset,
             fell_silent=replica.is_owner_unreachable,
             participants=replica.participant_records(),
-            on_open=partial(self.hosted_media.release, room, snapshot.room.media_at),
+            on_open=partial(self.hosted_media.release, room),
         )
         self.ownership.opened(room)
         self._plane.sessions.turns.after_operation(room, partial(self._replicate_restored, room, reason))
@@ -366,7 +368,7 @@ class RoomRouter:
         if sessions.find_room(room) is not None:
             self._plane.merge_rooms(snapshot, clock_offset)
         else:  # The room has no other owner any more.
-            release = partial(self.hosted_media.release, room, snapshot.room.media_at)
+            release = partial(self.hosted_media.release, room)
             self._plane.continue_room(snapshot, clock_offset, on_open=release)
             self.ownership.opened(room)
             sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))

@@ -1,15 +1,17 @@
-"""Media side of signaling: choice of a room's media node, negotiation, ICE servers, publishing, and reports from media nodes."""
+"""Media side of signaling: choice of media nodes, negotiation, ICE servers, publishing, and reports from media nodes."""
 
 from __future__ import annotations
 
 import base64
 import hashlib
 import hmac
+import logging
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from itertools import chain
 from typing import Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
@@ -19,9 +21,11 @@ from palaver.protocol.methods.producer import CreateProducer, CreateProducerResu
 from palaver.protocol.methods.session import JoinOffer
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
+from palaver.rooms.media_router import RoomMediaRouter
 from palaver.rooms.participant import (
     BACKUP_SUFFIX,
     LOSSY_CHANNEL,
+    Consumer,
     Participant,
     Producer,
     WebRtcTransport,
@@ -46,6 +50,8 @@ from palaver.signaling.ports import (
     SfuTransportId,
     TransportState,
 )
+
+log = logging.getLogger(__name__)
 
 MAX_TURN_NAME: Final = 64
 """Maximum length of an identity in a TURN username, in characters. Longer identities are shortened and end with a hash."""
@@ -92,37 +98,82 @@ def turn_name(identity: str) -> str:
     return f"{plain[: MAX_TURN_NAME - HASH_DIGITS - 1]}-{hashlib.sha256(identity.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
+UNREACHABLE_SECONDS: Final = 600.0
+"""Time for which no room uses two media nodes together after a pipe between them has failed, in seconds."""
+PIPE_DOUBT_SECONDS: Final = 1.0
+"""Delay between the report of a silent pipe and the move of participants, in seconds. If one of the two nodes has failed, its
+link closes meanwhile, and only its own participants have to move."""
+
+
 @dataclass(eq=False, repr=False)
 class StreamRouter:
-    """Assignment of rooms to media nodes. A room gets its media node when it first needs one, and stays there."""
+    """Assignment of participants to media nodes. A participant gets a media node when it first needs one, and stays there."""
 
     sessions: SessionManager
     nodes: Mapping[str, MediaNode]
     settings: LiveSettings
     wall: Callable[[], float]
     place: Callable[[object, Collection[str], Mapping[str, int]], str] | None = None
-    """Function that returns the media node for a room whose first offer comes from a given client. None: the media node with
-    the fewest rooms."""
+    """Function like `ClientForwarder.place_media`. None: a room uses one media node, the one with the fewest rooms."""
     expects_media: bool = False
     """Whether a media node will connect soon, even if there is none yet."""
+
+    def __post_init__(self) -> None:
+        self._unreachable: dict[frozenset[str], float] = {}
+        """Pairs of media nodes between which a pipe has failed, with the time until which the pair is avoided."""
 
     def ice_servers(self, identity: str) -> list[IceServer]:
         """Return the STUN and TURN servers for a client, with fresh credentials."""
         return ice_servers(self.settings.media, identity, self.wall())
 
-    def choose_node(self, room: str, client: object = None) -> MediaNode:
-        """Return the media node that serves the room, or that would serve it if this client sent the first offer.
+    def kind_of_call(self, requested: CallKind | None) -> CallKind:
+        """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
+        return (requested or self.settings.rooms.call) if self.nodes or self.expects_media else "p2p"
 
-        Raise ProtocolError media_unavailable if there is none.
-        """
+    def supports_data_channels(self, room: Room) -> bool:
+        """Return whether clients may offer data channels to the room's media nodes."""
+        if room.call != "node" or not self.nodes:
+            return False
+        return all(self.nodes[node].data_channels for node in self._used_nodes(room.id) or self.nodes)
+
+    def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
+        """Return the transports between a session and its media node. Raise KeyError for an unknown session."""
+        session = self.sessions.sessions[session_id]
+        room, participant = session.room, session.participant
+        assert room is not None and participant is not None, "a registered session has joined a room"
+        return [room.media.handle(participant, transport.id) for transport in participant.transports.values()]
+
+    # --- choice of a media node ---
+
+    def choose_node(self, room: str, client: object = None) -> MediaNode:
+        """Return the media node for a new participant with this connection. Raise ProtocolError media_unavailable."""
         if not self.nodes:
             if self.expects_media:
                 raise ProtocolError("media_unavailable", "the media node is starting", after_ms=500, retry="same")
             raise ProtocolError("media_unavailable", "this node has no media node; use a peer-to-peer call")
+        used = self._used_nodes(room)
+        if self.place is not None:
+            return self.nodes[self.place(client, self._candidates(used), used)]
+        return self.nodes[next(iter(used)) if used else self._least_busy()]
+
+    def _used_nodes(self, room: str) -> dict[str, int]:
+        """Return the number of a room's participants at each media node that is available."""
         open_room = self.sessions.rooms.get(room)
-        if open_room is not None and open_room.media.media_at in self.nodes:
-            return self.nodes[open_room.media.media_at]
-        return self.nodes[self._least_busy() if self.place is None else self.place(client, self.nodes, {})]
+        used = {} if open_room is None else open_room.media.nodes()
+        return {node: count for node, count in used.items() if node in self.nodes}
+
+    def _candidates(self, used: Collection[str]) -> Collection[str]:
+        """Return the media nodes for a further participant of a room: those in use, and those that can have pipes with them."""
+        if not used:
+            return self.nodes
+        if self.place is None or len(used) == len(self.nodes):
+            return used
+        if not all(self.nodes[node].pipe_addresses for node in used):
+            return used
+        avoided = {node for pair in self.unreachable_pairs() if not pair.isdisjoint(used) for node in pair}
+        return [
+            node for node, media in self.nodes.items() if node in used or (media.pipe_addresses and node not in avoided)
+        ]
 
     def _least_busy(self) -> str:
         if len(self.nodes) == 1:
@@ -130,97 +181,163 @@ class StreamRouter:
         serving = Counter(room.media.media_at for room in self.sessions.rooms.values())
         return min(self.nodes, key=lambda name: (serving[name], name))
 
-    def kind_of_call(self, requested: CallKind | None) -> CallKind:
-        """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
-        return (requested or self.settings.rooms.call) if self.nodes or self.expects_media else "p2p"
+    def assign_node(self, room: Room, participant: Participant | None = None) -> MediaNode:
+        """Return a participant's media node, assigning one if needed. Raise what `choose_node` raises.
 
-    def assign_node(self, room: Room, client: object = None) -> MediaNode:
-        """Return the media node of the room, assigning one if needed. Raise what `choose_node` raises."""
-        node = self.choose_node(room.id, client)
-        if room.media.commands is not node:
-            self.assign(room, node)
+        Without a participant, assign a media node to everybody in the room, and return the node with the most participants.
+        """
+        if participant is None:
+            for member in room.participants.values():
+                self.assign_node(room, member)
+            return self.nodes.get(room.media.media_at) or self.choose_node(room.id)
+        node = self.nodes.get(participant.media_at) or self.choose_node(room.id, participant.session.sink)
+        if room.media.commands_for(participant) is not node:
+            self.assign(room, participant, node)
         return node
+
+    def find_node(self, room: Room, participant: Participant) -> MediaNode | None:
+        """Return a participant's media node, assigning one if needed, or None if there are no media nodes."""
+        return self.assign_node(room, participant) if self.nodes else None
+
+    def assign(self, room: Room, participant: Participant, node: MediaNode) -> None:
+        id = next(id for id, media in self.nodes.items() if media is node)
+        if room.media.router is None:
+            room.media.router = RoomMediaRouter(room.id, self.sessions.entropy)
+        room.media.router.nodes[id] = node
+        if participant.media_at != id:
+            room.media.set_node(participant, id)
 
     def is_connected(self, node: MediaNode) -> bool:
         """Return whether this media node is still among the available ones."""
         return any(media is node for media in self.nodes.values())
 
     def may_serve(self, room: str, node: MediaNode) -> bool:
-        """Return whether a media node is available, and the room is assigned either to that node or to none."""
-        open_room = self.sessions.rooms.get(room)
-        assigned = None if open_room is None else self.nodes.get(open_room.media.media_at)
-        return self.is_connected(node) and assigned in (None, node)
+        """Return whether a media node is available, and can exchange media with the nodes that the room uses."""
+        return any(self.nodes[id] is node for id in self._candidates(self._used_nodes(room)))
 
-    def assign(self, room: Room, node: MediaNode) -> None:
-        room.media.commands, room.media.media_node = node, node.node
-        room.media.media_at = next(name for name, media in self.nodes.items() if media is node)
-        room.mark_changed("")
+    # --- failures ---
 
-    def find_node(self, room: Room, client: object = None) -> MediaNode | None:
-        """Return the room's media node, assigning one if needed, or None if there are no media nodes."""
-        return self.assign_node(room, client) if self.nodes else None
+    def evacuate(self, room: Room, node: str, *, notify: bool = True) -> None:
+        """Stop using a media node for a room. The transports there fail, and get another node with their next offer.
+
+        Without `notify`, the clients learn of the failure when they resume.
+        """
+        if room.media.router is not None:
+            room.media.router.remove_node(node)
+        participants = [participant for participant in room.participants.values() if participant.media_at == node]
+        was_speaking = False
+        for participant in participants:
+            room.media.set_node(participant, "")
+            room.media.lose_data_channels(participant.peer)
+            was_speaking |= notify and room.speakers.remove(participant.peer)
+        for participant, transport in mark_transports_failed(participants):
+            if notify:
+                room.media.announce_transport_state(participant.peer, transport)
+        if was_speaking:
+            room.mark_changed("")
+            room.announce_speakers()
+
+    def pipe_failed(self, room: Room, pipe: int) -> None:
+        """Separate the two media nodes of a pipe that carries nothing: the one with fewer participants loses them."""
+        router = room.media.router
+        if self.sessions.rooms.get(room.id) is not room or router is None or pipe not in router.pipes:
+            return
+        sender, receiver = router.pipes[pipe]
+        if sender not in self.nodes or receiver not in self.nodes:
+            return
+        self._unreachable[frozenset((sender, receiver))] = self.sessions.now() + UNREACHABLE_SECONDS
+        smaller = min(receiver, sender, key=room.media.nodes().__getitem__)
+        names = self.nodes[sender].node, self.nodes[receiver].node, self.nodes[smaller].node
+        log.warning("no media get from %s to %s; the participants at %s reconnect", *names, extra={"room": room.id})
+        self.evacuate(room, smaller)
+        self.nodes[smaller].keep_only(room.id, [], [], [])
+        self.sessions.deliver_all()
+
+    def unreachable_pairs(self) -> Collection[frozenset[str]]:
+        """Return the pairs of media nodes, as node ids, between which a pipe has failed recently."""
+        if self._unreachable:
+            now = self.sessions.now()
+            self._unreachable = {pair: until for pair, until in self._unreachable.items() if until > now}
+        return self._unreachable.keys()
 
     # --- rooms taken over from another process ---
 
     def take_control(self, room: Room) -> None:
-        """Attach a room to its media node, and resynchronize that node's state. Do nothing if the node cannot be reached."""
+        """Attach a room to those of its media nodes that can be reached, and resynchronize their state."""
         self.sessions.turns.begin_operation(room.id, self.take_control_in_steps(room))
 
     def take_control_in_steps(self, room: Room) -> Steps:
-        media = self.nodes.get(room.media.media_at)
-        if media is None or self.sessions.rooms.get(room.id) is not room:
+        nodes = {id: self.nodes[id] for id in self._used_nodes(room.id)}
+        if not nodes or self.sessions.rooms.get(room.id) is not room:
             return
-        room.media.commands, room.media.media_node = media, media.node
-        participants = room.participants.values()
-        negotiated = [
-            room.media.handle(participant, transport.id)
-            for participant in participants
-            for transport in participant.transports.values()
-            if transport.generation is not None
-        ]
-        consumers = [consumer.media_id for participant in participants for consumer in participant.consumers.values()]
-        sources = [producer.media_id for producer in room.media.producers]
-        sources += [producer.media_id + BACKUP_SUFFIX for producer in room.media.producers if producer.backup_mid]
-        media.keep_only(room.id, negotiated, sources, consumers)
+        router = room.media.router = RoomMediaRouter(room.id, self.sessions.entropy)
+        router.nodes.update(nodes)
+        by_node: dict[str, list[Participant]] = {id: [] for id in nodes}
+        for participant in room.participants.values():
+            if participant.media_at in by_node:
+                by_node[participant.media_at].append(participant)
+        for id, participants in by_node.items():
+            _keep_only(room, participants, nodes[id])
 
         def declare(participant: Participant) -> None:
-            if participant.session.room is not room or room.media.commands is not media:
+            media = nodes.get(participant.media_at)
+            if media is None or room.media.router is not router:
                 return  # the participant or the media node has gone since the first step
             for transport in participant.transports:
                 declare_media(room, participant, transport, media)
             for producer in participant.producers.values():
-                media.pause_producer(room.id, producer.media_id, producer.paused)
+                router.pause_producer(producer, producer.paused)
                 if producer.mid is not None:
                     media.move_producer(room.id, producer.media_id, producer.mid)
             for consumer in participant.consumers.values():
                 media.pause_consumer(room.id, consumer.media_id, consumer.paused)
 
-        yield from in_steps([participant for participant in participants if participant.transports], declare)
+        yield from in_steps([*chain.from_iterable(by_node.values())], declare)
 
-    def supports_data_channels(self, room: Room) -> bool:
-        """Return whether clients may offer data channels to the room's media node."""
-        return room.call == "node" and bool(self.nodes) and self.choose_node(room.id).data_channels
 
-    def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
-        """Return the transports between a session and its room's media node. Raise KeyError for an unknown session."""
-        session = self.sessions.sessions[session_id]
-        room, participant = session.room, session.participant
-        assert room is not None and participant is not None, "a registered session has joined a room"
-        return [room.media.handle(participant, transport.id) for transport in participant.transports.values()]
+def _keep_only(room: Room, participants: list[Participant], media: MediaNode) -> None:
+    """Close everything of a room at a media node, except what these participants send and receive."""
+    negotiated = [
+        room.media.handle(participant, transport.id)
+        for participant in participants
+        for transport in participant.transports.values()
+        if transport.generation is not None
+    ]
+    consumers = [consumer for participant in participants for consumer in participant.consumers.values()]
+    producers = dict.fromkeys(producer for participant in participants for producer in participant.producers.values())
+    producers |= dict.fromkeys(consumer.source for consumer in consumers)
+    sources = [source for producer in producers for source in producer.source_ids]
+    media.keep_only(room.id, negotiated, sources, [consumer.media_id for consumer in consumers])
 
 
 def declare_media(room: Room, participant: Participant, transport: str, media: MediaNode) -> None:
-    """Register a transport's producers and consumers with a media node. The media node ignores those that it already has."""
-    handle = room.media.handle(participant, transport)
+    """Register a transport's producers and consumers with the participant's media node, which ignores those that it has."""
     for producer in participant.producers.values():
         if producer.transport == transport:
-            media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
-            _produce_backup(media, handle, producer)
+            declare_producer(room, participant, producer, media)
     for consumer in participant.consumers.values():
         if consumer.transport == transport:
-            source, group = consumer.source.media_id, consumer.sync_group
-            media.consume(handle, consumer.media_id, source, consumer.kind, consumer.paused, group)
-            room.media.apply_layers(consumer)
+            declare_consumer(room, participant, consumer, media)
+
+
+def declare_producer(room: Room, owner: Participant, producer: Producer, media: MediaNode) -> None:
+    """Register a producer and its backup codec with the publisher's media node, and open the pipes to other nodes."""
+    assert room.media.router is not None, "the publisher has a media node"
+    handle = room.media.handle(owner, producer.transport)
+    media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
+    if producer.backup_mid is not None:
+        media.produce(handle, producer.media_id + BACKUP_SUFFIX, producer.kind, producer.backup_mid, False, False)
+    room.media.router.add_producer(producer, owner.media_at)
+
+
+def declare_consumer(room: Room, subscriber: Participant, consumer: Consumer, media: MediaNode) -> str | None:
+    """Register a consumer with the subscriber's media node, and open a pipe if needed. Return the result of `consume`."""
+    assert room.media.router is not None, "the subscriber has a media node"
+    handle, source = room.media.handle(subscriber, consumer.transport), consumer.source.media_id
+    mid = media.consume(handle, consumer.media_id, source, consumer.kind, consumer.paused, consumer.sync_group)
+    room.media.apply_layers(consumer)
+    room.media.router.add_consumer(consumer, subscriber.media_at)
+    return mid
 
 
 def check_sdp(sdp: str, max_bytes: int) -> None:
@@ -390,10 +507,8 @@ class ProducerManager:
         if len(owner.producers) == 1:
             for listener in self.sessions.publish_listeners:
                 listener(room, owner)
-        media = self.streams.find_node(room, owner.session.sink)
-        if media is not None:
-            handle = room.media.handle(owner, producer.transport)
-            media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
+        if (media := self.streams.find_node(room, owner)) is not None:
+            declare_producer(room, owner, producer, media)
         producer.first_result = CreateProducerResult(
             producer.id, producer.paused, producer.encodings, self._client_limits(), producer.encrypted
         )
@@ -406,8 +521,8 @@ class ProducerManager:
         if mid is not None and not producer.backup_codec:
             raise ProtocolError("invalid_params", "the producer has no backupCodec", path="$.backupMid")
         room.media.set_backup_mid(producer, mid)
-        if (media := self.streams.find_node(room, owner.session.sink)) is not None:
-            _produce_backup(media, room.media.handle(owner, producer.transport), producer)
+        if (media := self.streams.find_node(room, owner)) is not None:
+            declare_producer(room, owner, producer, media)
 
     def own_producers(self, owner: Participant) -> list[OwnProducerInfo]:
         """Return the current state of a participant's producers, oldest first."""
@@ -435,12 +550,6 @@ class ProducerManager:
 
     def _client_limits(self) -> dict[str, int]:
         return {"producers": self.settings.limits.producers_per_peer}
-
-
-def _produce_backup(media: MediaNode, handle: SfuTransportId, producer: Producer) -> None:
-    """Create the source of a producer's backup codec at the media node, if the publisher sends that codec."""
-    if producer.backup_mid is not None:
-        media.produce(handle, producer.media_id + BACKUP_SUFFIX, producer.kind, producer.backup_mid, False, False)
 
 
 def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None:
@@ -481,6 +590,7 @@ class MediaEventHandler:
     """Receiver of events from all media nodes (MediaEventListener)."""
 
     sessions: SessionManager
+    streams: StreamRouter
     on_lossy_message: Callable[[SignalingSession, bytes], None]
     """Handler of messages from data channels with the label `lossy`."""
     data_handlers: dict[str, DataChannelHandler] = field(default_factory=dict)
@@ -502,29 +612,38 @@ class MediaEventHandler:
                 transport = participant.transports.get(handle.transport)
                 if transport is not None and transport.state == "connected":
                     media.set_data_channel(handle, label, True)
-        if media.commands is not None:
+        if media.router is not None and (commands := media.commands_for(participant)) is not None:
             for producer in participant.producers.values():
-                media.commands.pause_producer(room.id, producer.media_id, is_blocked or producer.paused)
+                media.router.pause_producer(producer, is_blocked or producer.paused)
             for consumer in participant.consumers.values():
-                media.commands.pause_consumer(room.id, consumer.media_id, is_blocked or consumer.paused)
+                commands.pause_consumer(room.id, consumer.media_id, is_blocked or consumer.paused)
 
     def media_node_lost(self, node: str) -> None:
         """Mark all transports with a lost media node as failed and notify their owners, who then negotiate with another one."""
-        for room in [room for room in self.sessions.rooms.values() if room.media.media_at == node]:
-            room.media.commands, room.media.media_at = None, ""
-            room.media.lose_all_data_channels()
-            for participant, transport in mark_transports_failed(room.participants.values()):
-                room.mark_changed(participant.peer)
-                room.media.announce_transport_state(participant.peer, transport)
+        for room in [room for room in self.sessions.rooms.values() if node in room.media.nodes()]:
+            self.streams.evacuate(room, node)
         self.sessions.deliver_all()
 
-    def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
-        """Update the state of a transport and notify its owner. Ignore media nodes that no longer serve the room."""
+    def pipe_silent(self, room: str, pipe: int) -> None:
+        """Move participants away from one end of a silent pipe, unless the pipe is closed within PIPE_DOUBT_SECONDS."""
+        if (open_room := self.sessions.rooms.get(room)) is not None:
+            when = self.sessions.now() + PIPE_DOUBT_SECONDS
+            self.sessions.timers.call_at(when, partial(self.streams.pipe_failed, open_room, pipe))
+
+    def _find_participant(self, handle: SfuTransportId) -> tuple[Room, Participant] | None:
+        """Return the room and participant of a transport, or None if the participant has left or uses another media node."""
         room = self.sessions.rooms.get(handle.room)
-        if room is None or room.media.media_node != handle.node:
+        participant = None if room is None else room.participants.get(handle.peer)
+        if room is None or participant is None or room.media.node_name(participant) != handle.node:
+            return None
+        return room, participant
+
+    def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
+        """Update the state of a transport and notify its owner."""
+        if (found := self._find_participant(handle)) is None:
             return
-        participant = room.participants.get(handle.peer)
-        transport = participant.transports.get(handle.transport) if participant is not None else None
+        room, participant = found
+        transport = participant.transports.get(handle.transport)
         if state == "closed":
             state = "failed"  # Clients have no state "closed". After "failed", they create a new offer, too.
         if transport is None or transport.state == state:
@@ -538,13 +657,18 @@ class MediaEventHandler:
         room.media.announce_transport_state(handle.peer, transport)
         self.sessions.deliver_all()
 
-    def speakers(self, room: str, peers: Sequence[str], levels: Sequence[float] = ()) -> None:
-        """Update the active speakers of a room and their audio levels, and notify the participants of changes."""
+    def speakers(self, room: str, peers: Sequence[str], levels: Sequence[float] = (), *, node: str = "") -> None:
+        """Update the active speakers of a room and their audio levels, and notify the participants of changes.
+
+        `node` is the id of the reporting media node, if there may be several.
+        """
         open_room = self.sessions.rooms.get(room)
         if open_room is None:
             return
-        present = [peer for peer in peers if peer in open_room.participants]
-        if open_room.speakers.set_detected(present, dict(zip(peers, levels, strict=False))):
+        participants = open_room.participants
+        present = [peer for peer in peers if peer in participants and node in ("", participants[peer].media_at)]
+        elsewhere = {peer for peer in open_room.speakers.detected if node not in ("", participants[peer].media_at)}
+        if open_room.speakers.set_detected(present, dict(zip(peers, levels, strict=False)), elsewhere):
             open_room.mark_changed("")
             open_room.announce_speakers()
         else:
@@ -577,19 +701,18 @@ class MediaEventHandler:
 
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Record whether a client has a data channel with this label, and notify the handler of an open one."""
-        room = self.sessions.rooms.get(handle.room)
         handler = self.data_handlers.get(label)
-        if room is None or room.media.media_node != handle.node or (handler is None and label != LOSSY_CHANNEL):
+        if (found := self._find_participant(handle)) is None or (handler is None and label != LOSSY_CHANNEL):
             return
-        participant = room.participants.get(handle.peer)
-        if participant is not None and (blocked := participant.session.blocked_channels) is not None:
+        room, participant = found
+        if (blocked := participant.session.blocked_channels) is not None:
             if is_open:
                 blocked[label] = handle
             elif blocked.get(label) == handle:
                 del blocked[label]
             return
         room.media.set_data_channel(handle, label, is_open)
-        if handler is not None and participant is not None and is_open:
+        if handler is not None and is_open:
             handler.opened(room, participant, label)
             self.sessions.deliver_all()
 

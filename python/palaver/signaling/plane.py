@@ -220,7 +220,7 @@ class SignalingPlane:
             directory=directory,
             refused_joins=self.refused_joins,
         )
-        self.media_reports = MediaEventHandler(self.sessions, self.messages.received_lossy)
+        self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
@@ -262,7 +262,7 @@ class SignalingPlane:
         A large room is restored over several turns of the event loop. `participants` replaces the snapshot's list, so that the
         records can be decoded in these turns, too. `on_open` is called when the room is open, before its media are resumed.
 
-        If the room's media node is gone, too, its transports count as failed. Clients learn this when they
+        If one of the room's media nodes is gone, too, its transports count as failed. Clients learn this when they
         resume, and negotiate new ones.
         """
         records = snapshot.participants if participants is None else participants
@@ -284,10 +284,9 @@ class SignalingPlane:
                 self.auth.token_expiry.schedule(session)
                 self.moves.schedule(session)
 
-        if room.media.media_at in self.streams.nodes:
-            yield from self.streams.take_control_in_steps(room)
-        else:
-            mark_transports_failed(room.participants.values())
+        for node in [node for node in room.media.nodes() if node not in self.streams.nodes]:
+            self.streams.evacuate(room, node, notify=False)
+        yield from self.streams.take_control_in_steps(room)
         yield from in_steps([*room.participants.values()], start_timers)
         self.prepared.apply_to_open_room(room)
         if len(self.rulings):  # deferred, because the room may close, and the caller still needs the room

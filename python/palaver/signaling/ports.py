@@ -18,7 +18,8 @@ from palaver.protocol.types import Candidate as Candidate
 from palaver.protocol.types import Kind as Kind
 from palaver.protocol.types import LayerReason as LayerReason
 from palaver.protocol.types import Restart as Restart
-from palaver.rooms.participant import SfuCommands
+from palaver.rooms.media_router import PipeEnd as PipeEnd
+from palaver.rooms.media_router import RoutedSfu
 from palaver.rooms.participant import SfuTransportId as SfuTransportId
 
 if TYPE_CHECKING:
@@ -138,28 +139,15 @@ class SdpWithConsumerMids(Struct, frozen=True):
     """MediaStream id (a=msid) of each section on which the client receives, by mid."""
 
 
-class PipeEnd(Struct, frozen=True, array_like=True):
-    """Parameters for one end of a pipe, which carries one track from its publisher's media node to one other media node."""
-
-    id: int
-    """Random number of 32 bits that identifies the pipe at both ends."""
-    key: bytes
-    """Secret of 16 bytes that both ends share. A key is used for only one pipe."""
-    other_node: str
-    """Id of the media node at the other end."""
-    other_addresses: tuple[str, ...]
-    """`MediaNode.pipe_addresses` of the other end."""
-
-
 class MediaEventListener(Protocol):
     """Receiver of a media node's reports. Called on the event loop, in order, never from within a call of MediaNode."""
 
     def transport_state(self, handle: SfuTransportId, state: TransportState) -> None: ...
 
     def speakers(self, room: str, peers: Sequence[str], levels: Sequence[float] = ()) -> None:
-        """Report the active speakers, loudest first, and their audio levels from 0 to 1. Repeated while somebody speaks.
+        """Report the active speakers among the node's own publishers, loudest first, and their audio levels from 0 to 1.
 
-        A media node of release 0.2.0 reports only changes of the speakers, and no levels.
+        Repeated while somebody speaks. A media node of release 0.2.0 reports only changes of the speakers, and no levels.
         """
 
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
@@ -201,7 +189,7 @@ class DataChannelHandler(Protocol):
         """
 
 
-class MediaNode(SfuCommands, Protocol):
+class MediaNode(RoutedSfu, Protocol):
     """SFU that signaling controls.
 
     The synchronous methods only queue a command and ignore unknown ids. Commands for one transport are executed in order.
@@ -210,12 +198,8 @@ class MediaNode(SfuCommands, Protocol):
     the transport is then unchanged.
     """
 
-    node: str
-    """Id of the media node, as in `SfuTransportId.node`."""
     data_channels: bool
     """Whether the media node supports data channels. If not, it rejects the data section of an offer."""
-    pipe_addresses: tuple[str, ...]
-    """UDP addresses as `host:port` at which other media nodes may reach this one. Empty if the node supports no pipes."""
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
@@ -254,25 +238,6 @@ class MediaNode(SfuCommands, Protocol):
 
     def pad_consumer(self, room: str, consumer: str, codec: str) -> None:
         """Send some padding packets of a codec to the consumer of a paused producer, so that its client notices the track."""
-
-    def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:
-        """Open the sending end of a pipe for a producer of this node, whose publisher need not have connected yet.
-
-        The pipe carries media only while the other end has a consumer that is not paused. An earlier pipe of the producer to the
-        same node ends when the new pipe is established. The pipe also ends with the producer.
-        """
-
-    def receive_track(self, room: str, producer: str, kind: Kind, paused: bool, speaker: str, pipe: PipeEnd) -> None:
-        """Open the receiving end of a pipe, and make the pipe the source of a producer that this node's transports can consume.
-
-        The consumers of the producer stay, and continue without a new offer, if the pipe replaces another pipe or a local
-        publisher, and if `produce` later replaces the pipe. An earlier pipe works until the new one is established.
-        `pause_producer`, `close_producer` and `keep_only` apply as to a local producer. `speaker` is the publisher's peer id for
-        a track that `produce` would mark with `is_voice`, and otherwise empty.
-        """
-
-    def close_pipe(self, room: str, pipe: int) -> None:
-        """Close this node's end of a pipe. Consumers stay, but get no media from the pipe."""
 
     def keep_only(
         self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]

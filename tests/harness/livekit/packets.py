@@ -61,7 +61,6 @@ class Packets:
         if is_empty:
             return
         self.alice, self.bob, self.carol = self.join("alice"), self.join("bob"), self.stage.enter("carol")
-        self.stage.plane.streams.assign_node(self.room)
         self.open(self.alice)
         self.open(self.bob)
         self.stage.advance(1)  # everybody knows the others
@@ -77,6 +76,7 @@ class Packets:
         return client
 
     def open(self, client: Client) -> None:
+        self.stage.plane.streams.assign_node(self.room, self.room.participants[client.peer])
         for label in (RELIABLE, LOSSY, DATA_TRACK_LABEL):
             handle = SfuTransportId("media", "room", client.peer, "t")
             self.stage.plane.media_reports.data_channel(handle, label, True)

@@ -59,7 +59,6 @@ def media() -> DataMedia:
 def stage(media: DataMedia) -> Stage:
     stage = Stage(media={"media": media})
     stage.enter("first")
-    stage.plane.streams.assign_node(stage.plane.sessions.rooms["room"])
     return stage
 
 
@@ -73,8 +72,9 @@ def at(client: Client, transport: str = "t") -> SfuTransportId:
     return SfuTransportId("media", "room", client.peer, transport)
 
 
-def open_channel(stage: Stage, client: Client, transport: str = "t", is_open: bool = True) -> None:
-    stage.plane.media_reports.data_channel(at(client, transport), LABEL, is_open)
+def open_channel(stage: Stage, client: Client, transport: str = "t", is_open: bool = True, label: str = LABEL) -> None:
+    stage.plane.streams.assign_node(stage.plane.sessions.rooms["room"])
+    stage.plane.media_reports.data_channel(at(client, transport), label, is_open)
 
 
 def test_a_message_reaches_the_handler_of_its_label_and_everybody_with_such_a_channel(
@@ -118,8 +118,8 @@ def test_a_closed_channel_receives_nothing(
 
 
 def test_a_lossy_message_needs_no_handler(stage: Stage, alice: Client) -> None:
-    stage.plane.media_reports.data_channel(at(alice), "lossy", True)
-    stage.plane.media_reports.data_channel(at(alice), "unknown", True)
+    open_channel(stage, alice, label="lossy")
+    open_channel(stage, alice, label="unknown")
     room = stage.plane.sessions.rooms["room"]
     assert set(room.media.data_channels("lossy")) == {alice.peer}
     assert not room.media.data_channels("unknown")
@@ -134,7 +134,7 @@ def test_expired_token_blocks_data_in_both_directions_until_a_resume(
     alice.call("createProducer", transport="t", kind="data", source="data")
     reports.transport_state(at(alice), "connected")
     for client in alice, bob:
-        reports.data_channel(at(client), LABEL, True)
+        open_channel(stage, client)
     stage.advance(10 + stage.settings.auth.leeway_seconds)
     alice.lose()
     for _ in range(2):

@@ -158,9 +158,9 @@ class MediaRpcServer:
         for room in [room for room, hosted in self._rooms.items() if hosted.owner == member]:
             self.owner_left(member, room)
 
-    def release(self, room: str, media_at: str) -> None:
-        """Stop hosting a room for another node because this node now owns it. Close its media unless `media_at` is this node."""
-        if media_at == self._links.me.node:
+    def release(self, room: str) -> None:
+        """Stop hosting a room for another node because this node has opened the room. Close media that no participant uses."""
+        if self._links.me.node in self._plane.sessions.rooms[room].media.nodes():
             self._rooms.pop(room, None)
             self._deliver_soon(room)
         else:
@@ -213,7 +213,7 @@ class MediaRpcServer:
     def _deliver(self, event: str, room: str, call: Struct) -> None:
         hosted = self._rooms.get(room)
         if hosted is None or self._owns(room):
-            getattr(self._plane.media_reports, event)(*astuple(call))
+            deliver_event(self._plane, self._links.me.node, event, call)
         elif hosted.owner is not None:
             wire.send(self._links, hosted.owner, wire.MediaEvent(event, wire.encode(call)))
 
@@ -237,6 +237,22 @@ class MediaRpcServer:
                     self._deliver("data", room, call)
 
         self._soon(partial(self._soon, deliver))
+
+
+def deliver_event(plane: SignalingPlane, node: str, event: str, call: Struct) -> None:
+    """Pass an event of a media node to this node's signaling, unless the room or the participant no longer uses that node."""
+    room = plane.sessions.rooms.get(room_of(call))
+    if room is None or node not in room.media.nodes():
+        return
+    arguments = astuple(call)
+    if isinstance(handle := arguments[0], SfuTransportId):
+        participant = room.participants.get(handle.peer)
+        if participant is None or participant.media_at != node:
+            return
+    if event == "speakers":
+        plane.media_reports.speakers(*arguments, node=node)
+    else:
+        getattr(plane.media_reports, event)(*arguments)
 
 
 def _error_result(call: wire.MediaRpcRequest, error: Exception) -> wire.MediaRpcReply:

@@ -6,15 +6,13 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, cast
 
-from msgspec.structs import astuple
-
 from palaver.links.port import CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
-from palaver.sharing.media.hosted_media import MediaRpcServer
+from palaver.sharing.media.hosted_media import MediaRpcServer, deliver_event
 from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike, RemoteMediaNode
-from palaver.sharing.media.rpc import EVENTS, room_of
+from palaver.sharing.media.rpc import EVENTS
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
@@ -29,7 +27,7 @@ RESTART_GRACE_SECONDS: Final = 5.0
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class MediaNodes:
-    """Registry of the cluster's reachable media nodes. Chooses one for each room, and notifies the rooms when theirs is lost."""
+    """Registry of the cluster's reachable media nodes. Places participants, and notifies the rooms when a node is lost."""
 
     by_node: dict[str, MediaNode]
     links: Links
@@ -81,7 +79,9 @@ class MediaNodes:
         elif member not in self._remote_nodes:
             for former_process in [former for former in self._remote_nodes if former.node == member.node]:
                 self._remove(former_process)
-            remote_node = RemoteMediaNode(self.links, member, status.name, self.ownership.term, self.new_future)
+            remote_node = RemoteMediaNode(
+                self.links, member, status.name, self.ownership.term, self.new_future, status.pipe_addresses
+            )
             self._remote_nodes[member] = remote_node
             self.by_node[member.node] = cast("MediaNode", remote_node)
             for node in [*self._unreported_losses]:
@@ -92,7 +92,7 @@ class MediaNodes:
         if member in self._unreachable:
             self._unreachable.remove(member)
             for room in [*self.plane.sessions.rooms.values()]:
-                if room.media.media_at == member.node:
+                if member.node in room.media.nodes():
                     self.plane.streams.take_control(room)
             self._remote_nodes[member].retry_pending()
 
@@ -119,7 +119,7 @@ class MediaNodes:
             return
         del self.by_node[member.node]
         for room in self.plane.sessions.rooms.values():
-            if room.media.media_at == member.node:
+            if member.node in room.media.nodes():
                 remote_node.release_room(room.id)
         remote_node.fail_pending()
         self._unreported_losses.add(member.node)
@@ -134,19 +134,21 @@ class MediaNodes:
             self.plane.media_reports.media_node_lost(node)
 
     def release_room(self, id: str) -> None:
-        """Stop controlling a room's media. The next owner may continue with the same media node."""
+        """Stop controlling a room's media. The next owner may continue with the same media nodes."""
         room = self.plane.sessions.rooms[id]
-        media_node = self.by_node.get(room.media.media_at)
-        if isinstance(media_node, RemoteMediaNode):
-            media_node.release_room(id)
-        elif media_node is not None:
-            handles = [
-                room.media.handle(participant, transport)
-                for participant in room.participants.values()
-                for transport in participant.transports
-            ]
-            self.hosted_media.keep_room(id, handles)
-        room.media.commands = None
+        for node in room.media.nodes():
+            media_node = self.by_node.get(node)
+            if isinstance(media_node, RemoteMediaNode):
+                media_node.release_room(id)
+            elif media_node is not None:
+                handles = [
+                    room.media.handle(participant, transport)
+                    for participant in room.participants.values()
+                    if participant.media_at == node
+                    for transport in participant.transports
+                ]
+                self.hosted_media.keep_room(id, handles)
+        room.media.router = None
 
     # --- messages from media nodes ---
 
@@ -157,8 +159,5 @@ class MediaNodes:
     def handle_event(self, member: NodeIncarnation, message: wire.MediaEvent) -> None:
         event = EVENTS.get(message.event)
         call = None if event is None else event.decode(message.arguments)
-        if call is None:
-            return
-        room = self.plane.sessions.rooms.get(room_of(call))
-        if room is not None and room.media.media_at == member.node:
-            getattr(self.plane.media_reports, message.event)(*astuple(call))
+        if call is not None:
+            deliver_event(self.plane, member.node, message.event, call)

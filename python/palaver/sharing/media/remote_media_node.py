@@ -53,6 +53,7 @@ class RemoteMediaNode:
     term_of: Callable[[str], int]
     """Function that returns this node's ownership term for a room, by which the media node rejects commands of former owners."""
     new_future: Callable[[], FutureLike]
+    pipe_addresses: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         self._numbers = count(1)

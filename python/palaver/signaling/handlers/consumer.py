@@ -24,7 +24,7 @@ from palaver.rooms.participant import MAX_LAYER, Consumer, Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.media import ProducerManager, StreamRouter
+from palaver.signaling.media import ProducerManager, StreamRouter, declare_consumer
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
@@ -101,13 +101,9 @@ class ConsumerHandler:
             is_synced=item.sync,
         )
         room.media.add_consumer(participant, consumer)
-        media = self.streams.find_node(room, participant.session.sink)
+        media = self.streams.find_node(room, participant)
         if media is not None:
-            handle = room.media.handle(participant, consumer.transport)
-            consumer.mid = media.consume(
-                handle, consumer.media_id, producer.media_id, consumer.kind, consumer.paused, consumer.sync_group
-            )
-            room.media.apply_layers(consumer)
+            consumer.mid = declare_consumer(room, participant, consumer, media)
             if item.pad and producer.paused:
                 media.pad_consumer(room.id, consumer.media_id, producer.codec or DEFAULT_CODECS[producer.kind])
         consumer.first_result = CreateConsumerResult(

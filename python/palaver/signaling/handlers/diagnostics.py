@@ -54,8 +54,9 @@ class DiagnosticsHandler:
         path = []
         if session.claims is not None and session.claims.grants.diag:
             path.append({"node": self.node, "micros": round((self.clock() - message.now) * 1e6)})
-            if params.target == "media" and room is not None:
-                path.append({"node": self.streams.choose_node(room.id).node, "micros": 0})
+            if params.target == "media" and room is not None and session.participant is not None:
+                name = room.media.node_name(session.participant) or self.streams.choose_node(room.id).node
+                path.append({"node": name, "micros": 0})
         load = {"rooms": len(self.sessions.rooms), "sessions": len(self.sessions.sessions)}
         return DebugPingResult(int(self.wall() * 1000), owner, epoch, load, path)
 
@@ -125,10 +126,9 @@ class DiagnosticsHandler:
         for session in self.sessions.get_active_sessions():
             if not fault.applies_to(session) or session.room is None or session.participant is None:
                 continue
-            media = session.room.media
-            if fault.kind == "mediaFail" and media.commands is not None:
-                for transport in session.participant.transports.values():
-                    media.commands.close_transport(media.handle(session.participant, transport.id))
+            if fault.kind == "mediaFail":
+                for transport in session.participant.transports:
+                    session.room.media.disconnect_transport(session.participant, transport)
             elif code is not None and session is message.session:
                 message.close_after_reply = (code, f"chaos: {fault.kind}")
             elif code is not None and session.sink is not None:

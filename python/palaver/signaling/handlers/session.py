@@ -335,7 +335,7 @@ class SessionHandler:
         if params.data_packets:
             room.expect_data_channel(participant)
         if media is not None:
-            self.streams.assign(room, media)
+            self.streams.assign(room, participant, media)
         for producer in params.producers:
             self.publishing.create(room, participant, producer)
         return self._join_result(message)
@@ -406,7 +406,7 @@ class SessionHandler:
     async def _negotiate_and_join(
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
     ) -> JoinResult:
-        """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or the room uses another one."""
+        """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or does not suit the room."""
         while True:
             media = self.streams.choose_node(request.room, message.caller.connection)
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)

@@ -77,7 +77,7 @@ class TransportHandler:
         self.negotiation.check(params.sdp, for_peer=params.direction == "p2p")
         if params.direction == "p2p":
             return self._offer_to_peer(room, participant, params)
-        media = self.streams.assign_node(room, message.caller.connection)
+        self.streams.assign_node(room, participant)
         transport = self.publishing.transport(room, participant, params.transport)
         if transport.direction not in (None, params.direction):
             raise ProtocolError(
@@ -99,7 +99,7 @@ class TransportHandler:
         def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
             return media.accept_offer(handle, direction, params.sdp)
 
-        return self._negotiate(room, participant, transport, direction, params.generation, media, request)
+        return self._negotiate(room, participant, transport, direction, params.generation, request)
 
     def _offer_to_peer(self, room: Room, participant: Participant, params: SdpOffer) -> RelayDeliveryResult:
         other = self._target_peer(room, participant, params.to)
@@ -114,7 +114,7 @@ class TransportHandler:
 
     def request_offer(self, message: Message, params: RequestOffer) -> Coroutine[Any, Any, RequestOfferResult]:
         room, participant = message.room_and_participant
-        media = self.streams.assign_node(room, message.caller.connection)
+        self.streams.assign_node(room, participant)
         transport = self.publishing.transport(room, participant, params.transport)
         if transport.direction == "send":
             raise ProtocolError("conflict", "the media node only offers what you receive", path="$.transport")
@@ -128,7 +128,7 @@ class TransportHandler:
         def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
             return media.make_offer(handle, params.restart)
 
-        work = self._negotiate(room, participant, transport, "recv", generation, media, request)
+        work = self._negotiate(room, participant, transport, "recv", generation, request)
         return self._await_offer(transport, work)
 
     async def _await_offer(
@@ -146,7 +146,6 @@ class TransportHandler:
         transport: WebRtcTransport,
         direction: Direction,
         generation: int,
-        media: MediaNode,
         request: MediaRequest,
     ) -> Coroutine[Any, Any, SdpOfferResult]:
         """Mark a negotiation as pending on the transport, and return a coroutine that gets the media node's answer or offer."""
@@ -156,7 +155,7 @@ class TransportHandler:
 
         async def work() -> SdpOfferResult:
             try:
-                responder, answer = await self._ask_media(room, participant, transport.id, media, request)
+                responder, answer = await self._ask_media(room, participant, transport.id, request)
             except BaseException:
                 _finish_offer(transport, generation)
                 transport.direction = old_direction
@@ -178,7 +177,7 @@ class TransportHandler:
         answer: SdpWithConsumerMids,
     ) -> SdpOfferResult:
         """Record the result of a negotiation, and return it for the client."""
-        handle = room.media.handle(participant, transport.id)
+        handle = SfuTransportId(media.node, room.id, participant.peer, transport.id)
         if participant.transports.get(transport.id) is not transport or participant.session.room is not room:
             media.close_transport(handle)
             raise ProtocolError("wrong_state", "the session has ended in the meantime")
@@ -194,23 +193,26 @@ class TransportHandler:
         return result
 
     async def _ask_media(
-        self,
-        room: Room,
-        participant: Participant,
-        transport: str,
-        media: MediaNode,
-        request: MediaRequest,
+        self, room: Room, participant: Participant, transport: str, request: MediaRequest
     ) -> tuple[MediaNode, SdpWithConsumerMids]:
-        """Send a request to the media node. Repeat the request with another media node if the first one is lost meanwhile."""
+        """Send a request to the participant's media node. Repeat the request if the participant loses that node meanwhile."""
+
+        def has_lost(media: MediaNode) -> bool:
+            return participant.session.room is room and self.streams.nodes.get(participant.media_at) is not media
+
         while True:
-            handle = room.media.handle(participant, transport)
+            if participant.session.room is not room:
+                raise ProtocolError("wrong_state", "the session has ended in the meantime")
+            media = self.streams.assign_node(room, participant)
             declare_media(room, participant, transport, media)
             try:
-                return media, await self.negotiation.ask(request(media, handle))
+                answer = await self.negotiation.ask(request(media, room.media.handle(participant, transport)))
             except ProtocolError:
-                if self.streams.is_connected(media):
+                if not has_lost(media):
                     raise
-                media = self.streams.assign_node(room, participant.session.sink)
+            else:
+                if not has_lost(media):
+                    return media, answer
 
     def answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
         room, participant = message.room_and_participant
@@ -221,7 +223,7 @@ class TransportHandler:
                 raise ProtocolError("wrong_state", "there is no open offer from the media node to answer")
             if params.generation != transport.generation:
                 raise stale_generation(transport.generation)
-            media = self.streams.assign_node(room, message.caller.connection)
+            media = self.streams.assign_node(room, participant)
             return self._answer_media(media, room.media.handle(participant, transport.id), transport, params)
         other = self._target_peer(room, participant, params.to)
         connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
@@ -255,7 +257,7 @@ class TransportHandler:
             return EMPTY
         transport = self.publishing.transport(room, participant, params.transport)
         if params.generation == transport.generation:
-            media = self.streams.assign_node(room, message.caller.connection)
+            media = self.streams.assign_node(room, participant)
             handle = room.media.handle(participant, transport.id)
             media.add_candidates(handle, _as_candidate_objects(params.candidates, params.end))
         elif transport.generation is not None and params.generation < transport.generation:
