@@ -297,13 +297,13 @@ def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
 def load_metrics(load: LoadMeter, settings: Settings) -> list[Metric]:
     levels = {
         "load_ratio": (max(load.shares.values()), "Used fraction of the node's scarcest resource."),
-        "full": (float(load.current.is_full), "Whether new rooms and calls go to other nodes because of the load."),
+        "full": (float(load.current.is_full), "Whether the load is so high that new rooms and calls go to other nodes."),
     }
     shares: dict[tuple[str, ...], float] = {(resource,): share for resource, share in load.shares.items()}
     location: dict[tuple[str, ...], float] = {(settings.node.region, settings.cluster.zone): 1.0}
     return [
         *gauges("node", levels),
-        Metric("node_resource_ratio", "gauge", "Used fraction of each resource of the node.", shares, ("resource",)),
+        Metric("node_resource_ratio", "gauge", "Used fraction of each resource that can limit the node.", shares, ("resource",)),
         Metric(
             "node_location_info",
             "gauge",
