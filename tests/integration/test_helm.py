@@ -47,11 +47,18 @@ ALL = HOST | {
         "clients": [{"namespaceSelector": {"matchLabels": {"name": "ingress"}}}],
         "operators": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
     },
+    "region": "eu",
+    "zone": "eu-1",
     "nodeSelector": {"disk": "ssd"},
     "tolerations": [{"key": "calls", "operator": "Exists"}],
 }
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())
-POD_FIELDS = {"status.podIP": "192.0.2.1", "status.hostIP": "192.0.2.2"}
+POD_FIELDS = {
+    "status.podIP": "192.0.2.1",
+    "status.hostIP": "192.0.2.2",
+    "metadata.labels['topology.kubernetes.io/region']": "us",
+    "metadata.labels['topology.kubernetes.io/zone']": "us-2",
+}
 
 
 @pytest.fixture(scope="module", params=[HOST, ALL], ids=["least", "all"])
@@ -82,13 +89,36 @@ def environ_of(container: dict[str, Any]) -> dict[str, str]:
 def test_its_variables_are_settings(made: Objects) -> None:
     """Labels that a cluster does not have are empty texts."""
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
-    settings, problems = read(environ=environ_of(container))
+    without_labels = {"PALAVER_NODE__REGION": "", "PALAVER_CLUSTER__ZONE": ""}
+    settings, problems = read(environ=environ_of(container) | without_labels)
     assert problems == []
     assert settings is not None
     assert settings.cluster.seeds == ("calls-nodes.talk.svc:7882",)
     assert settings.gateway.url == "wss://call.example.org/v1"
     pod = made["StatefulSet", "calls"]["spec"]["template"]["spec"]
     assert pod["terminationGracePeriodSeconds"] >= settings.gateway.drain_seconds + 10
+
+
+@needs_go
+def test_region_and_zone_come_from_the_values_or_else_from_the_labels_of_the_machine(made: Objects) -> None:
+    (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
+    settings, _ = read(environ=environ_of(container))
+    assert settings is not None
+    expected = ("eu", "eu-1") if ("HorizontalPodAutoscaler", "calls") in made else ("us", "us-2")
+    assert (settings.node.region, settings.cluster.zone) == expected
+
+
+@needs_go
+def test_a_release_can_join_the_nodes_of_another_region() -> None:
+    other_pods = {"ipBlock": {"cidr": "198.51.100.0/24"}}
+    made = render(HOST | {"seeds": ["us.example.org:7882"], "networkPolicy": {"nodes": [other_pods]}})
+    (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
+    settings, _ = read(environ=environ_of(container))
+    assert settings is not None
+    assert settings.cluster.seeds == ("calls-nodes.talk.svc:7882", "us.example.org:7882")
+    rules = made["NetworkPolicy", "calls"]["spec"]["ingress"]
+    ((own_pods, admitted),) = [rule["from"] for rule in rules if {"port": "links"} in rule["ports"]]
+    assert ([*own_pods], admitted) == (["podSelector"], other_pods)
 
 
 @needs_go

@@ -15,6 +15,18 @@ image:
 # Number of nodes without autoscaling. With three nodes, one can fail while another is being replaced.
 replicas: 3
 
+# Region of the nodes. Rooms and calls stay in the region of their clients. The default is the label topology.kubernetes.io/region
+# of each node's machine, which Kubernetes passes on to pods since version 1.35.
+region: ""
+
+# Zone of all nodes, for a release that nodeSelector confines to one zone. A room and its replica are in different zones. The default
+# is the label topology.kubernetes.io/zone of each node's machine, also since version 1.35.
+zone: ""
+
+# Addresses (HOST:7882) of nodes of other releases that form one cluster with this one, such as those of other regions. All releases
+# need the same authority and auth keys, and their pods must reach each other's addresses: see networkPolicy.nodes.
+seeds: []
+
 # Name of a secret with settings such as auth.keys.prod and http.admin_token. Clients can only join if there is at least one auth key.
 secret: palaver
 
@@ -61,7 +73,7 @@ storage:
 # Audio and video, which clients send directly to the nodes, not through the ingress.
 media:
   # Whether nodes forward media. Otherwise calls are peer-to-peer. Each node uses port 7883 of its machine, so a machine can only run
-  # one node. A firewall must allow UDP and TCP on this port.
+  # one node. A firewall must allow UDP and TCP on this port, and UDP also between the machines, because nodes relay tracks to each other.
   enabled: false
   # Node port from 30000 to 32767 that replaces port 7883, or 0 for none. Namespaces that enforce the Pod Security level baseline or
   # restricted need a node port, because these levels forbid ports of the machine.
@@ -89,6 +101,8 @@ networkPolicy:
   enabled: true
   # Clients and proxies that may connect, as peers of a NetworkPolicy. The default allows all.
   clients: []
+  # Nodes of other releases in the same cluster, which may use port 7882, such as [{ipBlock: {cidr: 10.8.0.0/14}}].
+  nodes: []
   # Peers that may use the metrics and the admin API. The default allows all pods of the same namespace.
   operators: []
   # Additional peers, for a Prometheus in another namespace. For kube-prometheus-stack:

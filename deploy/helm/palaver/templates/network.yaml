@@ -13,6 +13,7 @@ spec:
     - ports: [{port: clients}]
       from: {{ toJson .Values.networkPolicy.clients }}
     {{- if .Values.media.enabled }}
+    # Open to all, because both clients and other nodes send media here.
     - ports: [{port: media, protocol: UDP}, {port: media-tcp}]
     {{- end }}
     - ports: [{port: http}]
@@ -22,4 +23,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "palaver.selector" . | nindent 14 }}
+        {{- range .Values.networkPolicy.nodes }}
+        - {{ toJson . }}
+        {{- end }}
 {{- end }}

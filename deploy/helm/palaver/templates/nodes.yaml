@@ -106,14 +106,22 @@ spec:
             {{- end }}
             - {name: PALAVER_CLUSTER__ENABLED, value: "true"}
             - {name: PALAVER_CLUSTER__INVITATION, value: "file:/var/lib/palaver/invitation"}
-            - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882"}
+            - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882{{ range .Values.seeds }},{{ . }}{{ end }}"}
             - name: PALAVER_CLUSTER__HOST
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # Zone of the machine. Kubernetes provides this label to pods since version 1.35; the value is empty in older versions.
+            # Kubernetes copies the topology labels of a machine to its pods since version 1.35; they are empty in older versions.
             - name: PALAVER_CLUSTER__ZONE
+              {{- if .Values.zone }}
+              value: {{ .Values.zone | quote }}
+              {{- else }}
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+              {{- end }}
             - name: PALAVER_NODE__REGION
+              {{- if .Values.region }}
+              value: {{ .Values.region | quote }}
+              {{- else }}
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
+              {{- end }}
           ports:
             - {name: clients, containerPort: 7880}
             - {name: http, containerPort: 7881}
