@@ -7,6 +7,7 @@ import re
 import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -25,7 +26,7 @@ class InvalidSetting(NamedTuple):
 def invalid_value(path: str, rule: str, value: str, *, index: int | None = None, hint: str = "") -> InvalidSetting:
     """Return the error for a value that violates a rule. `index` is the position of the value if the setting is a list."""
     paths = (path,) if index is None else (f"{path}.{index}", path)
-    return InvalidSetting(paths, f"{path} must be {rule}, not {value!r}{hint}")
+    return InvalidSetting(paths, f"{path} must be {rule}, not {without_userinfo(value)!r}{hint}")
 
 
 # --- addresses of this machine ---
@@ -35,6 +36,23 @@ LOOPBACK: Final = "127.0.0.1"
 LOCAL_HOSTS: Final = (LOOPBACK, "localhost", "::1")
 _UNASSIGNED_ADDRESSES: Final = ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6, "2001:db8::1"))
 """Addresses that are never assigned (RFC 5737, RFC 3849), to look up the route to the internet."""
+_TRANSLATED_IPV4: Final = ipaddress.IPv6Network("64:ff9b::/96")
+"""Prefix under which a translator in front of an IPv6-only server presents IPv4 clients (RFC 6052 § 2.1, RFC 7755)."""
+PRIVATE_NETWORKS: Final = tuple(
+    map(
+        ipaddress.ip_network,
+        (
+            *("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16"),
+            *("::1/128", "fc00::/7", "fe80::/10"),
+        ),
+    )
+)
+"""Networks whose addresses are not reachable from outside (RFC 1918, RFC 6598, RFC 4193 and others)."""
+
+
+def is_private(address: str) -> bool:
+    parsed = ipaddress.ip_address(address)
+    return any(parsed in network for network in PRIVATE_NETWORKS)
 
 
 def is_address(text: str, parse: Callable[[str], object] = ipaddress.ip_address) -> bool:
@@ -49,6 +67,24 @@ def is_address(text: str, parse: Callable[[str], object] = ipaddress.ip_address)
 def url_host(host: str) -> str:
     """Return the host as part of a URL, with brackets around an IPv6 address (RFC 3986 § 3.2.2)."""
     return f"[{host}]" if ":" in host else host
+
+
+@lru_cache(maxsize=4096)
+def limit_key(address: str, ipv6_prefix: int) -> str:
+    """Return the key under which limits per address count a client: its IPv4 address, or its IPv6 prefix of this length.
+
+    IPv4 clients count by their IPv4 address also if that is embedded in an IPv6 address, because they would all share one
+    prefix. Text that is no IP address is its own key.
+    """
+    if ":" not in address:
+        return address
+    try:
+        parsed = ipaddress.IPv6Address(address.partition("%")[0])
+    except ValueError:
+        return address
+    if parsed.ipv4_mapped is not None or parsed in _TRANSLATED_IPV4:
+        return str(ipaddress.IPv4Address(parsed.packed[-4:]))
+    return str(ipaddress.IPv6Network((parsed, ipv6_prefix), strict=False))
 
 
 def host_addresses() -> tuple[str, ...]:
@@ -192,12 +228,18 @@ def redacted_url(url: str) -> str:
     """Return the URL without user name, password and query values, which can be secrets. Empty for an invalid URL."""
     try:
         parts = urlsplit(url)
+        parts.port  # noqa: B018 - invalid if a password has an unencoded / ? or #
     except ValueError:
         return ""
     host = parts.netloc.rpartition("@")[2]
     fields = (field.partition("=") for field in parts.query.split("&") if field)
     query = "&".join(f"{name}=…" if equals else "…" for name, equals, _ in fields)
     return parts._replace(netloc=host, query=query, fragment="").geturl()
+
+
+def without_userinfo(text: str) -> str:
+    """Return text that may be an invalid URL, with … in place of all that could be a user name and password."""
+    return re.sub(r"(?s)(?<=//).*@", "…@", text)
 
 
 def redacted_source(source: str) -> str:

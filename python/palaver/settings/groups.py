@@ -137,6 +137,11 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         "cluster, the other nodes announce this URL to their clients, which reconnect here if their own node fails. Empty: "
         "the node's address, if the node uses neither TLS nor a proxy.",
     ] = ""
+    ipv6_prefix: Annotated[
+        Annotated[int, Meta(ge=32, le=128)],
+        "Length of the IPv6 prefix that counts as one address in all limits per address, in bits. One host can use all "
+        "addresses of its /64, and many providers assign a /56 or /48. 128: each address counts alone.",
+    ] = 64
 
     def url_at(self, place: str) -> str:
         """Return the URL of the gateway at `host:port`."""
@@ -401,11 +406,15 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     answer_seconds: Annotated[
         PositiveSeconds, "Timeout for a media node to answer an offer; then the request is refused with timeout."
     ] = 10.0
-    addresses: Annotated[Texts, "Local IP addresses for ICE candidates. Empty: all of the host except loopback."] = ()
+    addresses: Annotated[
+        Texts,
+        "Local IP addresses at which media arrive, and for ICE candidates. Empty: all of the host except loopback.",
+    ] = ()
     ice_servers: Annotated[Texts, "URLs of STUN servers, and TURN servers without credentials, for clients."] = ()
     turn_servers: Annotated[
         Texts,
-        "URLs of TURN servers for clients, with time-limited credentials (coturn: use-auth-secret). Requires turn_secret.",
+        "URLs of TURN servers for clients. Requires turn_secret for time-limited credentials (coturn: use-auth-secret), or "
+        "turn_username and turn_password.",
     ] = ()
     turn_secret: Annotated[Secret, "Secret shared with the TURN servers (coturn: static-auth-secret)."] = ""
     turn_ttl_seconds: Annotated[
@@ -425,14 +434,25 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 7883
     advertise: Annotated[
         Texts,
-        "IP addresses that the native engine announces to clients in place of media.addresses. Behind NAT and in "
-        "containers: the addresses at which media.port is reachable from outside.",
+        "IP addresses that the native engine announces to clients in place of the media.addresses of the same IP version. "
+        "Behind NAT and in containers: the addresses at which media.port is reachable from outside.",
     ] = ()
     max_bits_per_second: Annotated[
         BitRate,
         "Outgoing bandwidth that the native engine may use. From 80 % of it, new calls go to other nodes of the cluster; "
         "running calls are not throttled. 0: bandwidth does not count as load.",
     ] = 0
+    advertise_port: Annotated[
+        Port,
+        "Port that the native engine announces to clients, if a NAT or a Kubernetes NodePort forwards another port to "
+        "media.port, over UDP and TCP. 0: media.port.",
+    ] = 0
+    turn_username: Annotated[
+        str, "Fixed user name for media.turn_servers, as rented servers have. Only without turn_secret."
+    ] = ""
+    turn_password: Annotated[
+        Secret, "Password of turn_username. Every participant receives the password, and can use it after the call."
+    ] = ""
 
 
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
@@ -534,7 +554,9 @@ def receiver_names(urls: Iterable[str]) -> dict[str, str]:
 
 def _host(url: str) -> str:
     try:
-        return urlsplit(url).hostname or ""
+        parts = urlsplit(url)
+        parts.port  # noqa: B018 - invalid if a password has an unencoded / ? or #
+        return parts.hostname or ""
     except ValueError:  # invalid URL, reported by palaver.settings.remarks
         return ""
 

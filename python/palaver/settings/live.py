@@ -53,7 +53,16 @@ RELOADABLE: Final[dict[str, frozenset[str] | None]] = {
     "limits": None,
     "log": None,
     "media": frozenset(
-        {"answer_seconds", "ice_servers", "max_bits_per_second", "turn_secret", "turn_servers", "turn_ttl_seconds"}
+        {
+            "answer_seconds",
+            "ice_servers",
+            "max_bits_per_second",
+            "turn_password",
+            "turn_secret",
+            "turn_servers",
+            "turn_ttl_seconds",
+            "turn_username",
+        }
     ),
     "recording": None,
     "rooms": None,

@@ -16,6 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.errors import SettingsError
+from palaver.settings.addresses import without_userinfo
 from palaver.settings.describe import ENV_PREFIX, Setting, all_settings
 from palaver.settings.groups import Settings
 from palaver.settings.keys import TextFileError, normalize_secret, read_text, state_dir, was_invited
@@ -320,6 +321,7 @@ def _format_value(value: object) -> str:
         text = json.dumps(value, ensure_ascii=False, default=str)
     except (ValueError, RecursionError):  # an integer with thousands of digits
         return f"this {type(value).__name__}"
+    text = without_userinfo(text)
     return text if len(text) <= 60 else text[:57] + "…"
 
 
@@ -394,7 +396,7 @@ class TomlFile(NamedTuple):
 
 def read_toml(path: Path) -> TomlFile:
     """Read and parse a TOML file. Raises TextFileError."""
-    text = read_text(path)
+    text = re.sub(r"\r(?!\n)", "\n", read_text(path))  # TOML itself only allows LF and CRLF as line ends
     return TomlFile(text, parse_toml(text))
 
 

@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from palaver.settings.addresses import is_blocked_by_firefox
+from palaver.outgoing import is_loopback
+from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
@@ -32,8 +33,11 @@ def remarks(settings: Settings) -> Iterator[str]:
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
     yield from _ice_remarks(settings.media)
+    yield from _media_port_remarks(settings.media)
     if settings.media.max_bits_per_second and settings.media.engine == "aiortc":
         yield "media.max_bits_per_second has no effect, because only the native engine counts the bytes that it sends"
+    if settings.media.advertise and settings.media.engine == "aiortc":
+        yield 'media.advertise has no effect with media.engine = "aiortc", which announces its local addresses'
     for path, secret in _all_secrets(settings):
         if _PLACEHOLDER.fullmatch(normalize_secret(secret)):
             yield (
@@ -63,31 +67,56 @@ def _cluster_remarks(cluster: ClusterSettings) -> Iterator[str]:
                 f"cluster.host is {cluster.host}, from which {seed} is unreachable: set cluster.host to an address "
                 "of this machine that other nodes can reach, and choose which nodes may join (cluster.admission)"
             )
+    elif not cluster.nats and is_loopback_advertised(cluster):
+        for seed in filter(_is_remote, cluster.seeds):
+            yield explain_loopback_advertised(cluster, seed)
+
+
+def is_loopback_advertised(cluster: ClusterSettings) -> bool:
+    address = parse_advertised(cluster.advertise)
+    return address is not None and is_loopback(address[0])
+
+
+def explain_loopback_advertised(cluster: ClusterSettings, seed: str) -> str:
+    """Return the warning for a node that announces a loopback address to a seed on another machine."""
+    return (
+        f"cluster.advertise is {cluster.advertise}, a loopback address at which {seed} cannot reach this node: set "
+        "cluster.advertise to the address of this machine in the network of the other nodes"
+    )
 
 
 def _webhook_remarks(path: str, urls: Sequence[str]) -> Iterator[str]:
     """Yield warnings about webhook URLs. The URLs are not printed, because they can contain secrets."""
     for number, text in enumerate(urls, 1):
         try:
-            url = urlsplit(text)
-            url.port  # noqa: B018 - validates the port
+            urlsplit(text).port  # noqa: B018 - validates the port
         except ValueError:
-            yield f"{path}: entry {number} is not a valid URL, so it receives nothing: check its host and port"
-            continue
-        if url.username is not None:
             yield (
-                f"{path} contains a user name or password for {url.hostname}, which is not sent, because the header "
-                "Authorization contains the signature. Use the path or the query of the URL instead"
+                f"{path}: entry {number} is not a valid URL, so it receives nothing: check its host and port, and "
+                "percent-encode its password"
             )
 
 
 def _ice_remarks(media: MediaSettings) -> Iterator[str]:
+    if media.turn_username and not media.turn_servers:
+        yield "media.turn_username has no effect while media.turn_servers is empty: it does not apply to media.ice_servers"
     for name, urls in (("ice_servers", media.ice_servers), ("turn_servers", media.turn_servers)):
         if blocked := [url for url in urls if is_blocked_by_firefox(url)]:
             yield (
                 f"media.{name} has a port that Firefox blocks ({', '.join(blocked)}), so Firefox users cannot send "
                 "or receive media. Use another port for the server, such as 443 or 3478"
             )
+
+
+def _media_port_remarks(media: MediaSettings) -> Iterator[str]:
+    """Yield a warning if libwebrtc discards the node's ICE candidates because of their port (its function VerifyCandidate)."""
+    port, addresses = media.advertise_port or media.port, media.advertise or media.addresses
+    is_usable_below_1024 = port in (80, 443) and not (addresses and all(map(is_private, addresses)))
+    if media.embedded and media.engine != "aiortc" and 0 < port < 1024 and not is_usable_below_1024:
+        yield (
+            f"{'media.advertise_port' if media.advertise_port else 'media.port'} is {port}, to which Chrome sends no media: "
+            "below 1024, it only accepts the ports 80 and 443 of a public address (media.advertise)"
+        )
 
 
 def _is_remote(seed: str) -> bool:
@@ -101,3 +130,4 @@ def _all_secrets(settings: Settings) -> Iterator[tuple[str, str]]:
         yield f"auth.keys.{key_id}", secret
     yield "http.admin_token", settings.http.admin_token
     yield TURN_SECRET, settings.media.turn_secret
+    yield "media.turn_password", settings.media.turn_password

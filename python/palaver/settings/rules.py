@@ -41,6 +41,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
     yield from _broken_ice_rules(settings.media)
+    yield from _broken_media_port_rules(settings.media)
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
     yield from _broken_key_rules(settings.auth, dev)
@@ -87,6 +88,8 @@ _HOST = re.compile(r"[^\s/\[\]:]+|[^\s/\[\]:]*:[^\s/\[\]]*:[^\s/\[\]]*")
 _WEBSOCKET_URL = re.compile(r"wss?://[^\s/?#]+[!-~]*")
 _HTTP_URL = re.compile(r"https?://[^/\s?#]+[^\s#]*")
 """Pattern of valid URLs in auth.ask, webhooks.urls and tracing.endpoint."""
+_TURN_CREDENTIAL = re.compile(r"[ -~]{1,508}")
+"""Pattern of a TURN user name or password. WHIP sends both in an HTTP header, and RFC 8489 § 14.3 limits the length."""
 
 
 def _is_websocket_url(text: str) -> bool:
@@ -174,9 +177,37 @@ def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
                 suggestion = suggest_ice_url(url, scheme)
                 hint = f"; did you mean {suggestion}?" if suggestion else ""
                 yield invalid_value(f"media.{name}", ICE_URL_RULE, url, index=index, hint=hint)
-    if media.turn_servers and not media.turn_secret:
-        message = "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers"
+    if media.turn_username or media.turn_password:
+        yield from _broken_turn_user_rules(media)
+    elif media.turn_servers and not media.turn_secret:
+        message = (
+            "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers, or "
+            "media.turn_username and media.turn_password"
+        )
         yield InvalidSetting(("media.turn_servers",), message, missing="media.turn_secret")
+
+
+def _broken_turn_user_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
+    values = {"media.turn_username": media.turn_username, "media.turn_password": media.turn_password}
+    present = next(path for path, value in values.items() if value)
+    if media.turn_secret:
+        message = f"{present} and media.turn_secret exclude each other: keep the one that the TURN servers use"
+        yield InvalidSetting((present, "media.turn_secret"), message)
+        return
+    for path, value in values.items():
+        if not value:
+            yield InvalidSetting((present,), f"{present} also requires {path}", missing=path)
+        elif not _TURN_CREDENTIAL.fullmatch(value):
+            yield InvalidSetting((path,), f"{path} must be at most 508 printable ASCII characters")
+
+
+def _broken_media_port_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
+    if media.advertise_port and media.engine == "aiortc":
+        message = "media.advertise_port requires the native engine, because aiortc chooses its ports itself"
+        yield InvalidSetting(("media.advertise_port", "media.engine"), message)
+    elif media.advertise_port and not media.port:
+        message = "media.advertise_port requires a fixed media.port, to which the outside port is forwarded"
+        yield InvalidSetting(("media.advertise_port", "media.port"), message)
 
 
 def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[InvalidSetting]:
@@ -307,8 +338,9 @@ def listen_addresses(settings: Settings) -> Iterator[ListenAddress]:
 def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
     """Yield the addresses of the native media engine. The default port is omitted: if it is taken, the engine picks another."""
     media = settings.media
-    if media.embedded and media.engine != "aiortc" and media.port not in (0, MediaSettings().port):
-        for host in (not media.advertise and media.addresses) or ("::",):
+    is_fixed = media.port != MediaSettings().port or media.advertise_port
+    if media.embedded and media.engine != "aiortc" and media.port and is_fixed:
+        for host in media.addresses or ("::",):
             yield ListenAddress("media", host, media.port, media.port)
 
 

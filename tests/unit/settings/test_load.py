@@ -147,6 +147,15 @@ def test_a_missing_file_is_refused(tmp_path: Path) -> None:
     assert problems(tmp_path)[0].endswith("cannot be read: Is a directory")
 
 
+def test_a_carriage_return_alone_ends_a_line(tmp_path: Path) -> None:
+    path = tmp_path / "palaver.toml"
+    path.write_bytes(b"# comment\r[gateway]\rport = 443\r")
+    assert load(path).gateway.port == 443
+    path.write_bytes(b"[gateway]\rport = 443\r\nprot = 1\r")
+    with pytest.raises(SettingsError, match=r"palaver\.toml:3: unknown key"):
+        load(path)
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
 def test_a_file_counts_in_the_encodings_and_with_the_line_ends_of_windows(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "palaver.toml"
@@ -221,10 +230,11 @@ def test_a_secret_that_nothing_was_put_into_is_remarked_on(name: str) -> None:
 def test_a_secret_is_the_same_with_the_line_end_of_its_file(setting: Setting, tmp_path: Path, write: Write) -> None:
     secret = "nats://hush@127.0.0.1:4222" if setting.name == "nats" else SECRET.replace(" ", "-")
     (tmp_path / setting.path).write_text(f"{secret}\n")
+    user = {"PALAVER_MEDIA__TURN_USERNAME": "tenant"} if setting.name == "turn_password" else {}
     ways = (
-        load(environ={"CREDENTIALS_DIRECTORY": str(tmp_path)}),
-        load(environ={setting.env: f" {secret}\r\n"}),
-        load(write(f'[{setting.group}]\n{setting.name} = """\n{secret}\n"""\n')),
+        load(environ={"CREDENTIALS_DIRECTORY": str(tmp_path), **user}),
+        load(environ={setting.env: f" {secret}\r\n", **user}),
+        load(write(f'[{setting.group}]\n{setting.name} = """\n{secret}\n"""\n'), environ=user),
     )
     assert {getattr(getattr(each, setting.group), setting.name) for each in ways} == {secret}
 
