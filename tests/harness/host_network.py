@@ -106,9 +106,9 @@ class HostNetwork:
         self._moves[host] += 1
         _ip("-n", name, "addr", "add", f"{self.address(host)}/16", "dev", "eth0")
 
-    def add_secondary_address(self, host: int) -> str:
+    def add_secondary_address(self, host: int, *, is_public: bool = False) -> str:
         """Add another address to a host, such as a floating IP. The kernel still prefers the first one as source."""
-        address = f"10.78.0.{host}"
+        address = f"203.0.113.{host}" if is_public else f"10.78.0.{host}"
         _ip("-n", self._name(host), "addr", "add", f"{address}/32", "dev", "eth0")
         for other in self._hosts - {host}:
             _ip("-n", self._name(other), "route", "add", address, "dev", "eth0")
@@ -142,21 +142,29 @@ class HostNetwork:
         chance = "" if share == 1.0 else f"numgen random mod 1000 < {share * 1000:.0f} "
         self._rule([f"ether type ip oifname {_ports(hosts)} {chance}drop"])
 
-    def allow_only(self, host: int, to: int, tcp: Collection[int] = (), udp: Collection[int] = ()) -> None:
-        """Put a host behind a firewall that only lets it reach these ports of one other host."""
+    def allow_only(self, host: int, *to: int | str, tcp: Collection[int] = (), udp: Collection[int] = ()) -> None:
+        """Put a host behind a firewall that only lets it reach these ports of some other hosts or addresses."""
+        addresses = [other if isinstance(other, str) else self.address(other) for other in to]
         arrives = [
-            f'iifname "{_port(host)}" ip daddr {self.address(to)} {protocol} dport {port} accept'
+            f'iifname "{_port(host)}" ip daddr {address} {protocol} dport {port} accept'
+            for address in addresses
             for protocol, ports in (("tcp", tcp), ("udp", udp))
             for port in ports
         ]
         self._rule([*arrives, f'iifname "{_port(host)}" ether type != arp drop'])
 
-    def map_ports(self, outside: int, inside: int, ports: Collection[int], *, address: str | None = None) -> None:
-        """Forward ports of one host to another, like the NAT of a router. `address` defaults to the first one of `inside`."""
+    def map_ports(
+        self, outside: int, inside: int, ports: Collection[int], *, address: str | None = None, to_port: int = 0
+    ) -> None:
+        """Forward ports of one host to another, like the NAT of a router.
+
+        `address` defaults to the first one of `inside`. Without `to_port`, the ports keep their numbers.
+        """
+        target = (address or self.address(inside)) + (f":{to_port}" if to_port else "")
         numbers = ", ".join(map(str, ports))
         rules = f"""table ip nat {{
             chain before {{ type nat hook prerouting priority dstnat;
-                meta l4proto {{ tcp, udp }} th dport {{ {numbers} }} dnat to {address or self.address(inside)}\n}}
+                meta l4proto {{ tcp, udp }} th dport {{ {numbers} }} dnat to {target}\n}}
             chain after {{ type nat hook postrouting priority srcnat; masquerade\n}}
         }}"""
         there = ("ip", "netns", "exec", self._name(outside))

@@ -7,6 +7,7 @@ The client knows only UDP, and ICE ignores answers from an address that was not 
 
 from __future__ import annotations
 
+import socket
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
@@ -37,13 +38,14 @@ def network() -> Iterator[HostNetwork]:
         network.close()
 
 
-def start_node(stack: ExitStack, network: HostNetwork, directory: Path, advertised: str) -> NodeProcess:
+def start_node(stack: ExitStack, network: HostNetwork, directory: Path, advertised: str, **more: str) -> NodeProcess:
     flags = {
         "media.embedded": "true",
         "media.engine": "native",
         "media.port": str(MEDIA),
         "media.advertise": advertised,
         "gateway.host": "0.0.0.0",
+        **more,
     }
     settings = [part for name, value in flags.items() for part in ("--set", f"{name}={value}")]
     command = serving_process(directory, "", "--port", str(GATEWAY), *settings, before=network.command(NODE))
@@ -81,6 +83,25 @@ async def test_media_flow_through_nat_to_a_secondary_address(network: HostNetwor
     with ExitStack() as stack:
         node = start_node(stack, network, tmp_path, network.address(ROUTER))
         await see_each_other(network, node, network.address(ROUTER))
+
+
+async def test_media_flow_through_nat_that_changes_the_port_also_with_workers(
+    network: HostNetwork, tmp_path: Path
+) -> None:
+    """Another program has the media port at the node's first address."""
+    private, outside_port = network.add_secondary_address(NODE), 30_883
+    network.map_ports(ROUTER, NODE, [GATEWAY])
+    network.map_ports(ROUTER, NODE, [outside_port], address=private, to_port=MEDIA)
+    settings = {"media.addresses": private, "media.advertise_port": str(outside_port), "gateway.workers": "2"}
+    network.allow_only(PEOPLE, ROUTER, tcp=[GATEWAY], udp=[outside_port])
+    with ExitStack() as stack:
+        with network.inside(NODE):
+            stack.enter_context(socket.create_server((network.address(NODE), MEDIA)))
+        node = start_node(stack, network, tmp_path, network.address(ROUTER), **settings)
+        try:
+            await see_each_other(network, node, network.address(ROUTER))
+        finally:
+            node.stop()
 
 
 def test_a_cluster_node_on_all_addresses_is_found_at_its_secondary_one(tmp_path: Path) -> None:

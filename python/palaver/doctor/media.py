@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, cast
 from urllib.parse import urlsplit
@@ -15,18 +14,8 @@ from palaver.doctor.system_processes import locker_of
 from palaver.errors import StartError
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import MediaSettings
+from palaver.settings.addresses import is_private
 from palaver.signaling.ports import MediaEventListener
-
-PRIVATE_NETWORKS: Final = tuple(
-    map(
-        ipaddress.ip_network,
-        (
-            *("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16"),
-            *("::1/128", "fc00::/7", "fe80::/10"),
-        ),
-    )
-)
-"""Networks whose addresses are not reachable from outside (RFC 1918, RFC 6598, RFC 4193 and others)."""
 
 NO_EVENT_HANDLER: Final = cast("MediaEventListener", None)
 """Event handler for the trial media node, which never has a transport and so reports no events."""
@@ -77,10 +66,5 @@ def check_reachability(url: str, address: str, advertised: Sequence[str], media:
         yield Finding(
             f"clients connect from outside through {url}, but are told to send media to {', '.join(advertised)}, which is "
             f"only reachable in this network: set media.advertise to the address at which port {media.port} is "
-            "reachable from outside, over UDP and TCP"
+            "reachable from outside, over UDP and TCP, and media.advertise_port if the port has another number there"
         )
-
-
-def is_private(address: str) -> bool:
-    parsed = ipaddress.ip_address(address)
-    return any(parsed in network for network in PRIVATE_NETWORKS)

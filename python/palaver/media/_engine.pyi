@@ -41,11 +41,15 @@ class Engine:
         *,
         port: int = 0,
         advertised: Sequence[IPv4Address | IPv6Address] = ...,
+        advertised_port: int = 0,
+        ipv6_prefix: int = 64,
     ) -> Engine:
         """Open the port and start the thread, or raise OSError. Port 0 selects a free port.
 
-        The engine listens at `addresses` and offers them as ICE candidates. If `advertised` is given, the engine offers these
-        addresses instead, and listens at all local addresses.
+        The engine listens at `addresses` and offers them as ICE candidates. The `advertised` addresses replace the candidates of
+        their IP version; if `addresses` has none of that version, the engine listens at the wildcard address. `advertised_port`
+        replaces the port of all candidates, unless it is 0. TCP connections from one IPv6 prefix of `ipv6_prefix` bits count as
+        those of one host.
         """
 
     @property

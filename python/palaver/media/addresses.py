@@ -21,3 +21,16 @@ def media_addresses(chosen: Sequence[str] = ()) -> list[str]:
         else:
             found.append(text)
     return list(dict.fromkeys(found)) or [LOOPBACK]
+
+
+def engine_addresses(chosen: Sequence[str], advertised: Sequence[str]) -> list[str]:
+    """Return the local addresses for the engine, given media.addresses and media.advertise.
+
+    With advertised addresses, a wildcard is omitted together with the addresses that it covers. The engine then binds the
+    wildcard address, which also serves addresses that the host gets later, such as a floating IP.
+    """
+    if not advertised:
+        return media_addresses(chosen)
+    addresses = [ipaddress.ip_address(text) for text in chosen]
+    wildcard_version = max((address.version for address in addresses if address.is_unspecified), default=0)
+    return list(dict.fromkeys(str(address) for address in addresses if address.version > wildcard_version))

@@ -35,14 +35,16 @@ def with_free_port(settings: Settings) -> MediaSettings:
     return replace(media, port=0) if is_taken else media
 
 
-def media_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
-    """Return the media node for these settings. Raise StartError if it cannot run."""
+def media_node(
+    settings: MediaSettings, node: str, events: MediaEventListener, *, ipv6_prefix: int = 64
+) -> EmbeddedMediaNode:
+    """Return the media node for these settings and gateway.ipv6_prefix. Raise StartError if it cannot run."""
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
     try:
-        return _native_node(settings, node, events)
+        return _native_node(settings, node, events, ipv6_prefix)
     except StartError as error:
-        if settings.engine == "native" or settings.port not in (0, DEFAULT_PORT):
+        if settings.engine == "native" or settings.advertise_port or settings.port not in (0, DEFAULT_PORT):
             raise
         sfu = _aiortc_node(settings, node, events)
         _add_limitation(sfu, "media use aiortc, which only supports a handful of participants", str(error))
@@ -56,7 +58,7 @@ def _aiortc_node(settings: MediaSettings, node: str, events: MediaEventListener)
     return AiortcMediaNode(node, events, settings.addresses)
 
 
-def _native_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
+def _native_node(settings: MediaSettings, node: str, events: MediaEventListener, ipv6_prefix: int) -> EmbeddedMediaNode:
     """Create a native media node, on a free port if another node uses the default port. Raise StartError."""
     try:
         from palaver.media.native import NativeMediaNode
@@ -64,12 +66,21 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener)
         raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
 
     def listen_on(port: int) -> NativeMediaNode:
-        return NativeMediaNode(node, events, settings.addresses, port=port, advertised=settings.advertise)
+        return NativeMediaNode(
+            node,
+            events,
+            settings.addresses,
+            port=port,
+            advertised=settings.advertise,
+            advertised_port=settings.advertise_port,
+            ipv6_prefix=ipv6_prefix,
+        )
 
     try:
         sfu = listen_on(settings.port)
     except OSError as error:
-        if error.errno != errno.EADDRINUSE or settings.port != DEFAULT_PORT:
+        # With media.advertise_port, a NAT forwards to exactly this port.
+        if error.errno != errno.EADDRINUSE or settings.port != DEFAULT_PORT or settings.advertise_port:
             raise StartError(_explain_listen_error(settings, error)) from error
         sfu = listen_on(0)
         what = f"media.port {DEFAULT_PORT} is taken, so media use port {sfu.port}"
@@ -89,6 +100,10 @@ def _explain_listen_error(settings: MediaSettings, error: OSError) -> str:
         return (
             f"media cannot use {', '.join(settings.addresses)}: media.addresses must be addresses of this machine, "
             "and media.advertise the ones that clients connect to"
+        )
+    if error.errno == errno.EACCES:
+        return (
+            f"media.port {settings.port} needs the capability CAP_NET_BIND_SERVICE: grant it, or set a port above 1023"
         )
     reason = "it is taken" if error.errno == errno.EADDRINUSE else error.strerror or error
     return (

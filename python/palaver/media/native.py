@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from msgspec import Struct
 
 from palaver.media._engine import Engine
-from palaver.media.addresses import media_addresses
+from palaver.media.addresses import engine_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
@@ -55,8 +55,8 @@ TURN_SECONDS: Final = 0.002
 class NativeMediaNode(EmbeddedMediaNode):
     """Media node that listens on `addresses`; empty: all addresses of the host except loopback.
 
-    Behind NAT or in a container, clients receive the `advertised` addresses instead. Raises OSError if the port is in
-    use.
+    Behind NAT or in a container, clients receive the `advertised` addresses and the `advertised_port` instead. Raises OSError
+    if the port is in use.
     """
 
     codecs = CODECS
@@ -70,9 +70,18 @@ class NativeMediaNode(EmbeddedMediaNode):
         *,
         port: int = 0,
         advertised: Sequence[str] = (),
+        advertised_port: int = 0,
+        ipv6_prefix: int = 64,
     ) -> None:
         super().__init__(node, events)
-        self._engine = AsyncEngineWrapper(media_addresses(addresses), port, advertised, events)
+        engine = Engine(
+            [ipaddress.ip_address(address) for address in engine_addresses(addresses, advertised)],
+            port=port,
+            advertised=[ipaddress.ip_address(address) for address in advertised],
+            advertised_port=advertised_port,
+            ipv6_prefix=ipv6_prefix,
+        )
+        self._engine = AsyncEngineWrapper(engine, events)
 
     def _new_connection(
         self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
@@ -143,14 +152,8 @@ class NativeMediaNode(EmbeddedMediaNode):
 class AsyncEngineWrapper:
     """asyncio wrapper of the native engine, which dispatches replies and events on the loop that creates the first peer."""
 
-    def __init__(
-        self, addresses: Sequence[str], port: int, advertised: Sequence[str], events: MediaEventListener
-    ) -> None:
-        self.engine = Engine(
-            [ipaddress.ip_address(address) for address in addresses],
-            port=port,
-            advertised=[ipaddress.ip_address(address) for address in advertised],
-        )
+    def __init__(self, engine: Engine, events: MediaEventListener) -> None:
+        self.engine = engine
         self._events = events
         self._numbers = count(1)
         self._requests: dict[int, asyncio.Future[str]] = {}

@@ -313,4 +313,5 @@ class NodeComponents:
     def _create_engine(self, engine: EngineName, events: MediaEventListener) -> EmbeddedMediaNode:
         from palaver.media import media_node, with_free_port  # the import takes a second
 
-        return media_node(replace(with_free_port(self.live.tree), engine=engine), self.name, events)
+        settings = replace(with_free_port(self.live.tree), engine=engine)
+        return media_node(settings, self.name, events, ipv6_prefix=self.live.gateway.ipv6_prefix)

@@ -43,13 +43,28 @@ pub(crate) struct Engine {
 #[pymethods]
 impl Engine {
     #[new]
-    #[pyo3(signature = (addresses, *, port = 0, advertised = Vec::new()))]
-    fn new(addresses: Vec<IpAddr>, port: u16, advertised: Vec<IpAddr>) -> PyResult<Self> {
+    #[pyo3(signature = (addresses, *, port = 0, advertised = Vec::new(), advertised_port = 0, ipv6_prefix = 64))]
+    fn new(
+        addresses: Vec<IpAddr>,
+        port: u16,
+        advertised: Vec<IpAddr>,
+        advertised_port: u16,
+        ipv6_prefix: u8,
+    ) -> PyResult<Self> {
         if addresses.is_empty() && advertised.is_empty() {
             return Err(PyValueError::new_err("addresses must not be empty"));
         }
-        let sockets = sockets::open(&addresses, &advertised, port).map_err(with_errno)?;
-        let port = sockets[0].advertised[0].port();
+        if !(1..=128).contains(&ipv6_prefix) {
+            return Err(PyValueError::new_err("ipv6_prefix must be from 1 to 128"));
+        }
+        let mut sockets = sockets::open(&addresses, &advertised, port).map_err(with_errno)?;
+        let port = sockets[0].udp.bound().port();
+        for pair in &mut sockets {
+            pair.ipv6_prefix = ipv6_prefix;
+            if advertised_port != 0 {
+                pair.advertise_port(advertised_port);
+            }
+        }
         let sfu = Sfu::new(sockets::candidates(&sockets))
             .ok_or_else(|| PyOSError::new_err("cannot generate a certificate"))?;
         let poll = Poll::new()?;

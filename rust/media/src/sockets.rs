@@ -13,6 +13,8 @@ const BUFFER_BYTES: usize = 4 << 20;
 const BACKLOG: i32 = 128;
 /// Number of attempts to find a port number that is free for both UDP and TCP.
 const BIND_ATTEMPTS: usize = 16;
+/// Length of the IPv6 prefix that a single host usually has, in bits (RFC 7421).
+const DEFAULT_IPV6_PREFIX: u8 = 64;
 
 /// UDP and TCP socket of one local address.
 pub(crate) struct UdpTcpSocketPair {
@@ -20,17 +22,20 @@ pub(crate) struct UdpTcpSocketPair {
     pub(crate) tcp: TcpListener,
     /// Addresses that are advertised to peers as ICE candidates for these sockets.
     pub(crate) advertised: Vec<SocketAddr>,
+    /// Length of the IPv6 prefix whose TCP connections count as those of one host, in bits, from 1 to 128.
+    pub(crate) ipv6_prefix: u8,
 }
 
-/// Bind UDP and TCP sockets to `port` at each of `addresses`, or at the wildcard address if `advertised` names public addresses (NAT).
+impl UdpTcpSocketPair {
+    /// Advertise `port` in place of the bound port, for a NAT that changes the port's number.
+    pub(crate) fn advertise_port(&mut self, port: u16) {
+        self.advertised.iter_mut().for_each(|address| address.set_port(port));
+    }
+}
+
+/// Bind UDP and TCP sockets to `port` at each of `addresses`. Peers are told the `advertised` addresses (NAT), if there are any.
 pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
-    let wanted: Vec<(IpAddr, Vec<IpAddr>)> = if advertised.is_empty() {
-        addresses.iter().map(|&address| (address, vec![address])).collect()
-    } else {
-        let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = advertised.iter().partition(|address| address.is_ipv4());
-        let all = [(IpAddr::V4(Ipv4Addr::UNSPECIFIED), v4), (IpAddr::V6(Ipv6Addr::UNSPECIFIED), v6)];
-        all.into_iter().filter(|(_, advertised)| !advertised.is_empty()).collect()
-    };
+    let wanted = bindings(addresses, advertised);
     let mut attempts = if port == 0 { BIND_ATTEMPTS } else { 1 };
     loop {
         attempts -= 1;
@@ -39,6 +44,26 @@ pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io
             result => return result,
         }
     }
+}
+
+/// Return each local address to bind, with the addresses that are advertised for it.
+///
+/// IPv4 and IPv6 are independent, because often only IPv4 is behind NAT. A local address is advertised itself if `advertised` has no
+/// address of its IP version. The wildcard address is bound for an IP version that only `advertised` has.
+fn bindings(addresses: &[IpAddr], advertised: &[IpAddr]) -> Vec<(IpAddr, Vec<IpAddr>)> {
+    let outside = |local: IpAddr| -> Vec<IpAddr> {
+        advertised.iter().copied().filter(|address| address.is_ipv4() == local.is_ipv4()).collect()
+    };
+    let chosen = addresses.iter().map(|&local| match outside(local) {
+        outside if outside.is_empty() => (local, vec![local]),
+        outside => (local, outside),
+    });
+    let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)]
+        .into_iter()
+        .filter(|wildcard| addresses.iter().all(|local| local.is_ipv4() != wildcard.is_ipv4()))
+        .map(|wildcard| (wildcard, outside(wildcard)))
+        .filter(|(_, outside)| !outside.is_empty());
+    chosen.chain(wildcards).collect()
 }
 
 fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
@@ -52,7 +77,8 @@ fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<U
         let tcp = bind(SocketAddr::new(*at, port), Type::STREAM)?;
         tcp.listen(BACKLOG)?;
         let advertised = advertised.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
-        sockets.push(UdpTcpSocketPair { udp, tcp: TcpListener::from_std(tcp.into()), advertised });
+        let tcp = TcpListener::from_std(tcp.into());
+        sockets.push(UdpTcpSocketPair { udp, tcp, advertised, ipv6_prefix: DEFAULT_IPV6_PREFIX });
     }
     Ok(sockets)
 }
@@ -72,7 +98,13 @@ fn bind(at: SocketAddr, kind: Type) -> io::Result<Socket> {
 
 /// Return the ICE candidates of the node: UDP first, then TCP for peers that UDP does not reach.
 pub(crate) fn candidates(sockets: &[UdpTcpSocketPair]) -> Vec<Candidate> {
-    let advertised = || sockets.iter().flat_map(|pair| pair.advertised.iter().copied());
+    let mut distinct = Vec::new(); // several local addresses can share an advertised one
+    for &address in sockets.iter().flat_map(|pair| &pair.advertised) {
+        if !distinct.contains(&address) {
+            distinct.push(address);
+        }
+    }
+    let advertised = || distinct.iter().copied();
     let udp = advertised().filter_map(|address| Candidate::host(address, "udp").ok());
     let tcp = advertised()
         .filter_map(|address| Candidate::builder().tcp().host(address).tcptype(TcpType::Passive).build().ok());

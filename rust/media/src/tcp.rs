@@ -49,6 +49,8 @@ pub(crate) trait PacketSink {
 struct Connection {
     socket: TcpStream,
     from: SocketAddr,
+    /// IPv4 address or IPv6 prefix of `from`.
+    host: IpAddr,
     /// Local candidate that the peer has connected to.
     to: SocketAddr,
     received: Vec<u8>,
@@ -104,9 +106,11 @@ impl TcpConnections {
                 continue;
             }
             let _ = socket.set_nodelay(true); // an optimization only
+            let host = host(from, pair.ipv6_prefix);
             let connection = Connection {
                 socket,
                 from,
+                host,
                 to: pair.advertised[0],
                 received: Vec::new(),
                 unsent: Vec::new(),
@@ -116,7 +120,7 @@ impl TcpConnections {
             };
             self.by_token.insert(token, connection);
             self.by_address.insert(from, token);
-            self.pending.insert(from, token);
+            self.pending.insert(host, token);
         }
         true
     }
@@ -149,7 +153,7 @@ impl TcpConnections {
             steps_left -= steps;
             if connection.pending_packets.is_some() && sink.is_peer(connection.from) {
                 (connection.pending_packets, connection.expires_at) = (None, now + IDLE_TIMEOUT);
-                self.pending.remove(connection.from, token);
+                self.pending.remove(connection.host, token);
             }
             if outcome.is_err() || connection.pending_packets.is_some_and(|count| count >= MAX_PENDING_PACKETS) {
                 self.close(token);
@@ -185,7 +189,7 @@ impl TcpConnections {
 
     fn close(&mut self, token: Token) {
         let Some(connection) = self.by_token.remove(&token) else { return };
-        self.pending.remove(connection.from, token);
+        self.pending.remove(connection.host, token);
         if self.by_address.get(&connection.from) == Some(&token) {
             self.by_address.remove(&connection.from);
         }
@@ -248,15 +252,15 @@ struct PendingConnections {
 }
 
 impl PendingConnections {
-    fn insert(&mut self, from: SocketAddr, token: Token) {
-        self.count += usize::from(self.by_host.entry(host(from)).or_default().insert(token));
+    fn insert(&mut self, host: IpAddr, token: Token) {
+        self.count += usize::from(self.by_host.entry(host).or_default().insert(token));
     }
 
-    fn remove(&mut self, from: SocketAddr, token: Token) {
-        let Some(tokens) = self.by_host.get_mut(&host(from)) else { return };
+    fn remove(&mut self, host: IpAddr, token: Token) {
+        let Some(tokens) = self.by_host.get_mut(&host) else { return };
         self.count -= usize::from(tokens.remove(&token));
         if tokens.is_empty() {
-            self.by_host.remove(&host(from));
+            self.by_host.remove(&host);
         }
     }
 
@@ -266,10 +270,10 @@ impl PendingConnections {
     }
 }
 
-/// Return the IPv4 address or the /64 prefix of a socket address. One host may use all addresses of its prefix.
-fn host(address: SocketAddr) -> IpAddr {
+/// Return the IPv4 address or the IPv6 prefix of a socket address. One host may use all addresses of its prefix.
+fn host(address: SocketAddr, ipv6_prefix: u8) -> IpAddr {
     match address.ip() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << (128 - ipv6_prefix))).into(),
         ip => ip,
     }
 }
@@ -407,11 +411,13 @@ mod tests {
 
     #[test]
     fn the_host_with_the_most_pending_connections_loses_its_oldest() {
-        let mut pending = PendingConnections::default();
         let addresses = ["192.0.2.1:1", "[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8:1::1]:1"];
-        for (number, address) in addresses.into_iter().enumerate() {
-            pending.insert(address.parse().expect("an address"), Token(number));
+        for (ipv6_prefix, replaced) in [(64, 1), (128, 0)] {
+            let mut pending = PendingConnections::default();
+            for (number, address) in addresses.into_iter().enumerate() {
+                pending.insert(host(address.parse().expect("an address"), ipv6_prefix), Token(number));
+            }
+            assert_eq!(pending.next_to_replace(), Some(Token(replaced)));
         }
-        assert_eq!(pending.next_to_replace(), Some(Token(1)));
     }
 }

@@ -74,3 +74,18 @@ async def test_without_the_engine_it_is_aiortc_unless_that_was_ruled_out(
 async def test_an_address_of_another_machine_is_named() -> None:
     with pytest.raises(StartError, match=r"^media cannot use 192\.0\.2\.1: media\.addresses must be addresses of this"):
         media_node(settings("native", addresses=("192.0.2.1",)), "n1", RecordedMediaEvents())
+
+
+async def test_with_an_advertised_address_only_the_chosen_addresses_are_bound(taken: int) -> None:
+    chosen = settings("native", addresses=("127.0.0.2",), advertise=("203.0.113.7",), port=taken)
+    node = media_node(chosen, "n1", RecordedMediaEvents())
+    assert isinstance(node, NativeMediaNode) and node.port == taken
+    await node.close()
+
+
+async def test_a_forwarded_default_port_is_not_replaced_by_a_free_one(
+    taken: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(engine_choice, "DEFAULT_PORT", taken)
+    with pytest.raises(StartError, match="it is taken"):
+        media_node(settings(port=taken, advertise_port=443), "n1", RecordedMediaEvents())
