@@ -339,6 +339,18 @@ async def test_sessions_count_against_the_limit_of_connections(client: Client) -
         assert (await exchange(node.url, client.request(client.token()))).status == 429
 
 
+@each(client for client in CLIENTS if not client.target.startswith("/twirp"))
+async def test_addresses_of_one_ipv6_prefix_share_the_limit_of_connections(client: Client) -> None:
+    gateway = {"max_connections_per_address": 1, "trusted_proxies": ("127.0.0.1",)}
+    first, same_prefix, other_prefix = ({"X-Forwarded-For": f"2001:db8:{end}"} for end in (":1", ":2", "0:1::1"))
+    async with (
+        node_with(gateway=gateway) as node,
+        entered(node.url, PARTICIPANT, PARTICIPANT.token("ann"), headers=first),
+    ):
+        assert (await exchange(node.url, client.request(client.token(), same_prefix))).status == 429
+        assert await is_admitted(node.url, client, client.token(), headers=other_prefix)
+
+
 @every_client
 async def test_an_abandoned_session_leaves_nothing_behind(client: Client) -> None:
     async with node_with(rooms={"grace_ms": 1000}) as node:

@@ -17,6 +17,7 @@ from palaver.gateway.refusal import RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
+from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
 
@@ -176,7 +177,9 @@ class ConnectionTable:
         """Shared buffer for incoming data that is processed or discarded immediately."""
         self.read_buffer = self.scratch[:READ_BYTES]
         """First READ_BYTES of the shared buffer, into which all client sockets read."""
+        self._ipv6_prefix = settings.ipv6_prefix
         self._per_address: dict[str, int] = {}
+        """Number of connections by `limit_key` of their address."""
         self._draining_since = 0.0
         self._connected_before_drain: frozenset[str] = frozenset()
         """Addresses of the clients that were connected when the drain began."""
@@ -242,13 +245,14 @@ class ConnectionTable:
 
     def admit_half_open(self, entry: TimerEntry, address: str, is_proxy: bool) -> bool:
         """Register a socket before its handshake. Return False if there are too many. Proxies have no limit per address."""
-        settings, from_address = self.settings, self._half_open_per_address.get(address, 0)
+        key = limit_key(address, self._ipv6_prefix)
+        settings, from_address = self.settings, self._half_open_per_address.get(key, 0)
         if len(self.half_open) >= settings.max_half_open or (
             not is_proxy and from_address >= settings.max_half_open_per_address
         ):
             return False
         self.half_open.add(entry)
-        self._half_open_per_address[address] = from_address + 1
+        self._half_open_per_address[key] = from_address + 1
         self.counters.half_open = len(self.half_open)
         self.wheel.set(entry, self.clock() + settings.handshake_seconds)
         return True
@@ -275,7 +279,7 @@ class ConnectionTable:
         if entry in self.half_open:
             self.half_open.discard(entry)
             self.counters.half_open = len(self.half_open)
-            _decrement(self._half_open_per_address, address)
+            _decrement(self._half_open_per_address, limit_key(address, self._ipv6_prefix))
             if not (self.sockets or self.half_open):
                 self._empty.set()
 
@@ -287,7 +291,9 @@ class ConnectionTable:
         return len(self.sockets) >= self.settings.max_connections
 
     def is_full_for(self, address: str) -> bool:
-        return self._per_address.get(address, 0) >= self.settings.max_connections_per_address
+        return (
+            self._per_address.get(limit_key(address, self._ipv6_prefix), 0) >= self.settings.max_connections_per_address
+        )
 
     def set_draining(self, is_draining: bool) -> None:
         """Refuse new clients from now on, or accept them again."""
@@ -302,11 +308,12 @@ class ConnectionTable:
         Addresses that were connected when the drain began are excluded, because their clients only try to reconnect.
         """
         is_overdue = self.clock() - self._draining_since >= DRAIN_NOTICE_SECONDS
-        return is_overdue and address not in self._connected_before_drain
+        return is_overdue and limit_key(address, self._ipv6_prefix) not in self._connected_before_drain
 
     def add(self, socket: Socket, first_deadline: float) -> None:
         self.sockets.add(socket)
-        self._per_address[socket.address] = self._per_address.get(socket.address, 0) + 1
+        key = limit_key(socket.address, self._ipv6_prefix)
+        self._per_address[key] = self._per_address.get(key, 0) + 1
         self.counters.connections_open += 1
         self.counters.connections_total += 1
         self.wheel.set(socket, first_deadline)
@@ -316,7 +323,7 @@ class ConnectionTable:
         if socket in self.sockets:
             self.sockets.discard(socket)
             self.counters.connections_open -= 1
-            _decrement(self._per_address, socket.address)
+            _decrement(self._per_address, limit_key(socket.address, self._ipv6_prefix))
             self.wheel.discard(socket)
             if not (self.sockets or self.half_open):
                 self._empty.set()

@@ -22,6 +22,7 @@ from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
 from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator, token_identity
 from palaver.rooms.session import SignalingSession, State
 from palaver.settings import LimitSettings, LiveSettings
+from palaver.settings.addresses import limit_key
 from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
 from palaver.signaling.ports import Connection
 
@@ -177,12 +178,15 @@ class AdmissionController:
         self._addresses.idle = self._identities.idle = limits.remembered_callers
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
-        own, address = RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address)
+        own, address = RateLimitState(len(RATE_CLASSES)), self._state_of_address(connection.address)
         return ClientConnectionState(connection, session, own, address, token=connection.bearer)
+
+    def _state_of_address(self, address: str) -> RateLimitState:
+        return self._addresses.of(limit_key(address, self._settings.gateway.ipv6_prefix))
 
     def new_budget(self, address: str, claims: Claims | None) -> RequestBudget:
         """Return the rate limits for a connection of another protocol. `claims` is None for a request without a token."""
-        states = [RateLimitState(len(RATE_CLASSES)), self._addresses.of(address)]
+        states = [RateLimitState(len(RATE_CLASSES)), self._state_of_address(address)]
         if claims is None:
             return RequestBudget(states, None)
         # Identities have no control characters, so these names cannot be the identity of a participant.
@@ -494,10 +498,13 @@ class RefusedJoin(Struct):
 class RefusedJoins:
     """Refused joins and handshakes of the last hour, which operators can list in the admin API."""
 
-    def __init__(self, wall: Callable[[], float], claims_of: Callable[[str], Claims | None]) -> None:
+    def __init__(
+        self, wall: Callable[[], float], claims_of: Callable[[str], Claims | None], ipv6_prefix: int = 64
+    ) -> None:
         """Create an empty list. `claims_of(token)` returns the claims of a correctly signed token, even if expired, or None."""
         self._wall = wall
         self._claims_of = claims_of
+        self._ipv6_prefix = ipv6_prefix
         self._by_key: OrderedDict[tuple[str, str, str, str], RefusedJoin] = OrderedDict()
         """Refusals by address, reason, identity and room, in the order of their last occurrence."""
         self._of_address: Counter[str] = Counter()
@@ -512,14 +519,14 @@ class RefusedJoins:
         """Record a refusal. Tokens, keys and passwords are redacted, even if a user has pasted one into a wrong field."""
         now = self._wall()
         identity, room, message = map(remove_secrets, (identity, room, message))
-        key = address, reason, identity, room
-        if key not in self._by_key and self._of_address[address] >= MAX_REFUSALS_PER_ADDRESS:
-            key, identity, room = (address, reason, "", ""), "", ""
+        key, source = (address, reason, identity, room), limit_key(address, self._ipv6_prefix)
+        if key not in self._by_key and self._of_address[source] >= MAX_REFUSALS_PER_ADDRESS:
+            key, address, identity, room = (source, reason, "", ""), source, "", ""
         refusal = self._by_key.get(key)
         if refusal is None:
             refusal = RefusedJoin(self._number(), address, reason, identity, room, message, since=now, last=now)
             self._by_key[key] = refusal
-            self._of_address[address] += 1
+            self._of_address[source] += 1
         self._by_key.move_to_end(key)
         refusal.message, refusal.last = message, now
         refusal.times += 1
@@ -551,6 +558,7 @@ class RefusedJoins:
             len(self._by_key) > MAX_REFUSALS_LISTED or next(iter(self._by_key.values())).last < oldest
         ):
             _, refusal = self._by_key.popitem(last=False)
-            self._of_address[refusal.address] -= 1
-            if not self._of_address[refusal.address]:
-                del self._of_address[refusal.address]
+            source = limit_key(refusal.address, self._ipv6_prefix)
+            self._of_address[source] -= 1
+            if not self._of_address[source]:
+                del self._of_address[source]

@@ -139,7 +139,9 @@ class SignalingPlane:
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
-        self.refused_joins = RefusedJoins(wall, lambda token: self.auth.known_claims(token))
+        self.refused_joins = RefusedJoins(
+            wall, lambda token: self.auth.known_claims(token), settings.gateway.ipv6_prefix
+        )
         self.auth = auth = AuthHandler(
             verifier=self.verifier,
             ban_store=self.rulings,

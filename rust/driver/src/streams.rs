@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use mio::net::{TcpListener, TcpStream};
@@ -29,6 +29,14 @@ const LENGTH: usize = 4;
 /// First four bytes of a connection that is an application link. Invalid as a length, so older nodes close the connection.
 const LINK_PREFIX: [u8; LENGTH] = *b"PLNK";
 const SCRATCH: usize = 64 << 10;
+
+/// Return the IPv4 address or the /64 prefix of a socket address. One host may use all addresses of its prefix (RFC 7421).
+fn host(address: SocketAddr) -> IpAddr {
+    match address.ip().to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip => ip,
+    }
+}
 
 /// Open TCP connections of the gossip port, each of which carries one message.
 #[derive(Debug, Default)]
@@ -106,13 +114,13 @@ impl TcpStreams {
         true
     }
 
-    /// Close the oldest incoming connection from the address that has the most.
+    /// Close the oldest incoming connection from the host that has the most.
     fn evict_inbound(&mut self) {
         let mut per_address: HashMap<IpAddr, usize> = HashMap::new();
         for inbound in self.inbound.values() {
-            *per_address.entry(inbound.from.ip()).or_default() += 1;
+            *per_address.entry(host(inbound.from)).or_default() += 1;
         }
-        let count = |inbound: &InboundStream| per_address[&inbound.from.ip()];
+        let count = |inbound: &InboundStream| per_address[&host(inbound.from)];
         let oldest = self
             .inbound
             .iter()
@@ -251,5 +259,16 @@ impl OutboundStream {
             }
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn addresses_of_one_ipv6_prefix_are_one_host() {
+        let host = |address: &str| super::host(address.parse().expect("an address"));
+        assert_eq!(host("[2001:db8::1]:1"), host("[2001:db8::2]:2"));
+        assert_ne!(host("[2001:db8::1]:1"), host("[2001:db8:0:1::1]:1"));
+        assert_ne!(host("[::ffff:192.0.2.1]:1"), host("[::ffff:192.0.2.2]:1"));
     }
 }

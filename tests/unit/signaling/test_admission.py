@@ -68,6 +68,14 @@ def test_connections_from_one_address_share_its_bucket_whatever_their_identity()
     assert stage.plane.admission.refused["request", "address"] == 1
 
 
+def test_addresses_of_one_ipv6_prefix_share_a_bucket() -> None:
+    stage = tight(address_factor=1)
+    beats_until_refused(connected(stage, "alice", "2001:db8::1"))
+    with pytest.raises(Refusal, match="rate_limited"):
+        connected(stage, "bob", "2001:db8::2")
+    assert beats_until_refused(connected(stage, "carol", "2001:db8:0:1::1")) == (1, 1000)
+
+
 def test_coming_again_is_no_way_to_a_fresh_bucket() -> None:
     stage = tight(address_factor=1)
     client = connected(stage, "alice", "192.0.2.1")

@@ -39,6 +39,19 @@ def test_a_flood_from_one_address_hides_nobody() -> None:
     assert (found[0].room, found[0].times) == ("", 10 * MAX_REFUSALS_LISTED - MAX_REFUSALS_PER_ADDRESS)
 
 
+def test_a_flood_from_one_ipv6_prefix_hides_nobody() -> None:
+    away = turned_away()
+    away.record("192.0.2.7", "token_expired", "the token has expired", "alice", "demo")
+    for number in range(2 * MAX_REFUSALS_LISTED):
+        away.record(f"2001:db8::{number:x}", "forbidden", "the token is for another room")
+    found = away.recent()
+    assert (len(found), found[0].address, found[-1].identity) == (
+        MAX_REFUSALS_PER_ADDRESS + 2,
+        "2001:db8::/64",
+        "alice",
+    )
+
+
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 200)), max_size=400))
 def test_whoever_comes_from_wherever_it_is_counted_right(who: list[tuple[int, int]]) -> None:
     away = turned_away()
