@@ -1,4 +1,4 @@
-"""coturn on loopback with time-limited credentials, as nodes issue them."""
+"""coturn with time-limited credentials, as nodes issue them, or with a fixed user."""
 
 from __future__ import annotations
 
@@ -16,6 +16,12 @@ needs_coturn = pytest.mark.skipif(
     shutil.which("turnserver") is None, reason="turnserver is not installed (Debian: coturn)"
 )
 SECRET = "the secret that coturn shares with us"
+FIXED_USER = {"turn_username": "tenant", "turn_password": 'a "quoted" pass\\word'}
+"""`media` settings of a rented server. The password needs escaping in an HTTP header."""
+
+
+def fixed_user_options() -> tuple[str, ...]:
+    return "--lt-cred-mech", "--user={turn_username}:{turn_password}".format_map(FIXED_USER)
 
 
 def free_port() -> int:
@@ -28,13 +34,16 @@ def free_port() -> int:
 
 
 @asynccontextmanager
-async def coturn(directory: Path) -> AsyncIterator[tuple[str, int]]:
-    """Run a TURN server on loopback and yield its address."""
+async def coturn(
+    directory: Path, *options: str, host: str = "127.0.0.1", before: tuple[str, ...] = ()
+) -> AsyncIterator[tuple[str, int]]:
+    """Run a TURN server and yield its address. `options` replace the shared secret, and `before` is a prefix of the command."""
     port = free_port()
     process = await asyncio.create_subprocess_exec(
-        "turnserver",
-        *("-n", "--use-auth-secret", f"--static-auth-secret={SECRET}", "--realm=palaver.test"),
-        *("--listening-ip=127.0.0.1", "--relay-ip=127.0.0.1", f"--listening-port={port}"),
+        *before,
+        *("turnserver", "-n", "--realm=palaver.test"),
+        *(options or ("--use-auth-secret", f"--static-auth-secret={SECRET}")),
+        *(f"--listening-ip={host}", f"--relay-ip={host}", f"--listening-port={port}"),
         *("--log-file=stdout", "--simple-log", "--verbose"),
         # Several threads may handle the first packets of one client, and create two sessions with different nonces.
         "--relay-threads=1",
@@ -50,7 +59,7 @@ async def coturn(directory: Path) -> AsyncIterator[tuple[str, int]]:
             while b"UDP listener opened on" not in (line := await process.stdout.readline()):
                 assert line, "turnserver has ended"
         drained = asyncio.create_task(process.stdout.read())  # keeps the pipe from filling up
-        yield "127.0.0.1", port
+        yield host, port
     finally:
         process.kill()
         await process.wait()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from pathlib import Path
 
 import pytest
 from aioice import stun, turn
+from livekit.protocol.rtc import SignalResponse
 
-from harness.coturn import SECRET, coturn, needs_coturn, relay_settings
+from harness.coturn import FIXED_USER, SECRET, coturn, fixed_user_options, needs_coturn, relay_settings
+from harness.doctor import VALID_SETTINGS, doctor
+from harness.entrances import DOORS, LIVEKIT, WHEP, WHIP, exchange, raw_connection
 from harness.media import LOOPBACK, eventually
 from harness.node import running_node
 from harness.settings import node_settings
@@ -96,3 +100,44 @@ async def test_a_connection_that_is_made_late_in_a_long_call_is_relayed(tmp_path
         await connection.setLocalDescription(await connection.createOffer())
         assert "typ relay" in connection.localDescription.sdp
         await connection.close()
+
+
+async def test_clients_of_every_protocol_allocate_with_a_fixed_user(tmp_path: Path) -> None:
+    async with coturn(tmp_path, *fixed_user_options()) as address:
+        url = "turn:{}:{}?transport=udp".format(*address)
+        media = {"turn_servers": (url,), "embedded": True, "engine": "native", "port": 0, "addresses": LOOPBACK}
+        async with (
+            running_node(doors=DOORS, media=media | FIXED_USER) as node,
+            connect(node.url, node.token("ann")) as ann,
+        ):
+            servers = [IceServer(**server) for server in (await ann.join("r")).ice_servers]
+            async with raw_connection(node.url, LIVEKIT.request(LIVEKIT.token("ben"))) as connection:
+                await connection.read_response()
+                (server,) = SignalResponse.FromString(await connection.receive()).join.ice_servers
+                servers.append(IceServer(list(server.urls), server.username, server.credential))
+            for client in (WHIP, WHEP):
+                link = (await exchange(node.url, client.request(client.token(client.name)))).headers["link"]
+                quoted = re.findall(r'(?:username|credential)="((?:[^"\\]|\\.)*)"', link)
+                servers.append(
+                    IceServer([link[1 : link.index(">")]], *(re.sub(r"\\(.)", r"\1", text) for text in quoted))
+                )
+        assert [server.urls for server in servers] == [[url]] * 4
+        for server in servers:
+            assert await allocate(address, server)
+
+
+async def test_the_doctor_checks_a_fixed_user(tmp_path: Path) -> None:
+    config = tmp_path / "palaver.toml"
+    config.touch()
+    async with coturn(tmp_path, *fixed_user_options()) as address:
+        settings = VALID_SETTINGS | {
+            "media.turn_servers": "turn:{}:{}".format(*address),
+            "node.state_dir": str(tmp_path),
+        }
+        for user, expected in ((FIXED_USER, 0), (FIXED_USER | {"turn_password": "wrong"}, 1)):
+            values = settings | {f"media.{name}": value for name, value in user.items()}
+            flags = [part for name, value in values.items() for part in ("--set", f"{name}={value}")]
+            errors = (await asyncio.to_thread(doctor, "--config", str(config), *flags)).errors
+            assert ["correct media.turn_username and media.turn_password" in error for error in errors] == [
+                True
+            ] * expected

@@ -58,8 +58,9 @@ async def check(target: CheckTarget) -> list[Finding]:
         servers: Sequence[IceServer] = target.running.report.ice_servers
     else:
         servers = ice_servers(target.settings.media, IDENTITY, time.time())
+    fixed_user = target.settings.media.turn_username
     checks = [
-        _check_server(parse_server(url), server.username, server.credential, target.timeout)
+        _check_server(parse_server(url), server.username, server.credential, target.timeout, fixed_user)
         for server in servers
         for url in server.urls
     ]
@@ -67,7 +68,7 @@ async def check(target: CheckTarget) -> list[Finding]:
 
 
 async def _check_server(
-    server: StunServer, username: str | None, credential: str | None, seconds: float
+    server: StunServer, username: str | None, credential: str | None, seconds: float, fixed_user: str
 ) -> Finding | None:
     from aioice.stun import TransactionError, TransactionFailed
 
@@ -84,7 +85,7 @@ async def _check_server(
             await _allocate(server, address, username, credential)
     except TransactionFailed as error:
         code, reason = error.response.attributes.get("ERROR-CODE", (0, "no reason"))
-        return Finding(refusal_message(server.url, code, reason))
+        return Finding(refusal_message(server.url, code, reason, is_fixed_user=username == fixed_user))
     except (OSError, TransactionError) as error:  # includes TimeoutError
         reason = getattr(error, "strerror", None) or str(error) or "nothing comes back"
         return Finding(no_answer_message(server, reason))
@@ -99,8 +100,13 @@ def no_answer_message(server: StunServer, reason: str) -> str:
     )
 
 
-def refusal_message(url: str, code: int, reason: str) -> str:
+def refusal_message(url: str, code: int, reason: str, *, is_fixed_user: bool = False) -> str:
     answer = f"{code} {reason}".rstrip()  # new releases of coturn send no reason
+    if code in REFUSAL_CODES and is_fixed_user:
+        return (
+            f"{url} refuses the credentials that clients receive ({answer}): correct media.turn_username and "
+            "media.turn_password, or check the account at the server's provider"
+        )
     if code in REFUSAL_CODES:
         return (
             f"{url} refuses the credentials that clients receive ({answer}): media.turn_secret must equal its "

@@ -222,8 +222,14 @@ def _link_header(url: str, server: IceServer) -> str:
     """Return a STUN or TURN server as an element of the Link header (RFC 9725 § 4.6)."""
     link = f'<{url}>; rel="ice-server"'
     if server.username:
-        link += f'; username="{server.username}"; credential="{server.credential}"; credential-type="password"'
+        username, credential = _quoted_string(server.username), _quoted_string(server.credential or "")
+        link += f'; username={username}; credential={credential}; credential-type="password"'
     return link
+
+
+def _quoted_string(text: str) -> str:
+    """Return text as the value of a header's parameter (RFC 9110 § 5.6.4)."""
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def _refusal(status: int, message: str) -> web.Response:

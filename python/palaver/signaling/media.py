@@ -62,9 +62,9 @@ backslashes, and logs others inconsistently."""
 
 
 def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceServer]:
-    """Return the ICE servers with time-limited TURN credentials, as coturn's use-auth-secret expects.
+    """Return the ICE servers with the fixed TURN user, or with time-limited credentials as coturn's use-auth-secret expects.
 
-    The username is expiry:name, and the password base64(HMAC-SHA1(secret, username)), see
+    A time-limited username is expiry:name, and the password base64(HMAC-SHA1(secret, username)), see
     draft-uberti-behave-turn-rest-00. `now` is in seconds since the Unix epoch.
     """
     servers = list(_servers_without_credentials(settings.ice_servers))
@@ -72,6 +72,8 @@ def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceS
         username = f"{int(now + settings.turn_ttl_seconds)}:{turn_name(identity)}"
         digest = hmac.new(settings.turn_secret.encode(), username.encode(), hashlib.sha1).digest()
         servers.append(IceServer(list(settings.turn_servers), username, base64.b64encode(digest).decode()))
+    elif settings.turn_servers and settings.turn_username:
+        servers.append(IceServer(list(settings.turn_servers), settings.turn_username, settings.turn_password))
     return servers
 
 
