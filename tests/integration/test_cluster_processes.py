@@ -14,6 +14,7 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, alive_members, poll_until, process_cluster
 from harness.command import palaver
+from harness.coturn import free_port
 from harness.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
 from harness.operator import ADMIN_TOKEN, ask, metrics
 from harness.process import serving_process
@@ -136,6 +137,19 @@ def test_a_node_whose_seeds_are_dead_serves_alone_says_so_and_goes_on_trying(tmp
         cluster.start("a", "--set", f"cluster.port={port}", join=False)
         poll_until(cluster.is_settled)
         poll_until(lambda: ready(alone) == "ok\n")
+
+
+def test_a_node_that_is_its_own_only_seed_is_not_alone(tmp_path: Path) -> None:
+    """All nodes have the same seed, as with one settings file."""
+    port = free_port()
+    seed = ("--set", f"cluster.seeds=127.0.0.1:{port}")
+    with process_cluster(tmp_path) as cluster:
+        first = cluster.start("a", "--set", f"cluster.port={port}", *seed, join=False)
+        assert ready(first) == "ok\n"
+        cluster.start("b", *seed, join=False)
+        poll_until(cluster.is_settled)
+        poll_until(lambda: ready(first) == "ok\n")
+        assert first.get("/v1/cluster")["state"] == "member"
 
 
 def test_a_node_that_was_told_to_leave_is_left_and_goes_on_serving(tmp_path: Path) -> None:

@@ -13,13 +13,16 @@ from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.nats import check_cluster_subjects
 from palaver.errors import SettingsError
-from palaver.gossip.bootstrap import Address, BootstrapConfig
+from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore
+from palaver.gossip.manager import format_address
 from palaver.node.expiry import WARNING_SECONDS
+from palaver.outgoing import is_loopback
 from palaver.settings import ClusterSettings
-from palaver.settings.addresses import host_addresses
+from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
+from palaver.settings.remarks import explain_loopback_advertised, is_loopback_advertised
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -33,7 +36,7 @@ async def check(target: CheckTarget) -> list[Finding]:
         return findings + await check_cluster_subjects(cluster, name, target.timeout)
     findings += check_announced_address(cluster, await run_in_daemon_thread(host_addresses))
     stored_seeds = () if credentials is None else credentials.seeds
-    return findings + await _check_seeds((*cluster.seeds, *stored_seeds), target.timeout)
+    return findings + await _check_seeds(cluster, (*cluster.seeds, *stored_seeds), target.timeout)
 
 
 def _usable_credentials(target: CheckTarget) -> Credentials | None:
@@ -125,11 +128,15 @@ def check_announced_address(cluster: ClusterSettings, own: tuple[str, ...]) -> I
         )
 
 
-async def _check_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
-    """Report seeds that cannot be resolved, and an error if none of the seeds accepts a TCP connection."""
+async def _check_seeds(cluster: ClusterSettings, names: Sequence[str], seconds: float) -> list[Finding]:
+    """Report seeds that cannot be resolved, and an error if none of the other nodes among them accepts a TCP connection."""
     config = BootstrapConfig(names)
     seeds = await run_in_daemon_thread(config.get_seed_nodes)
     findings = [Finding(f"cluster.seeds: {problem}; correct or remove the seed") for problem in config.problems]
+    host, port = parse_advertised(cluster.advertise) or (cluster.host, None)
+    seeds = other_nodes(seeds, f"{url_host(cluster.host)}:{cluster.port}", f"{url_host(host)}:{port or cluster.port}")
+    if misdirected := check_loopback_advertised(cluster, seeds):
+        return findings + misdirected
     if seeds and not await reachable_seeds(seeds, seconds):
         findings.append(
             Finding(
@@ -138,6 +145,14 @@ async def _check_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
             )
         )
     return findings
+
+
+def check_loopback_advertised(cluster: ClusterSettings, seeds: Sequence[Address]) -> list[Finding]:
+    """Report a loopback address in cluster.advertise if a seed is on another machine. `seeds` are resolved addresses."""
+    if not is_loopback_advertised(cluster):
+        return []
+    remote = [seed for seed in seeds if not is_loopback(seed[0]) and seed[0] not in host_addresses()]
+    return [Finding(explain_loopback_advertised(cluster, format_address(seed))) for seed in remote[:1]]
 
 
 async def reachable_seeds(seeds: Sequence[Address], seconds: float) -> list[Address]:

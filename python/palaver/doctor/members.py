@@ -9,11 +9,18 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from palaver.doctor.check_target import AdminQuery, CheckTarget
-from palaver.doctor.cluster import accepts_connection, check_own_key, check_ticket, reachable_seeds
+from palaver.doctor.cluster import (
+    accepts_connection,
+    check_loopback_advertised,
+    check_own_key,
+    check_ticket,
+    reachable_seeds,
+)
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.manager import format_address
+from palaver.settings import ClusterSettings
 
 LINK_SECONDS: Final = 1.0
 """Time that two nodes need to connect after they have discovered each other, in seconds."""
@@ -41,7 +48,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     if reachability["unreachable"] and (duplicates := list(check_duplicate_identity(recent["events"], time.time()))):
         return duplicates
     cluster = target.settings.cluster
-    findings = await _check_unjoined_seeds(view["seeds"], target.timeout) if is_alone(reachability) else []
+    findings = await _check_unjoined_seeds(cluster, view["seeds"], target.timeout) if is_alone(reachability) else []
     names = {member["nodeId"]: member["name"] or member["nodeId"] for member in members["members"]}
     findings = findings or list(check_reachability(reachability, cluster.nats, names))
     if reachability["members"] == 1 and view["admission"] == "keys":
@@ -125,9 +132,12 @@ def is_alone(reachability: dict[str, Any]) -> bool:
     return reachable == 1 and reachability["seeds"] in ("asking", "silent")
 
 
-async def _check_unjoined_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
+async def _check_unjoined_seeds(cluster: ClusterSettings, names: Sequence[str], seconds: float) -> list[Finding]:
     """Report seed nodes that accept TCP connections although this node has not joined them, as when UDP is blocked."""
-    reachable = await reachable_seeds(await run_in_daemon_thread(BootstrapConfig(names).get_seed_nodes), seconds)
+    seeds = await run_in_daemon_thread(BootstrapConfig(names).get_seed_nodes)
+    if misdirected := check_loopback_advertised(cluster, seeds):
+        return misdirected
+    reachable = await reachable_seeds(seeds, seconds)
     if not reachable:
         return []
     return [

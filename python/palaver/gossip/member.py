@@ -20,7 +20,7 @@ from msgspec import Struct
 from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError, events
 from palaver.errors import SettingsError, StartError
 from palaver.file_owner import explain_file_error
-from palaver.gossip.bootstrap import Address, BootstrapConfig
+from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
@@ -95,6 +95,8 @@ class ClusterMember:
         """Whether an authority has banned this node. It needs a new key to join again."""
         self._has_no_answer = False
         """Whether no seed and no previously known member has answered."""
+        self._is_only_seed = False
+        """Whether all seeds are addresses of this node, as for the first node when all nodes share one settings file."""
         self._acknowledged = 0
         self._event_descriptor: int | None = None
         self.has_link: Callable[[str], bool] = lambda node: True
@@ -175,8 +177,8 @@ class ClusterMember:
 
     @property
     def may_know_others(self) -> bool:
-        """Whether seeds are configured, so that the list of members is incomplete until one answers."""
-        return bool(self.bootstrap.entries)
+        """Whether other nodes are configured as seeds, so that the list of members is incomplete until one answers."""
+        return bool(self.bootstrap.entries) and not self._is_only_seed
 
     @property
     def is_member(self) -> bool:
@@ -232,7 +234,7 @@ class ClusterMember:
         if self.is_banned:
             return "banned from its cluster"
         reachability = self._query_driver(self.driver.reachability, None)
-        if reachability is not None and self.bootstrap.entries and reachability.seeds != "joined":
+        if reachability is not None and self.may_know_others and reachability.seeds != "joined":
             return "alone, trying seeds"
         if self._has_no_answer and any(
             member.node_id != self.node_id and member.status != "left" for member in self.members()
@@ -418,5 +420,6 @@ class ClusterMember:
 
     def _set_seeds(self, seeds: Sequence[Address]) -> bool:
         """Replace the seeds, except this node itself. Return whether they have changed."""
-        others = [seed for seed in seeds if format_address(seed) != self.driver.address]
+        others = other_nodes(seeds, self.driver.address, self.driver.advertised)
+        self._is_only_seed = bool(seeds) and not others and not self.bootstrap.problems
         return bool(others) and self._query_driver(lambda: self.manager.join(*others), False)

@@ -11,7 +11,8 @@ from palaver.cluster import BootstrapConfig, ClusterManager, ClusterMember
 from palaver.core import ArgumentError, ClusterDriver, KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip import member
-from palaver.gossip.bootstrap import MAX_SEEDS
+from palaver.gossip.bootstrap import MAX_SEEDS, other_nodes
+from palaver.settings.addresses import host_addresses
 from palaver.settings.groups import ClusterSettings
 
 
@@ -111,3 +112,10 @@ def test_the_interval_reaches_the_driver(monkeypatch: pytest.MonkeyPatch) -> Non
     with pytest.raises(InterruptedError):
         ClusterMember(ClusterSettings(), name="a")
     assert given["settings"] == {"gossip_interval": 0.35}
+
+
+def test_a_node_at_the_wildcard_address_recognizes_itself_among_its_seeds() -> None:
+    own = [("203.0.113.7", 30_000), ("127.0.1.1", 7882), *((host, 7882) for host in host_addresses())]
+    others = [("198.51.100.1", 7882), ("127.0.0.1", 7892)]
+    assert other_nodes(own + others, "[::]:7882", "203.0.113.7:30000") == others
+    assert other_nodes(own[1:2], "127.0.0.1:7882", "127.0.0.1:7882") == own[1:2]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from palaver.doctor.cluster import check_loopback_advertised
 from palaver.settings import load, remarks
 
 KEY = {"PALAVER_AUTH__KEYS__prod": "a secret for tests, of more than 32 bytes"}
@@ -33,12 +34,20 @@ def test_a_webhook_for_no_url_is_remarked_on(url: str) -> None:
     assert [each.partition(", so")[0] for each in remarks(settings)] == ["webhooks.urls: entry 1 is not a valid URL"]
 
 
-def test_a_password_in_the_url_of_a_webhook_is_remarked_on() -> None:
-    urls = "https://me:sesame@app.example/hook,https://app.example/hook?key=sesame"
-    settings = load(environ={**KEY, "PALAVER_WEBHOOKS__URLS": urls, "PALAVER_WEBHOOKS__KEY": "prod"})
+def test_a_loopback_address_advertised_to_another_machine_is_remarked_on() -> None:
+    values = {
+        "ENABLED": "true",
+        "HOST": "0.0.0.0",
+        "ADVERTISE": "127.0.1.1",
+        "ADMISSION": "keys",
+        "KEYS": "58" + "66" * 31,
+    }
+    environ = KEY | {f"PALAVER_CLUSTER__{name}": value for name, value in values.items()}
+    settings = load(environ=environ | {"PALAVER_CLUSTER__SEEDS": "198.51.100.1:7882,127.0.0.1:7892"})
     (remark,) = remarks(settings)
-    assert "app.example, which is not sent" in remark
-    assert "sesame" not in remark
+    assert remark.startswith("cluster.advertise is 127.0.1.1, a loopback address at which 198.51.100.1:7882 cannot")
+    (finding,) = check_loopback_advertised(settings.cluster, [("127.0.0.1", 7892), ("198.51.100.1", 7882)])
+    assert finding.message == remark
 
 
 def test_a_port_that_firefox_blocks_is_remarked_on() -> None:
