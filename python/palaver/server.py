@@ -22,13 +22,16 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 from typing import Any, Final
 from urllib.error import HTTPError
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from palaver.errors import PalaverError
+from palaver.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, through
 from palaver.shared_secrets import normalize_secret, secret_variants
 from palaver.surrogates import replace_surrogates
 
+_PROXY_STATUSES: Final = (407, 502)
+"""HTTP statuses with which proxies report that a request has not reached its server."""
 LEEWAY_SECONDS: Final = 60
 """Clock skew tolerated when the validity period of a token is checked, in seconds."""
 _CLAIMS: Final = (
@@ -277,10 +280,34 @@ def side_port(url: str) -> str:
 
 
 def reach(request: Request, timeout: float, trust: ssl.SSLContext | None = None) -> Any:
-    """Open a URL like `urlopen`, but ignore proxy settings for a node on the same machine."""
-    host = urlsplit(request.full_url).hostname or ""
-    direct = [ProxyHandler({})] if host in ("localhost", "::1") or host.startswith("127.") else []
-    return build_opener(*direct, HTTPSHandler(context=trust)).open(request, timeout=timeout)
+    """Open a URL like `urlopen`, through the proxy that the environment names for it. This machine is reached directly."""
+    proxies = _EnvironmentProxyHandler()
+    try:
+        return build_opener(proxies, HTTPSHandler(context=trust)).open(request, timeout=timeout)
+    except OSError as error:
+        if proxies.proxy is None or (isinstance(error, HTTPError) and error.code not in _PROXY_STATUSES):
+            raise
+        if not isinstance(error, HTTPError):
+            raise RequestFailed(explain_failure(error, proxies.proxy)) from error
+        with error:
+            raise RequestFailed(f"status {error.code}{through(proxies.proxy)}") from None
+
+
+class _EnvironmentProxyHandler(ProxyHandler):
+    """Replacement for urllib's choice of a proxy, which knows neither loopback nor networks in NO_PROXY."""
+
+    def __init__(self) -> None:
+        super().__init__({})
+        self.proxy: Proxy | None = None
+
+    def http_open(self, request: Request) -> None:
+        self.proxy = proxy_for(request.full_url)
+        if self.proxy is not None:
+            request.set_proxy(self.proxy.address, "http")
+            for name, value in self.proxy.headers.items():
+                request.add_unredirected_header(name, value)
+
+    https_open = http_open
 
 
 def _parse_error(url: str, status: int, body: bytes) -> AdminError:

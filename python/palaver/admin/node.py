@@ -40,6 +40,9 @@ class NodeSetupReport(Result):
         list[HealthIssueView] | None,
         Meta(description="Current problems, those that affect clients first. null from earlier releases."),
     ] = None
+    proxies: Annotated[
+        dict[str, str], Meta(description="The node's http_proxy, https_proxy and no_proxy, without credentials.")
+    ] = {}
 
 
 class NodeView(Result):

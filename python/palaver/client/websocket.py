@@ -17,9 +17,11 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
+from python_socks import ProxyError
 
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
+from palaver.outgoing import explain_failure, proxy_for, through
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings.addresses import can_bind
 
@@ -59,6 +61,8 @@ def _explain_refusal(url: str, response: WSUpgradeResponse | None) -> str:
 
 def _explain_error(error: Exception) -> str:
     """Return the system's message for an errno. asyncio's messages repeat the call and the address."""
+    if isinstance(error, ssl.SSLError):  # its errno is a code of OpenSSL
+        return explain_failure(error, None)
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
     return str(error) or "no answer in time"
@@ -105,13 +109,15 @@ class WebSocket(WSListener):
         room: str | None = None,
     ) -> WebSocket:
         """Open a connection, with `room` as a hint in the URL. Raise ConnectionLost."""
-        websocket = cls(listener)
+        websocket, proxy = cls(listener), None
         try:
+            proxy = proxy_for(url)
             async with asyncio.timeout(seconds):
                 _, opened = await ws_connect(
                     lambda: websocket,
                     with_room_hint(url, room),
                     ssl_context=tls,
+                    proxy=proxy.url_with_credentials if proxy else None,
                     websocket_handshake_timeout=seconds,
                     max_frame_size=MAX_MESSAGE_BYTES,
                     max_redirects=0,
@@ -120,9 +126,9 @@ class WebSocket(WSListener):
                 )
         except WSHandshakeError as error:
             raise ConnectionLost(1006, _explain_refusal(url, error.response)) from error
-        except (OSError, WSError, TimeoutError, ValueError) as error:
+        except (OSError, WSError, TimeoutError, ValueError, ProxyError) as error:
             websocket.close()
-            raise ConnectionLost(1006, f"cannot connect to {url}: {_explain_error(error)}") from error
+            raise ConnectionLost(1006, f"cannot connect to {url}: {_explain_error(error)}{through(proxy)}") from error
         except asyncio.CancelledError:
             websocket.close()
             raise

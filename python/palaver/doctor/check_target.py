@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
+from palaver.outgoing import public_proxy_variables
 from palaver.settings import Settings
 
 if TYPE_CHECKING:
@@ -39,3 +41,16 @@ class CheckTarget(Struct, frozen=True):
     running: RunningNode | None = None
     timeout: float = 2.5
     """Timeout for each request of a check to a server, in seconds."""
+
+    @property
+    def proxy_variables(self) -> Mapping[str, str]:
+        """Environment that selects the proxies for the node's requests.
+
+        A running node may have another environment than this command, and reports its proxies without credentials.
+        """
+        return self.running.report.proxies if self.running and self.has_other_proxies else os.environ
+
+    @property
+    def has_other_proxies(self) -> bool:
+        """Whether the node runs with other proxy variables than this command."""
+        return self.running is not None and self.running.report.proxies != public_proxy_variables()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import secrets
+import socket
 import ssl
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -13,9 +14,10 @@ from urllib.parse import SplitResult, urlsplit
 
 from palaver.doctor.certificate_trust import explain_error
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
+from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
 from palaver.doctor.finding import Finding
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
+from palaver.outgoing import open_tunnel, proxy_for, through
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
 
 _ADVICE_BY_STATUS: Final = {
@@ -35,12 +37,16 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         return []
     parts = urlsplit(url)
     port = parts.port or (443 if parts.scheme == "wss" else 80)
+    proxy = None
     try:
+        proxy = proxy_for(url)
         async with asyncio.timeout(target.timeout):
-            address = await resolve_host(parts.hostname or "", port)
+            # Behind a proxy, this machine may be unable to resolve outside names.
+            address = (parts.hostname or "", port) if proxy else await resolve_host(parts.hostname or "", port)
             if target.running is None:
                 return []
-            status = await _handshake_status(parts, address)
+            tunnel = await run_in_daemon_thread(open_tunnel, proxy, *address, target.timeout) if proxy else None
+            status = await _handshake_status(parts, address, tunnel)
     except ssl.SSLCertVerificationError as error:
         if Path(target.settings.http.tls_certificate).name == SELF_SIGNED_FILE:
             return []  # certificate of `palaver dev --lan`, which users accept in their browsers
@@ -51,7 +57,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         reason = getattr(error, "strerror", None) or str(error) or "nothing comes back"
         return [
             Finding(
-                f"gateway.url ({url}) is unreachable: {reason}; check its name, its port and the firewall, or "
+                f"gateway.url ({url}) is unreachable: {reason}{through(proxy)}; check its name, its port and the firewall, or "
                 "correct the setting"
             )
         ]
@@ -65,11 +71,12 @@ def check_handshake_status(status: int, url: str, inside: str) -> Iterator[Findi
         yield Finding(f"gateway.url ({url}) answers {status} to clients instead of opening a WebSocket: {advice}")
 
 
-async def _handshake_status(url: SplitResult, address: tuple[str, int]) -> int:
+async def _handshake_status(url: SplitResult, address: tuple[str, int], tunnel: socket.socket | None) -> int:
     """Return the HTTP status of a WebSocket handshake. Raises OSError, and ValueError if the response is not HTTP."""
     is_tls = url.scheme == "wss"
+    host, port = address if tunnel is None else (None, None)
     reader, writer = await asyncio.open_connection(
-        *address, ssl=is_tls or None, server_hostname=url.hostname if is_tls else None
+        host, port, sock=tunnel, ssl=is_tls or None, server_hostname=url.hostname if is_tls else None
     )
     try:
         key = base64.b64encode(secrets.token_bytes(16)).decode()

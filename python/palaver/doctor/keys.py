@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
+from palaver.outgoing import proxy_for
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 
@@ -40,10 +41,10 @@ async def _key_set_error(auth: AuthSettings, seconds: float) -> str:
     sets = KeySets(auth, lambda keys: None)
     try:
         async with asyncio.timeout(seconds):
-            if url.hostname:
+            if url.hostname and proxy_for(auth.jwks[0]) is None:
                 # Checked first, because KeySets would wait for a slow name server.
                 await resolve_host(url.hostname, 443)
             await sets.refresh()
     except OSError as error:  # includes TimeoutError
-        return getattr(error, "strerror", None) or f"no answer within {seconds:g} s"
+        return error.strerror or str(error) or f"no answer within {seconds:g} s"
     return "".join([*sets.read_failures.values(), *sets.unusable])

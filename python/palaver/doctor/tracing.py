@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from http.client import HTTPException
+from http.client import HTTPException, InvalidURL
 from typing import Final
 from urllib.error import HTTPError
 from urllib.request import Request
@@ -13,7 +13,9 @@ from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.errors import StartError
 from palaver.observe.opentelemetry import require_library
+from palaver.outgoing import split_credentials
 from palaver.server import reach
+from palaver.settings.addresses import redacted_url
 
 MISSING_CREDENTIALS: Final = (401, 403)
 """HTTP statuses that the check tolerates, because only the node has the credentials (OTEL_EXPORTER_OTLP_HEADERS)."""
@@ -28,14 +30,15 @@ async def check(target: CheckTarget) -> list[Finding]:
             await run_in_daemon_thread(require_library)
         except StartError as error:
             return [Finding(str(error))]
-    reason = await run_in_daemon_thread(_rejection_reason, endpoint, target.timeout)
+    # This command lacks the credentials of a proxy that only the node has.
+    reason = "" if target.has_other_proxies else await run_in_daemon_thread(_rejection_reason, endpoint, target.timeout)
     if not reason and running is not None:
         reason = running.report.away.get("tracing.endpoint", "")
     if not reason:
         return []
     return [
         warning(
-            f"tracing.endpoint ({endpoint}): {reason}, so there are no traces: start the collector, or correct the "
+            f"tracing.endpoint ({redacted_url(endpoint)}): {reason}, so there are no traces: start the collector, or correct the "
             "URL (usually with port 4318 and path /v1/traces)"
         )
     ]
@@ -48,9 +51,14 @@ def _rejection_reason(endpoint: str, timeout: float) -> str:
     """
     trust = ssl.create_default_context()
     trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
-    batch = Request(endpoint, b"", {"Content-Type": "application/x-protobuf"}, method="POST")
     try:
-        reach(batch, timeout, trust).close()
+        url, authorization = split_credentials(endpoint)
+        headers = {"Content-Type": "application/x-protobuf"} | (
+            {"Authorization": authorization} if authorization else {}
+        )
+        reach(Request(url, b"", headers, method="POST"), timeout, trust).close()
+    except (ValueError, InvalidURL):
+        return "the URL is invalid"
     except HTTPError as refused:
         refused.close()
         return "" if refused.code in MISSING_CREDENTIALS else f"the server answers spans with status {refused.code}"

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterable
+from functools import partial
 from urllib.parse import urlsplit
 
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding
+from palaver.outgoing import open_tunnel, port_of, proxy_for, through
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -43,31 +44,33 @@ async def _unreachable_servers(target: CheckTarget, setting: str, urls: Iterable
 
     `setting` is the name of the setting that contains the URLs.
     """
-    addresses = list(dict.fromkeys(_addresses(urls)))
-    errors = await asyncio.gather(*(_connection_error(*address, target.timeout) for address in addresses))
-    problems = [
-        f"{host}:{port} is unreachable ({error})"
-        for (host, port), error in zip(addresses, errors, strict=True)
-        if error
-    ]
+    errors = await asyncio.gather(*(_connection_problem(target, url) for url in urls))
+    problems = list(dict.fromkeys(filter(None, errors)))
     if not problems and target.running is not None:
         refusals = target.running.report.away.get(setting, "")
         problems = [f"the last request was refused ({refusals})"] if refusals else []
     return problems
 
 
-def _addresses(urls: Iterable[str]) -> Iterator[tuple[str, int]]:
-    """Yield host and port of each valid URL. Findings show only these, because path and query can contain secrets."""
-    for url in urls:
-        with suppress(ValueError):  # invalid URLs are reported by the warnings about the settings
-            parts = urlsplit(url)
-            yield parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
-
-
-async def _connection_error(host: str, port: int, seconds: float) -> str:
+async def _connection_problem(target: CheckTarget, url: str) -> str:
+    """Return why the server of a URL is unreachable, or "". Path and query are not shown, because they can contain secrets."""
     try:
+        parts = urlsplit(url)
+        host, port = parts.hostname or "", port_of(parts)
+    except ValueError:  # reported by the warnings about the settings
+        return ""
+    proxy, seconds = None, target.timeout
+    try:
+        proxy = proxy_for(url, target.proxy_variables)
+        if proxy is None:
+            connect = partial(socket.create_connection, (host, port), seconds)
+        elif parts.scheme == "https" and not target.has_other_proxies:
+            connect = partial(open_tunnel, proxy, host, port, seconds)
+        else:  # the proxy only connects to the server for a real request, or with the node's credentials
+            connect = partial(socket.create_connection, (proxy.host, proxy.port), seconds)
         async with asyncio.timeout(seconds):  # needed because name resolution has no timeout of its own
-            await run_in_daemon_thread(lambda: socket.create_connection((host, port), seconds).close())
+            await run_in_daemon_thread(lambda: connect().close())
     except OSError as error:  # includes TimeoutError
-        return error.strerror or str(error) or f"no answer within {seconds:g} s"
+        reason = error.strerror or str(error) or f"no answer within {seconds:g} s"
+        return f"{host}:{port} is unreachable ({reason}{through(proxy)})"
     return ""

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
+from palaver.http_client import HttpClient
+from palaver.outgoing import RequestFailed
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
@@ -161,24 +163,16 @@ def _read_file(name: str) -> bytes:
 
 
 async def _fetch(url: str) -> bytes:
-    """Download a key set. Raises OSError or ValueError. Redirects are not followed: the settings must contain the final URL."""
-    import aiohttp
-
+    """Download a key set. Raises ValueError. Redirects are not followed: the settings must contain the final URL."""
+    client, headers = HttpClient(), {"Accept": "application/json"}
     try:
-        async with (
-            asyncio.timeout(FETCH_SECONDS),
-            aiohttp.ClientSession() as session,
-            session.get(url, allow_redirects=False, headers={"Accept": "application/json"}) as response,
-        ):
-            if response.status != 200:
-                raise ValueError(f"was answered with status {response.status}")
-            document = b""
-            async for piece in response.content.iter_chunked(64 * 1024):
-                document += piece
-                if len(document) > MAX_KEY_SET_BYTES:
-                    raise ValueError(f"is larger than {MAX_KEY_SET_BYTES} bytes")
-            return document
-    except TimeoutError:
-        raise ValueError(f"was not received within {FETCH_SECONDS:g} s") from None
-    except aiohttp.ClientError as error:
+        response = await client.request(url, headers, seconds=FETCH_SECONDS, max_bytes=MAX_KEY_SET_BYTES)
+    except RequestFailed as error:
         raise ValueError(f"cannot be fetched: {error}") from error
+    finally:
+        await client.close()
+    if response.status != 200:
+        raise ValueError(f"was answered with {response.status_text}")
+    if len(response.body) > MAX_KEY_SET_BYTES:
+        raise ValueError(f"is larger than {MAX_KEY_SET_BYTES} bytes")
+    return response.body

@@ -206,5 +206,5 @@ def check_recording(node: NodeComponents) -> Iterator[HealthIssue]:
 
 def check_tracing(node: NodeComponents) -> Iterator[HealthIssue]:
     if node.spans is not None and node.spans.is_failing:
-        advice = "start the collector, or correct tracing.endpoint"
+        advice = f"start the collector, or correct tracing.endpoint{node.spans.failure_note}"
         yield HealthIssue("tracing", "the OpenTelemetry collector does not accept spans", advice, may_wait=True)

@@ -234,7 +234,7 @@ class RecorderManager:
             *(sys.executable, "-m", "palaver", "record", "--for-node"),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
             *("--url", gateway_url(settings.gateway, self._gateway.address), *trust),
-            env=os.environ | {"PALAVER_TOKEN": token},
+            env=os.environ | {"PALAVER_TOKEN": token, "no_proxy": "*"},  # a recorder only connects to nodes
             stdin=DEVNULL,
             stdout=DEVNULL,
             stderr=stderr,

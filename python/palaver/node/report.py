@@ -13,6 +13,7 @@ from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
+from palaver.outgoing import public_proxy_variables
 from palaver.settings import Settings, remarks
 from palaver.settings.addresses import redacted_source, redacted_url
 from palaver.settings.describe import all_settings
@@ -50,6 +51,7 @@ def node_report(node: NodeComponents) -> NodeSetupReport:
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
         away=_failing_services(node),
         attention=_health_issues(node.health),
+        proxies=public_proxy_variables(),
     )
 
 
@@ -65,7 +67,9 @@ def _failing_services(node: NodeComponents) -> dict[str, str]:
         "events.nats": node.webhooks and node.webhooks.nats_waiting_reason,
         "auth.ask": node.join_authorizer.failure,
         "webhooks.urls": node.webhooks and node.webhooks.failures,
-        "tracing.endpoint": "the collector does not accept spans" if node.spans and node.spans.is_failing else "",
+        "tracing.endpoint": f"the collector does not accept spans{node.spans.failure_note}"
+        if node.spans and node.spans.is_failing
+        else "",
     }
     return {setting: reason for setting, reason in reasons.items() if reason}
 

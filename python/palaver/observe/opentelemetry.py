@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import logging
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from palaver.errors import StartError
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
     from opentelemetry.sdk.trace.export import SpanExporter
     from opentelemetry.trace import Span
+
+    from palaver.observe.otlp_adapter import OtlpAdapter
 
 log = logging.getLogger(__name__)
 
@@ -71,7 +73,11 @@ class BackgroundSpanExporter:
         from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-        self._exporter = _counting_exporter(exporter or _otlp_exporter(settings.endpoint))
+        from palaver.observe.otlp_adapter import OtlpAdapter
+
+        self._adapter = OtlpAdapter()
+        exporter = exporter or _otlp_exporter(settings.endpoint, self._adapter)
+        self._exporter = _counting_exporter(exporter, lambda: self.failure_note)
         # The library logs every lost span and every failed export. The metrics and `_counting_exporter` summarize both.
         logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
         resource = {"service.name": "palaver", "service.version": VERSION, "service.instance.id": node}
@@ -129,6 +135,11 @@ class BackgroundSpanExporter:
         """Whether the last export failed."""
         return bool(self._exporter.failing)
 
+    @property
+    def failure_note(self) -> str:
+        """Reason why the last request to the collector failed, in parentheses for the end of a message; empty if unknown."""
+        return f" ({self._adapter.failure})" if self._adapter.failure else ""
+
     def metrics(self) -> list[Metric]:
         """Return the numbers of started, exported and failed spans. The others are queued, were lost, or were not sampled."""
         values = {
@@ -171,13 +182,13 @@ class RequestSpan:
         span.end()
 
 
-def _otlp_exporter(endpoint: str) -> SpanExporter:
+def _otlp_exporter(endpoint: str, adapter: OtlpAdapter) -> SpanExporter:
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 
-    return OTLPSpanExporter(endpoint=endpoint, timeout=EXPORT_SECONDS)  # type: ignore[arg-type,unused-ignore] # int in older SDKs
+    return OTLPSpanExporter(endpoint=endpoint, session=adapter.new_session(), timeout=EXPORT_SECONDS)  # type: ignore[arg-type,unused-ignore] # int in older SDKs
 
 
-def _counting_exporter(target: SpanExporter) -> Any:
+def _counting_exporter(target: SpanExporter, failure_note: Callable[[], str]) -> Any:
     """Return an exporter that counts the spans which `target` accepts, and logs when exports fail and recover.
 
     The class is defined here because its base class requires the extra.
@@ -199,7 +210,7 @@ def _counting_exporter(target: SpanExporter) -> Any:
                 self.failed += len(spans)
                 if not self.failing:
                     self.failing = True
-                    log.warning("spans cannot be exported: the collector does not accept them")
+                    log.warning("spans cannot be exported: the collector does not accept them%s", failure_note())
             return result
 
         def shutdown(self) -> None:

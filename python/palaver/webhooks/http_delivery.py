@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from palaver.http_client import HttpClient
+from palaver.outgoing import RequestFailed
 from palaver.settings import WebhookSettings
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventSender, MarkDone, ReadEvent
-
-if TYPE_CHECKING:
-    import aiohttp
+from palaver.webhooks.signature import signature_headers
 
 EventConverter = Callable[[bytes], Sequence[bytes]]
 """Function that converts an encoded event to the webhooks that a receiver expects for it: none, one or several."""
@@ -51,21 +52,19 @@ class HttpEventSender(EventSender):
         `sign` returns a signature for each variant of the secret (with and without quotes or white space). Without `convert`,
         the receiver gets events in the format of the journal.
         """
-        super().__init__(url, name, settings, read_event, settle)
+        super().__init__(queue_name(url), name, settings, read_event, settle)
+        self._url = url
         self._sign = sign
         self._convert = convert
         self._accepted_variant: int | None = None
         """Index of the variant of the signing secret (with or without quotes and white space) that the receiver accepted last."""
-        self._session: aiohttp.ClientSession
+        self._client = HttpClient(MAX_CONCURRENT_REQUESTS)
 
     async def run(self) -> None:
-        import aiohttp
-
-        timeout = aiohttp.ClientTimeout(total=self._timeout)
-        connector = aiohttp.TCPConnector(limit=MAX_CONCURRENT_REQUESTS)
-        jar = aiohttp.DummyCookieJar()
-        async with aiohttp.ClientSession(timeout=timeout, connector=connector, cookie_jar=jar) as self._session:
+        try:
             await self._deliver_all()
+        finally:
+            await self._client.close()
 
     async def _send(self, body: bytes) -> str:
         for webhook in [body] if self._convert is None else self._convert(body):
@@ -87,19 +86,20 @@ class HttpEventSender(EventSender):
 
     async def _post(self, body: bytes, signature: str) -> tuple[int, str]:
         """Return the status (0: no reply) and the reason of a failure, which is empty after a success."""
-        import aiohttp
-
-        headers = {"Authorization": signature, "Content-Type": CONTENT_TYPE}
+        headers = signature_headers(signature) | {"Content-Type": CONTENT_TYPE}
         try:
-            async with self._session.post(self.receiver, data=body, headers=headers, allow_redirects=False) as response:
-                retry_after = response.headers.get("Retry-After", "")
-                if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
-                    self._pause_until(max(self._paused_until, time.monotonic() + delay))
-                return response.status, "" if 200 <= response.status < 300 else f"status {response.status}"
-        except TimeoutError:
-            return 0, "timeout"
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            return 0, type(error).__name__
+            response = await self._client.request(self._url, headers, body, seconds=self._timeout)
+        except RequestFailed as error:
+            return 0, str(error)
+        retry_after = response.headers.get("Retry-After", "")
+        if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
+            self._pause_until(max(self._paused_until, time.monotonic() + delay))
+        return response.status, "" if 200 <= response.status < 300 else response.status_text
+
+
+def queue_name(url: str) -> str:
+    """Return the name of a receiver's queue in the journal. The password is omitted, so that a new one keeps the queue."""
+    return re.sub(r"^(\w+://[^:/?#]*):[^/?#]*@", r"\1@", url)
 
 
 def parse_retry_after(retry_after: str, now: float) -> float:

@@ -7,20 +7,19 @@ import logging
 import time
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
+from palaver.http_client import HttpClient, HttpResponse
+from palaver.outgoing import RequestFailed
 from palaver.protocol.codec import JSON
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
-from palaver.webhooks.signature import sign
-
-if TYPE_CHECKING:
-    import aiohttp
+from palaver.webhooks.signature import sign, signature_headers
 
 log = logging.getLogger(__name__)
 
@@ -46,7 +45,7 @@ class JoinAuthorizer:
 
     def __init__(self, settings: Callable[[], AuthSettings]) -> None:
         self._settings = settings
-        self._session: aiohttp.ClientSession | None = None
+        self._client = HttpClient(MAX_CONNECTIONS)
         self._waiting = 0
         self._failure = ""
         self._failed_at = 0.0
@@ -85,41 +84,31 @@ class JoinAuthorizer:
         for attempt in range(settings.ask_attempts):
             if attempt:
                 await asyncio.sleep(RETRY_SECONDS)
-            status, reply = await self._post(settings, body)
-            if status == HTTPStatus.FORBIDDEN:
+            try:
+                response = await self._post(settings, body)
+            except RequestFailed as error:
+                self._record_result(str(error))
+                continue
+            if response.status == HTTPStatus.FORBIDDEN:
+                # Without a tunnel, a proxy's own refusal looks like the application's.
+                if response.proxy is not None and settings.ask.startswith("http:"):
+                    log.info("a join is refused: %s", response.status_text, extra={"to": self.application_name})
                 self._record_result("")
                 return JoinAuthorizationResponse(admit=False)
-            if 200 <= status < 300:
-                return self._decode_reply(reply)
-            self._record_result(f"status {status}" if status else reply.decode())
+            if 200 <= response.status < 300:
+                return self._decode_reply(response.body)
+            self._record_result(response.status_text)
         if settings.ask_away == "admit":
             return JoinAuthorizationResponse(admit=True)
         raise _unavailable("the application that authorizes joins does not answer")
 
-    async def _post(self, settings: AuthSettings, body: bytes) -> tuple[int, bytes]:
-        """Return the status and the body of the reply. Without a reply, the status is 0 and the body is the reason."""
-        import aiohttp
-
+    async def _post(self, settings: AuthSettings, body: bytes) -> HttpResponse:
+        """Send one signed request to the application. Raise RequestFailed."""
         signature = sign(body, settings.ask_key, secret_variants(settings.keys[settings.ask_key])[0], time.time())
-        headers = {"Authorization": signature, "Content-Type": "application/json"}
-        if self._session is None:
-            connector = aiohttp.TCPConnector(limit=MAX_CONNECTIONS)
-            self._session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
-        try:
-            async with (
-                asyncio.timeout(settings.ask_seconds),
-                self._session.post(settings.ask, data=body, headers=headers, allow_redirects=False) as response,
-            ):
-                reply = bytearray()
-                async for chunk in response.content.iter_any():
-                    reply += chunk
-                    if len(reply) > MAX_REPLY_BYTES:
-                        break  # too long; _decode_reply rejects this
-                return response.status, bytes(reply)
-        except TimeoutError:
-            return 0, b"timeout"
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            return 0, type(error).__name__.encode()
+        headers = signature_headers(signature) | {"Content-Type": "application/json"}
+        return await self._client.request(
+            settings.ask, headers, body, seconds=settings.ask_seconds, max_bytes=MAX_REPLY_BYTES
+        )
 
     def _decode_reply(self, body: bytes) -> JoinAuthorizationResponse:
         """Decode a reply. Raises ProtocolError unavailable if it is invalid, so that nobody is admitted by mistake."""
@@ -141,9 +130,7 @@ class JoinAuthorizer:
         self._failure, self._failed_at = failure, time.monotonic()
 
     async def close(self) -> None:
-        session, self._session = self._session, None
-        if session is not None:
-            await session.close()
+        await self._client.close()
 
 
 def _unavailable(message: str) -> ProtocolError:

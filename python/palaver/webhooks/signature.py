@@ -12,6 +12,11 @@ LIFE_SECONDS: Final = 300
 """Time for which a webhook's signature is valid before and after its creation, in seconds. Allows for clock skew."""
 
 
+def signature_headers(signature: str) -> dict[str, str]:
+    """Return the headers with a signature. Palaver-Signature remains if credentials in the URL replace Authorization."""
+    return {"Authorization": signature, "Palaver-Signature": signature}
+
+
 def sign(body: bytes, key_id: str, secret: str, now: float) -> str:
     """Return the value of the Authorization header. As in LiveKit, it has no scheme such as "Bearer"."""
     digest = base64.b64encode(hashlib.sha256(body).digest()).decode()

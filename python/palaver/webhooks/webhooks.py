@@ -24,7 +24,7 @@ from palaver.shared_secrets import secret_variants
 from palaver.tasks import cancel_and_wait
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
-from palaver.webhooks.http_delivery import EventConverter, HttpEventSender
+from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queue_name
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
@@ -140,7 +140,8 @@ class WebhookService:
         Without `convert`, webhook receivers get events in the format of the journal. `is_replicated` says whether other nodes may
         take over this node's rooms, which must then carry their undelivered events.
         """
-        receivers = (*settings.urls, NATS_RECEIVER) if events.nats else settings.urls
+        urls = {queue_name(url): url for url in settings.urls}
+        receivers = (*urls, NATS_RECEIVER) if events.nats else tuple(urls)
         journal = Journal(Path(state_dir) / JOURNAL_FILE if state_dir else None, receivers, settings.queue_events)
         self._key = settings.key
         self._secret = secret
@@ -159,7 +160,7 @@ class WebhookService:
                 sign=self._signatures,
                 convert=convert,
             )
-            for url, name in receiver_names(settings.urls).items()
+            for url, name in receiver_names(urls.values()).items()
         ]
         self._nats_delivery = (
             NatsEventSender(events, node, settings, self._read_event, self._mark_done) if events.nats else None
