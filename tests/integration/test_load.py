@@ -27,7 +27,7 @@ def test_a_starved_process_is_loaded_although_it_uses_little_cpu_time(tmp_path: 
 
 async def test_other_nodes_learn_that_a_node_has_reached_its_limit_and_has_room_again() -> None:
     quiet = {"media": {"embedded": False}}
-    async with running_node(cluster={"enabled": True}, limits={"sessions": 1}, **quiet) as limited:
+    async with running_node(cluster={"enabled": True, "zone": "east"}, limits={"sessions": 1}, **quiet) as limited:
         assert limited.node.cluster is not None
         node_id, seeds = limited.node.cluster.node_id, (limited.node.cluster.address,)
         async with running_node(cluster={"enabled": True, "seeds": seeds, "weight": 0}, **quiet) as other:
@@ -40,6 +40,10 @@ async def test_other_nodes_learn_that_a_node_has_reached_its_limit_and_has_room_
             async with joined_client(limited, "alice"):
                 await wait_until(lambda: (status().load, status().scarcest_resource) == (100, "sessions"))
                 assert status().is_full
+                member = (await other.ask(f"/v1/cluster/members/{node_id}")).json
+                (about,) = (await limited.ask("/v1/nodes")).json["about"]
+                for view in (member, about):
+                    assert (view["zone"], view["scarcestResource"], view["full"]) == ("east", "sessions", True)
                 assert limited.node.why_not_ready() is None
                 limited.node.plane.administration.prepared.close("room", "")
             await wait_until(lambda: status().scarcest_resource != "sessions")

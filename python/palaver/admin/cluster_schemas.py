@@ -60,6 +60,10 @@ class MemberView(Result):
     rtt_ms: float | None
     """Smoothed round-trip time to the member's zone, in milliseconds."""
     self: bool
+    scarcest_resource: str = ""
+    """Resource that `load` refers to, such as cpu or sessions. Omitted if the member has not announced one."""
+    full: bool = False
+    """Whether new rooms and calls avoid the member because of its load."""
 
 
 class MemberPage(Result):

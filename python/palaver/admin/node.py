@@ -57,6 +57,11 @@ class NodeView(Result):
     lag_ms: Annotated[float, Meta(description="Average delay of the event loop, in milliseconds.")] = 0.0
     draining: bool = False
     attention: Annotated[list[HealthIssueView], Meta(description="Current problems and doubtful settings.")] = []
+    region: str = ""
+    zone: str = ""
+    scarcest_resource: Annotated[str, Meta(description="Resource that `load` refers to, such as cpu or sessions.")] = ""
+    full: Annotated[bool, Meta(description="Whether new rooms and calls avoid the node because of its load.")] = False
+    pipes: Annotated[int, Meta(description="Number of tracks that the node exchanges with other media nodes.")] = 0
 
 
 class NodePage(ListPage):

@@ -226,6 +226,15 @@ class JobView(Result):
     error: Annotated[str, Meta(description="Reason why the last attempt of a failed job has failed.")] = ""
 
 
+class MediaNodeView(Result):
+    """One of the media nodes of a room."""
+
+    id: str
+    name: str
+    participants: Annotated[int, Meta(description="Number of the room's participants who use the node.")]
+    pipes: Annotated[int, Meta(description="Number of tracks that the node receives from other media nodes.")] = 0
+
+
 class RoomView(Result):
     id: str
     epoch: int
@@ -238,7 +247,7 @@ class RoomView(Result):
     max_peers: Annotated[int | None, Meta(description="Maximum number of participants. Omitted: the node's limit.")] = (
         None
     )
-    media_node: str = ""
+    media_node: Annotated[str, Meta(description="Name of the media node with the most participants.")] = ""
     suspended: Annotated[int, Meta(description="Number of participants without a connection.")] = 0
     node: Annotated[NodeRef | None, Meta(description="Owner of the room. Omitted without a cluster.")] = None
     successor: Annotated[NodeRef | None, Meta(description="Node that takes over if the owner fails.")] = None
@@ -259,6 +268,7 @@ class RoomView(Result):
     empty_s: Annotated[
         float | None, Meta(description="Time that the empty room stays open, in seconds. Omitted: the node's setting.")
     ] = None
+    media_nodes: Annotated[list[MediaNodeView], Meta(description="Media nodes, most participants first.")] = []
 
 
 class RoomPage(ListPage):
@@ -304,6 +314,7 @@ class ParticipantView(Result):
     unlisted: Annotated[bool, Meta(description="Whether the participant is in the room's audience.")] = False
     joined_at: JoinedAt = 0
     traits: ClientTraits = {}
+    media_node: Annotated[str, Meta(description="Name of the participant's media node. Omitted: none yet.")] = ""
 
 
 class MessageResult(SendMessageResult):

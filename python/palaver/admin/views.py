@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Literal, TypeVar
@@ -15,6 +16,7 @@ from palaver.admin.schemas import (
     BanView,
     JobView,
     LockView,
+    MediaNodeView,
     MediaTransportView,
     Order,
     PageQuery,
@@ -117,6 +119,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         listed_peers=room.listed_peers,
         audience=room.dispatcher.audience_size,
         media_node=room.media.media_node,
+        media_nodes=_media_node_views(room),
         suspended=len(room.dispatcher.disconnected),
         muted=list(room.mutes.for_all),
         call=room.call,
@@ -131,6 +134,13 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
     if nodes is not None:
         view.node, view.successor, view.term, view.since = astuple(nodes.location(room))
     return view
+
+
+def _media_node_views(room: Room) -> list[MediaNodeView]:
+    media = room.media
+    pipes = Counter(() if media.router is None else (receiver for _, receiver in media.router.pipes.values()))
+    views = [MediaNodeView(node, media.name_of(node), count, pipes[node]) for node, count in media.nodes().items()]
+    return sorted(views, key=lambda view: (-view.participants, view.name))
 
 
 def job_view(room: Room, job: Job) -> JobView:
@@ -175,6 +185,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
             MediaTransportView(transport.id, transport.state, transport.direction)
             for transport in participant.transports.values()
         ],
+        media_node=room.media.node_name(participant),
         links=len(participant.peer_connections),
         grants=participant.effective_grants,
         worker=None if report is None else AgentWorkerView(report.jobs, report.free),

@@ -11,9 +11,9 @@ from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
 COLOURS = {"alive": "green", "unreachable": "red", "dead": "red dim", "left": "dim", "banned": "magenta"}
-HEADINGS = ("name", "status", "address", "zone", "load", "sessions", "rtt", "heard", "id", "rooms")
+HEADINGS = ("name", "status", "address", "zone", "load", "sessions", "rtt", "heard", "id", "rooms", "limited by")
 RIGHT_ALIGNED = frozenset({"load", "sessions", "rtt", "heard", "rooms"})
-OPTIONAL_COLUMNS = ("id", "zone", "rooms", "heard", "address", "sessions", "rtt", "load")
+OPTIONAL_COLUMNS = ("id", "heard", "zone", "limited by", "rooms", "address", "sessions", "rtt", "load")
 
 
 def members(
@@ -28,6 +28,7 @@ def members(
     """Show the members of the cluster.
 
     The list is the view of one running node. The status "alive?" means that only this node misses answers of the member.
+    "limited by" is the resource that the load refers to. New rooms and calls avoid a node that is "full".
 
     \b
     Examples:
@@ -75,10 +76,13 @@ def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
         "-" if silence is None else f"{silence:.1f} s ago",
         member["nodeId"],
         "-" if rooms is None else str(rooms),
+        member.get("scarcestResource", "-").replace("_", " ") + (", full" if member.get("full") else ""),
     )
 
 
 def _colour(heading: str, cell: str) -> str:
+    if heading == "limited by" and cell.endswith(", full"):
+        return "yellow"
     if heading != "status":
         return ""
     return "yellow" if cell.startswith("alive?") else COLOURS.get(cell.split(",")[0], "")

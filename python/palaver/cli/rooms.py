@@ -30,7 +30,8 @@ def rooms(
     """Show the rooms of the cluster and their participants.
 
     Each room has an owner node, and a successor with a replica that continues the room if the owner fails. Any node can answer.
-    "away" is the number of participants who are disconnected and may still resume their session.
+    "away" is the number of participants who are disconnected and may still resume their session. "media" lists the media nodes
+    with their numbers of participants.
 
     \b
     Examples:
@@ -84,15 +85,15 @@ def _one_room(node: LocalNodeClient, name: str) -> TableView:
 
 
 ROOM_COLUMNS: Final = TableLayout(
-    ("room", "node", "successor", "people", "term", "since"),
+    ("room", "node", "successor", "people", "term", "since", "media"),
     right=frozenset({"term"}),
-    optional=("since", "term", "successor"),
+    optional=("since", "term", "media", "successor"),
     truncated=frozenset({"room"}),
 )
 PARTICIPANT_COLUMNS: Final = TableLayout(
-    ("identity", "role", "socket at", "name", "peer"),
+    ("identity", "role", "socket at", "name", "peer", "media at"),
     right=frozenset(),
-    optional=("peer", "name"),
+    optional=("peer", "name", "media at"),
     truncated=frozenset({"identity", "name"}),
 )
 DAY_SECONDS: Final = 86_400
@@ -106,6 +107,7 @@ def room_row(room: Mapping[str, Any]) -> tuple[str, ...]:
         _participant_count(room),
         str(room.get("term") or "-"),
         _format_time(room.get("since")),
+        _media_nodes(room) or "-",
     )
 
 
@@ -117,11 +119,12 @@ def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
         _node_name(participant.get("node")) if is_connected else "none now",
         participant.get("name") or "-",
         participant["peer"],
+        participant.get("mediaNode") or "-",
     )
 
 
 def headline(room: Mapping[str, Any]) -> str:
-    """Return the summary line above a room's participants: occupancy, schedule, owner, successor and lock."""
+    """Return the summary line above a room's participants: occupancy, schedule, owner, successor, media nodes and lock."""
     occupancy = "not opened yet" if _is_unopened(room) else f"{_participant_count(room)} in it"
     parts = [f"{room['id']}: {occupancy}"]
     if "prepared" in room:
@@ -130,6 +133,9 @@ def headline(room: Mapping[str, Any]) -> str:
         parts.append(f"owned by {_node_name(room['node'])} since {_format_time(room['since'])}, term {room['term']}")
         successor = room.get("successor")
         parts.append("copied to nobody" if successor is None else f"copied to {_node_name(successor)}")
+    if media_nodes := _media_nodes(room):
+        pipes = sum(node.get("pipes", 0) for node in room.get("mediaNodes", ()))
+        parts.append(f"media at {media_nodes}" + (f", {pipes} {'pipe' if pipes == 1 else 'pipes'}" if pipes else ""))
     if room["locked"]:
         parts.append("locked")
     return "; ".join(parts)
@@ -153,6 +159,12 @@ def _participant_count(room: Mapping[str, Any]) -> str:
         return "prepared"
     suspended = room.get("suspended", 0)
     return f"{room['participants']}" + (f" ({suspended} away)" if suspended else "")
+
+
+def _media_nodes(room: Mapping[str, Any]) -> str:
+    """Return the room's media nodes with their numbers of participants. An owner of release 0.2 only reports one name."""
+    nodes = [f"{_node_name(node)} ({node['participants']})" for node in room.get("mediaNodes", ())]
+    return ", ".join(nodes) or room.get("mediaNode", "")
 
 
 def _node_name(node: Mapping[str, Any] | None) -> str:

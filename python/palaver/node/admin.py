@@ -22,7 +22,7 @@ from palaver.admin import (
 )
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
-from palaver.node.cluster_admin import GossipClusterAdmin, NatsClusterAdmin
+from palaver.node.cluster_admin import GossipClusterAdmin, NatsClusterAdmin, StatusSource
 from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
 
@@ -95,9 +95,10 @@ def create_admin(node: NodeComponents) -> NodeAdminService:
         *feature_operations,
         *node_api.operations,
     ]
+    statuses: StatusSource = dict if rooms is None else rooms.statuses
     if isinstance(cluster, ClusterMember):
-        table += ClusterApi(GossipClusterAdmin(cluster)).operations
+        table += ClusterApi(GossipClusterAdmin(cluster, statuses)).operations
     elif cluster is not None:
-        table += ClusterApi(NatsClusterAdmin(cluster)).operations
+        table += ClusterApi(NatsClusterAdmin(cluster, statuses)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
     return NodeAdminService(api, handle_request, events, nodes, door_api)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Literal, NoReturn
 
 from palaver.admin.cluster_schemas import (
@@ -25,13 +25,18 @@ from palaver.errors import SettingsError
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
+from palaver.sharing.wire import NodeStatus
 
 log = logging.getLogger(__name__)
 
+StatusSource = Callable[[], Mapping[str, NodeStatus]]
+"""Function that returns the statuses of this node and of the linked members, by node id."""
+
 
 class GossipClusterAdmin:
-    def __init__(self, member: ClusterMember) -> None:
+    def __init__(self, member: ClusterMember, statuses: StatusSource = dict) -> None:
         self._member = member
+        self._statuses = statuses
         self._diagnostics = DiagnosticTool(member.tracker)
 
     def view(self) -> ClusterView:
@@ -47,7 +52,7 @@ class GossipClusterAdmin:
         )
 
     def members(self) -> list[MemberView]:
-        return _member_views(self._member)
+        return _member_views(self._member, self._statuses())
 
     def reachability(self) -> ReachabilityView:
         reachability = self._member.reachability()
@@ -144,8 +149,9 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
 class NatsClusterAdmin:
     """Admin of a cluster over NATS, which has no suspicions, diagnostics or event journal."""
 
-    def __init__(self, member: Membership) -> None:
+    def __init__(self, member: Membership, statuses: StatusSource = dict) -> None:
         self._member = member
+        self._statuses = statuses
 
     def view(self) -> ClusterView:
         member = self._member
@@ -161,7 +167,7 @@ class NatsClusterAdmin:
         )
 
     def members(self) -> list[MemberView]:
-        return _member_views(self._member)
+        return _member_views(self._member, self._statuses())
 
     def reachability(self) -> ReachabilityView:
         members, why_alone = self._member.members(), self._member.why_alone()
@@ -231,9 +237,16 @@ def _apply_notice(member: Membership, notice: bytes) -> None:
         raise ProtocolError("unavailable", "the node cannot store the notice") from None
 
 
-def _member_views(membership: Membership) -> list[MemberView]:
+def _member_views(membership: Membership, statuses: Mapping[str, NodeStatus]) -> list[MemberView]:
     now = time.monotonic()
-    return [member_view(member, membership.node_id, now) for member in membership.members()]
+    views = [member_view(member, membership.node_id, now) for member in membership.members()]
+    for view in views:
+        status = statuses.get(view.node_id)
+        if status is not None and status.scarcest_resource:
+            view.scarcest_resource, view.full = status.scarcest_resource, status.is_full
+            if not isinstance(membership, ClusterMember):  # only gossip spreads these fields
+                view.region, view.zone, view.load = status.region, status.zone, 10 * status.load
+    return views
 
 
 def member_view(member: cluster_events.Member, own_id: str, now: float) -> MemberView:

@@ -22,6 +22,7 @@ from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.media.media_placement import media_capacity
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
+from palaver.sharing.wire import NodeStatus
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
@@ -96,6 +97,10 @@ class RoomRouterDriver:
     def router(self) -> RoomRouter:
         assert self.forwarding.router is not None, "the router exists only after `start`"
         return self.forwarding.router
+
+    def statuses(self) -> dict[str, NodeStatus]:
+        """Return the latest statuses of this node and of the linked members, by node id. Empty before `start`."""
+        return self.router.roster.statuses if self.has_started else {}
 
     def set_draining(self, draining: bool) -> None:
         """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media."""

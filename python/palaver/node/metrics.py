@@ -244,6 +244,10 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
         "copies": (len(router.replicas), "Number of replicas of rooms that other nodes own."),
         "visitors": (len(router.remote_clients), "Number of clients of other nodes in rooms that this node owns."),
         "departed": (len(router.proxies), "Number of clients of this node in rooms that other nodes own."),
+        "without_replica": (
+            sum(not router.replica_sender.holder(room) for room in router.open_rooms),
+            "Number of rooms that this node owns and that no other node could take over.",
+        ),
         "carried": (len(router.hosted_media), "Number of rooms of other nodes whose media pass through this node."),
     }
     skew = "Seconds by which the clock of this node is ahead of most other nodes; 0 if less than 10 s apart."
@@ -280,9 +284,18 @@ def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
         "transports": (numbers["transports"], "Number of transports with a peer connection."),
         "producers": (numbers["producers"], "Number of incoming tracks."),
         "consumers": (numbers["consumers"], "Number of outgoing tracks."),
+        "pipes": (numbers.get("pipes", 0), "Number of tracks that are sent to or received from other media nodes."),
     }
-    forwarded = numbers["framesForwarded"], "Encoded frames forwarded, counted for each receiver."
-    return [*gauges("media", levels), *counters("media", {"frames_forwarded": forwarded})]
+    totals = {  # aiortc counts no bytes and has no pipes
+        "frames_forwarded": (numbers["framesForwarded"], "Encoded frames forwarded, counted for each receiver."),
+        "sent_bytes": (
+            numbers.get("bytesSent", 0),
+            "Bytes that the native engine has sent, without IP and UDP headers.",
+        ),
+        "pipe_sent_bytes": (numbers.get("pipeBytesSent", 0), "Bytes sent to other media nodes."),
+        "pipe_received_bytes": (numbers.get("pipeBytesReceived", 0), "Bytes received from other media nodes."),
+    }
+    return [*gauges("media", levels), *counters("media", totals)]
 
 
 def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
@@ -297,13 +310,22 @@ def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
 def load_metrics(load: LoadMeter, settings: Settings) -> list[Metric]:
     levels = {
         "load_ratio": (max(load.shares.values()), "Used fraction of the node's scarcest resource."),
-        "full": (float(load.current.is_full), "Whether the load is so high that new rooms and calls go to other nodes."),
+        "full": (
+            float(load.current.is_full),
+            "Whether the load is so high that new rooms and calls go to other nodes.",
+        ),
     }
     shares: dict[tuple[str, ...], float] = {(resource,): share for resource, share in load.shares.items()}
     location: dict[tuple[str, ...], float] = {(settings.node.region, settings.cluster.zone): 1.0}
     return [
         *gauges("node", levels),
-        Metric("node_resource_ratio", "gauge", "Used fraction of each resource that can limit the node.", shares, ("resource",)),
+        Metric(
+            "node_resource_ratio",
+            "gauge",
+            "Used fraction of each resource that can limit the node.",
+            shares,
+            ("resource",),
+        ),
         Metric(
             "node_location_info",
             "gauge",

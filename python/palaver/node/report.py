@@ -90,6 +90,11 @@ def node_view(node: NodeComponents) -> NodeView:
         lag_ms=round(node.lag.seconds * 1000, 1),
         draining=vitals.draining,
         attention=_health_issues(node.health) + settings_remarks,
+        region=node.live.tree.node.region,
+        zone=node.live.tree.cluster.zone,
+        scarcest_resource=node.load.current.resource,
+        full=node.load.current.is_full,
+        pipes=0 if node.media is None else node.media.stats().get("pipes", 0),
     )
 
 

@@ -34,8 +34,8 @@ def shown(width: int, lines: int | None = None, members: list[dict[str, Any]] = 
 @pytest.mark.parametrize(
     ("width", "headings"),
     [
-        (160, "name status address zone load sessions rtt heard id rooms"),
-        (120, "name status address zone load sessions rtt heard rooms"),
+        (160, "name status address zone load sessions rtt heard id rooms limited by"),
+        (120, "name status address zone load sessions rtt heard rooms limited by"),
         (80, "name status address load sessions rtt"),
         (44, "name status load"),
         (20, "name status"),
@@ -59,6 +59,11 @@ def test_more_members_than_lines_are_counted(lines: int) -> None:
 
 def test_as_many_members_as_lines_all_fit() -> None:
     assert len(shown(80, 4)) == 4 and "node-3" in shown(80, 4)[-1]
+
+
+def test_a_full_member_is_shown_with_the_resource_that_limits_it() -> None:
+    (row,) = member_rows([member("node-1", scarcestResource="media_thread", full=True)])
+    assert row[-1] == "media thread, full"
 
 
 def test_a_name_is_shown_as_it_is() -> None:

@@ -30,8 +30,8 @@ def shown(rooms: list[dict[str, Any]], width: int = 80, lines: int | None = None
 
 def test_a_room_is_a_line() -> None:
     heading, line = shown([room("demo")])
-    assert heading.split() == ["room", "node", "successor", "people", "term", "since"]
-    assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01"]
+    assert heading.split() == ["room", "node", "successor", "people", "term", "since", "media"]
+    assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01", "-"]
 
 
 @pytest.mark.parametrize("name", ["0b9d6f5e-6c1b-4b5e-8a53-0f4a52a5a8f1", "x" * 128, "部屋" * 64])
@@ -62,13 +62,20 @@ def test_columns_line_up_below_wide_characters() -> None:
 
 def test_a_room_without_a_cluster_has_no_node() -> None:
     alone = {"id": "demo", "participants": 1, "locked": True}
-    assert room_row(alone) == ("demo", "-", "-", "1", "-", "-")
+    assert room_row(alone) == ("demo", "-", "-", "1", "-", "-", "-")
     assert headline(alone) == "demo: 1 in it; locked"
 
 
+def test_media_nodes_are_shown_with_their_participants_and_pipes() -> None:
+    nodes = [{**NODE, "participants": 2, "pipes": 1}, {**NODE, "name": "node-2", "participants": 1, "pipes": 2}]
+    assert headline(room("demo", mediaNodes=nodes)).endswith("; media at node-1 (2), node-2 (1), 3 pipes")
+    assert room_row(room("demo", mediaNodes=nodes))[-1] == "node-1 (2), node-2 (1)"
+    assert room_row(room("demo", mediaNode="older"))[-1] == "older"
+
+
 def test_people_are_shown_with_the_nodes_of_their_sockets() -> None:
-    one = {"identity": "alice", "role": "owner", "state": "joined", "node": NODE, "peer": "p_1"}
+    one = {"identity": "alice", "role": "owner", "state": "joined", "node": NODE, "peer": "p_1", "mediaNode": "node-3"}
     away = {"identity": "bob", "role": "observer", "hidden": True, "state": "suspended", "peer": "p_2"}
     lines = PARTICIPANT_COLUMNS.plain([participant_row(one), participant_row(away)]).split("\n")
-    assert lines[1].split() == ["alice", "owner", "node-1", "-", "p_1"]
-    assert lines[2].split() == ["bob", "observer,", "hidden", "none", "now", "-", "p_2"]
+    assert lines[1].split() == ["alice", "owner", "node-1", "-", "p_1", "node-3"]
+    assert lines[2].split() == ["bob", "observer,", "hidden", "none", "now", "-", "p_2", "-"]

@@ -677,6 +677,15 @@ export interface MediaMuted {
     by: string;
     sources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
 }
+/** One of the media nodes of a room. */
+export interface MediaNodeView {
+    id: string;
+    name: string;
+    /** Number of the room's participants who use the node. */
+    participants: number;
+    /** Number of tracks that the node receives from other media nodes. */
+    pipes?: number | undefined;
+}
 /** A transport between a participant and the media node. */
 export interface MediaTransportView {
     id: string;
@@ -899,6 +908,8 @@ export interface ParticipantView {
     joinedAt?: number | undefined;
     /** Features of the client program, which the other participants can read. */
     traits?: Record<string, string> | undefined;
+    /** Name of the participant's media node. Omitted: none yet. */
+    mediaNode?: string | undefined;
 }
 /** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits {
@@ -1274,6 +1285,7 @@ export interface RoomView {
     attributes?: Record<string, string> | undefined;
     /** Maximum number of participants. Omitted: the node's limit. */
     maxPeers?: number | null | undefined;
+    /** Name of the media node with the most participants. */
     mediaNode?: string | undefined;
     /** Number of participants without a connection. */
     suspended?: number | undefined;
@@ -1307,6 +1319,8 @@ export interface RoomView {
     waitS?: number | null | undefined;
     /** Time that the empty room stays open, in seconds. Omitted: the node's setting. */
     emptyS?: number | null | undefined;
+    /** Media nodes, most participants first. */
+    mediaNodes?: MediaNodeView[] | undefined;
 }
 export interface SdpAnswer {
     transport: string;

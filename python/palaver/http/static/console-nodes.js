@@ -6,7 +6,8 @@ import { $, build, caption, formatCount, formatTime, reconcile } from "./console
 import { isolated } from "./isolated.js";
 
 /** @typedef {{id: string, name: string, version?: string, rooms?: number, sessions?: number, connections?: number, load?: number, lagMs?: number,
- *   draining?: boolean, status?: string, rttMs?: number | null, isOwn?: boolean, attention?: HealthIssue[]}} Node */
+ *   draining?: boolean, status?: string, rttMs?: number | null, isOwn?: boolean, attention?: HealthIssue[], region?: string, zone?: string,
+ *   scarcestResource?: string, full?: boolean, pipes?: number}} Node */
 /** @typedef {{kind: string, message: string, since?: number, mayWait?: boolean}} HealthIssue */
 /** @typedef {import("./console-api.js").Api} Api */
 
@@ -22,8 +23,8 @@ export async function showNodes(api) {
   const nodes = new Map(page.about.map((/** @type {Node} */ node) => [node.id, { ...node, status: "alive" }]));
   const ownId = page.nodes?.[0]?.id ?? page.about[0].id;
   const { members } = page.nodes ? await api.get("cluster/members", { limit: 1000 }) : { members: [] };
-  for (const { nodeId, name, status, rttMs, self } of members) {
-    nodes.set(nodeId, { id: nodeId, name, ...nodes.get(nodeId), status, rttMs: self ? null : rttMs });
+  for (const { nodeId, name, status, rttMs, self, region, zone } of members) {
+    nodes.set(nodeId, { id: nodeId, name, region, zone, ...nodes.get(nodeId), status, rttMs: self ? null : rttMs });
   }
   const all = [...nodes.values()].map((node) => ({ ...node, isOwn: node.id === ownId }));
   all.sort((one, other) => Number(other.isOwn) - Number(one.isOwn) || one.name.localeCompare(other.name, "en", { numeric: true }));
@@ -76,7 +77,7 @@ async function undrain(api, name) {
 }
 
 /** @param {Node} node */
-function row({ name, id, version, rooms, sessions, connections, load, lagMs, draining, status = "", rttMs, isOwn }) {
+function row({ name, id, version, rooms, sessions, connections, load, lagMs, draining, status = "", rttMs, isOwn, region, zone, scarcestResource, full, pipes }) {
   const state = draining ? "draining" : status;
   /** @param {number | null | undefined} value @param {string} [unit] */
   const number = (value, unit = "") => build("td", { class: "number" }, value == null ? "–" : `${value.toLocaleString("en")}${unit}`);
@@ -87,10 +88,17 @@ function row({ name, id, version, rooms, sessions, connections, load, lagMs, dra
     {},
     build("th", { scope: "row", title: id }, build("b", {}, name || id.slice(0, 12)), isOwn && caption(["this one"])),
     build("td", {}, build("span", { class: "state", "data-state": state }, draining ? "draining" : (STATES[status] ?? status))),
+    build("td", {}, region || "–", Boolean(zone) && caption([zone])),
     number(isKnown ? (rooms ?? 0) : null),
     number(isKnown ? (sessions ?? 0) : null),
     number(isKnown ? (connections ?? 0) : null),
-    build("td", {}, isKnown ? build("span", { class: "load" }, build("meter", { min: 0, max: 100, high: 80, value: share, "aria-label": "Load" }), `${share} %`) : "–"),
+    number(isKnown ? (pipes ?? 0) : null),
+    build(
+      "td",
+      {},
+      isKnown ? build("span", { class: "load" }, build("meter", { min: 0, max: 100, high: 80, value: share, "aria-label": "Load" }), `${share} %`) : "–",
+      Boolean(scarcestResource) && caption([scarcestResource?.replace("_", " "), full && "full"]),
+    ),
     number(isKnown ? (lagMs ?? 0) : null, " ms"),
     number(rttMs == null ? null : Math.round(rttMs * 10) / 10, " ms"),
     build("td", { class: "soft" }, version ?? "no answer"),

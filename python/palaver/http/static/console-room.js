@@ -262,11 +262,14 @@ function button(act, text, onclick, kind, label) {
 
 /** @param {any} room */
 function summaryOf(room) {
-  const { participants, audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [] } = room;
+  const { participants, audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], mediaNodes = [], mediaNode } = room;
   const { opensAt, endsAt } = room.prepared ?? {};
   const waiting = agents.filter((/** @type {any} */ { connected, error }) => !connected && !error).length;
   const failed = agents.filter((/** @type {any} */ { error }) => error);
   const takeovers = agents.reduce((/** @type {number} */ sum, /** @type {any} */ { attempts }) => sum + Math.max(0, attempts - 1), 0);
+  // An owner of release 0.2 only reports the name of one media node.
+  const media = mediaNodes.map((/** @type {any} */ { id, name, participants }) => `${name || id} (${participants})`).join(", ") || mediaNode;
+  const pipes = mediaNodes.reduce((/** @type {number} */ sum, /** @type {any} */ { pipes = 0 }) => sum + pipes, 0);
   const parts = [
     formatCount(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
     audience > 0 && `${audience} in the audience`,
@@ -278,16 +281,19 @@ function summaryOf(room) {
     opensAt && `opens at ${formatTime(opensAt)}`,
     endsAt && `ends at ${formatTime(endsAt)}`,
     successor && `copied to ${successor.name || successor.id}`,
+    node && media && `media at ${media}`,
+    pipes > 0 && formatCount(pipes, "pipe"),
     ...Object.entries(attributes ?? {}).map((attribute) => attribute.map(isolated).join(": ")),
   ];
   return parts.filter(Boolean).join(" · ");
 }
 
 /** Return the table cell content for a participant's connection: quality, address, node and media state. @param {Person} person */
-function connectionCell({ quality, address, node, lines = [], links = 0 }) {
+function connectionCell({ quality, address, node, mediaNode, lines = [], links = 0 }) {
   const grade = quality === undefined ? "" : GRADES[Math.round(quality)];
   const media = lines.map((/** @type {any} */ { direction, state }) =>
     `${DIRECTIONS[direction] ?? "media"}: ${state === "new" ? "not connected" : state}`);
+  if (node && mediaNode) media.unshift(`media at ${mediaNode}`);
   if (links) media.push(formatCount(links, "direct link"));
   return [
     grade && build("span", { class: "grade", "data-grade": grade }, grade),
