@@ -7,7 +7,7 @@ import threading
 from pathlib import Path
 
 from harness.node import running_node, wait_until
-from harness.operator import metrics
+from harness.operator import ADMIN_TOKEN, metrics
 from harness.process import poll_until, serving_process
 from harness.raw_client import joined_client
 from palaver.sharing import wire
@@ -26,11 +26,11 @@ def test_a_starved_process_is_loaded_although_it_uses_little_cpu_time(tmp_path: 
 
 
 async def test_other_nodes_learn_that_a_node_has_reached_its_limit_and_has_room_again() -> None:
-    quiet = {"media": {"embedded": False}}
-    async with running_node(cluster={"enabled": True, "zone": "east"}, limits={"sessions": 1}, **quiet) as limited:
+    common = {"media": {"embedded": False}, "http": {"admin_token": ADMIN_TOKEN}}
+    async with running_node(cluster={"enabled": True, "zone": "east"}, limits={"sessions": 1}, **common) as limited:
         assert limited.node.cluster is not None
         node_id, seeds = limited.node.cluster.node_id, (limited.node.cluster.address,)
-        async with running_node(cluster={"enabled": True, "seeds": seeds, "weight": 0}, **quiet) as other:
+        async with running_node(cluster={"enabled": True, "seeds": seeds, "weight": 0}, **common) as other:
 
             def status() -> wire.NodeStatus:
                 assert other.node.rooms is not None

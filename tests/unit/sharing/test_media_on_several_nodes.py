@@ -13,6 +13,7 @@ from harness.plane import SDP
 from harness.simulated_calls import SimulatedMeeting, SimulatedParticipant
 from harness.simulated_media import SimulatedMediaNode
 from harness.takeover import drain
+from palaver.admin.views import participant_view, room_view
 from palaver.rooms.participant import BACKUP_SUFFIX, SfuTransportId
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.room import Room
@@ -71,6 +72,12 @@ def test_each_participant_uses_its_region_and_each_track_crosses_to_a_node_once(
     assert meeting.video_pairs == meeting.all_pairs
     assert [node for producer, node in meeting.pipes() if producer == meeting.carol.camera] == ["asia", "eu"]
     assert len(meeting.pipes()) == 8
+
+
+def test_the_admin_api_shows_the_media_nodes_of_a_room_and_of_each_participant(meeting: Meeting) -> None:
+    nodes = [(node.name, node.participants, node.pipes) for node in room_view(meeting.room).media_nodes]
+    assert nodes == [("eu", 2, 2), ("asia", 1, 3), ("us", 1, 3)]
+    assert participant_view(meeting.room.participants[meeting.carol.peer]).media_node == "us"
 
 
 def test_a_large_room_spreads_over_the_homes_of_a_cluster_without_regions() -> None:
