@@ -76,6 +76,7 @@ async def test_an_operator_sees_the_members_and_is_told_what_only_gossip_has(tmp
                 "a": ("alive", True),
                 "b": ("alive", False),
             }
+            assert next(member for member in members if member["self"])["scarcestResource"]
             view = (await b.ask("/v1/cluster")).json
             assert (view["state"], view["members"], view["address"]) == ("member", 2, server.url)
             found = (await b.ask("/v1/cluster/reachability")).json["findings"]

@@ -65,7 +65,7 @@ class CpuQuotas:
 
 def _find_cgroups(proc: Path) -> Iterator[tuple[Path, bool]]:
     """Yield the directories of the process's cgroup and of its visible ancestors, each with whether it belongs to cgroup v2."""
-    paths = {}
+    paths: dict[str, PurePosixPath] = {}
     for line in (proc / "self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         paths |= dict.fromkeys(controllers.split(","), PurePosixPath(path))
