@@ -86,6 +86,7 @@ class RecordedMediaEvents:
         self.layers: list[tuple[str, int, int, LayerReason]] = []
         self.channels: list[tuple[str, str, bool]] = []
         self.said: list[tuple[str, str, bytes, bool]] = []
+        self.silent_pipes: list[tuple[str, int]] = []
 
     def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
         self.seen.append((f"{handle.peer}/{handle.transport}", state))
@@ -104,6 +105,9 @@ class RecordedMediaEvents:
 
     def data(self, handle: SfuTransportId, label: str, data: bytes, is_text: bool) -> None:
         self.said.append((handle.peer, label, data, is_text))
+
+    def pipe_silent(self, room: str, pipe: int) -> None:
+        self.silent_pipes.append((room, pipe))
 
     def states_of(self, handle: SfuTransportId) -> list[TransportState]:
         return [state for name, state in self.seen if name == f"{handle.peer}/{handle.transport}"]

@@ -143,9 +143,10 @@ async def test_an_exception_for_one_producer_does_not_stop_the_forwarding_of_ano
     monkeypatch.setattr(media, "ENGINE", engine)
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(broken=TestTone(), sound=TestTone())
+        await bob.subscribe("audio", "broken", "c0")
         sink = await bob.subscribe("audio", "sound", "c1", paused=True)
         with monkeypatch.context() as patch:
-            patch.setattr(node._producers["r", "broken"].source, "forward_to", lambda _: 1 / 0)
+            patch.setattr(node._producers["r", "broken"].source, "remove_downtrack", lambda _: 1 / 0)
             node.pause_producer("r", "broken", True)
             node.pause_consumer("r", "c1", False)
             await sink.wait_for_frames()

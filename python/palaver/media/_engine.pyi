@@ -23,6 +23,10 @@ _Event = (
     | tuple[Literal["fault"], str]  # message of a panic; all peers have failed, and the engine has restarted
     | tuple[Literal["speakers"], str, list[str], list[int]]
     # room, its active speakers, loudest first, and their audio levels in dBov; repeated while somebody speaks
+    | tuple[
+        Literal["pipe_silent"], int
+    ]  # pipe whose receiving end has heard nothing from the sending end for some seconds
+    | tuple[Literal["pipe_closed"], int]  # pipe that a newer one has replaced, or whose other end is gone
     | tuple[Literal["channel"], int, str, bool]  # peer, label of its data channel, and whether that is open
     | tuple[Literal["channel_broken"], int, str, str]
     # peer, label of a reliable data channel that the engine closes, and why it cannot deliver all messages
@@ -70,6 +74,14 @@ class Engine:
     def busy_micros(self) -> int:
         """Wall time in which the engine's thread did not wait for work, in microseconds. A starved thread counts as busy."""
 
+    @property
+    def pipe_bytes(self) -> tuple[int, int]:
+        """Size of the datagrams that pipes have sent, and of those that they have received, in bytes."""
+
+    @property
+    def addresses(self) -> list[tuple[IPv4Address | IPv6Address, int]]:
+        """Advertised addresses, followed by the bound ones, each with its port. A bound address can be a wildcard."""
+
     def fileno(self) -> int: ...
     def events(self) -> list[_Event]:
         """Return the replies to requests and the notifications, such as state changes, that were queued since the last call."""
@@ -94,8 +106,30 @@ class Engine:
         """
 
     def accept(self, request: int, peer: int, answer: str) -> None: ...
-    def plug(self, peer: int, mid: str, outlets: Sequence[tuple[int, str]]) -> None:
-        """Forward the media that `peer` sends on `mid` to exactly the outgoing sections `outlets`, each given as (peer, mid)."""
+    def subscribe(self, source: tuple[int, str], subscriber: tuple[int, str]) -> None:
+        """Forward the media of the section `source` to an outgoing section, in place of any other. Sections are (peer, mid)."""
+
+    def unsubscribe(self, source: tuple[int, str], subscriber: tuple[int, str]) -> None:
+        """Stop forwarding to an outgoing section, unless the section has another source by now."""
+
+    def open_sending_pipe(self, sender: int, pipe: int, key: bytes, addresses: Sequence[str]) -> None:
+        """Open the sending end of a pipe to the node with these addresses (`host:port`), and create `sender` if it is new.
+
+        A sender has an id like a peer, and `end` removes it. The pipe replaces the sender's earlier pipes once it is established.
+        `key` has 16 bytes, and must not be used for a second opening.
+        """
+
+    def open_receiving_pipe(self, receiver: int, pipe: int, key: bytes, addresses: Sequence[str]) -> None:
+        """Open the receiving end of a pipe, like `open_sending_pipe`. Its track is the section (receiver, "0")."""
+
+    def close_pipe(self, pipe: int) -> None:
+        """Close this node's end of a pipe. No event is emitted."""
+
+    def set_pipe_source(self, sender: int, source: tuple[int, str] | None) -> None:
+        """Set the publisher's section whose media a sender sends, or None for no media."""
+
+    def set_pipe_wanted(self, receiver: int, wanted: bool) -> None:
+        """Set whether a receiver asks for media. Otherwise its pipes carry only keepalives."""
 
     def listen(self, peer: int, mid: str, room: str, speaker: str) -> None:
         """Register a peer's media section as the microphone of `speaker` in `room`, for active speaker detection.

@@ -1,9 +1,9 @@
-"""IP addresses of this machine at which clients can reach the native engine."""
+"""IP addresses of this machine at which clients and other nodes can reach the native engine."""
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from palaver.settings.addresses import LOOPBACK, can_bind, host_addresses
 
@@ -34,3 +34,13 @@ def engine_addresses(chosen: Sequence[str], advertised: Sequence[str]) -> list[s
     addresses = [ipaddress.ip_address(text) for text in chosen]
     wildcard_version = max((address.version for address in addresses if address.is_unspecified), default=0)
     return list(dict.fromkeys(str(address) for address in addresses if address.version > wildcard_version))
+
+
+def pipe_addresses(addresses: Iterable[tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]]) -> tuple[str, ...]:
+    """Return the engine's addresses as `host:port`, with the host's addresses of the same IP version in place of a wildcard."""
+    found: dict[str, None] = {}
+    for address, port in addresses:
+        for host in map(ipaddress.ip_address, media_addresses([str(address)])):
+            if host.version == address.version:
+                found[f"[{host}]:{port}" if host.version == 6 else f"{host}:{port}"] = None
+    return tuple(found)

@@ -30,13 +30,15 @@ class OutgoingSection(Protocol):
 
 
 class IncomingSection(Protocol):
-    """Media section that receives from the client."""
+    """Media section that receives from the client, or the track of a pipe from another node."""
 
     @property
     def kind(self) -> str: ...
 
-    def forward_to(self, downtracks: frozenset[Any]) -> None:
-        """Forward the received media to exactly these outgoing sections, which must belong to the same engine."""
+    def add_downtrack(self, downtrack: Any) -> None:
+        """Forward the received media to an outgoing section, which must belong to the same engine and have no other source."""
+
+    def remove_downtrack(self, downtrack: Any) -> None: ...
 
     def reset(self) -> None:
         """Forget the state of the current producer, because the section will carry another one."""

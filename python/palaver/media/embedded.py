@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from palaver.media.connection import LayerLimits, MediaConnection
+from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, reject_all
@@ -26,6 +26,7 @@ from palaver.signaling.ports import (
     LayerReason,
     MediaEventListener,
     MediaUnavailable,
+    PipeEnd,
     Restart,
     SdpWithConsumerMids,
     SfuTransportId,
@@ -65,10 +66,14 @@ class EmbeddedMediaNode(ABC):
         self._consumers: dict[tuple[str, str], Consumer] = {}
         self._consumers_by_producer: dict[tuple[str, str], dict[str, Consumer]] = {}
         """Map from (room, producer id) to the consumers by their id."""
+        self._piped: dict[str, set[str]] = {}
+        """Ids of the producers that come from other nodes, by room."""
         self._to_reassign: dict[Transport, None] = {}
         self._to_forward: dict[tuple[str, str], None] = {}
         """Producers, as (room, id), whose forwarding is updated at the end of this event-loop turn. Changes are batched, because
         one request may affect a thousand consumers."""
+        self._to_route: dict[Consumer, None] = {}
+        """Consumers whose source or media section may have changed in this turn. Their producers are in `_to_forward`."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._forwarded = 0
         self._closed = False
@@ -90,7 +95,21 @@ class EmbeddedMediaNode(ABC):
     ) -> None:
         """Send a data channel message. Does nothing for an engine without data channels."""
 
-    def _update_speaker_detection(self, producer: Producer) -> None:  # noqa: B027
+    def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:  # noqa: B027
+        """Open the sending end of a pipe. Does nothing for an engine without pipes."""
+
+    def receive_track(  # noqa: B027
+        self, room: str, producer: str, kind: Kind, paused: bool, speaker: str, pipe: PipeEnd
+    ) -> None:
+        """Open the receiving end of a pipe. Does nothing for an engine without pipes."""
+
+    def close_pipe(self, room: str, pipe: int) -> None:  # noqa: B027
+        """Close this node's end of a pipe. Does nothing for an engine without pipes."""
+
+    def _update_pipes(self, room: str, producer: Producer, paused: bool) -> None:  # noqa: B027
+        """Update the pipes of a producer or of its backup codec, after a change of its source, pause or consumers."""
+
+    def _update_speaker_detection(self, room: str, producer: Producer) -> None:  # noqa: B027
         """Update the engine's active speaker detection, if it has one, after a microphone was connected, paused or resumed."""
 
     def _update_cache(self, producer: Producer, paused: bool) -> None:  # noqa: B027
@@ -159,10 +178,14 @@ class EmbeddedMediaNode(ABC):
     def produce(
         self, handle: SfuTransportId, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
     ) -> None:
-        if self._closed or kind not in self.kinds or (handle.room, producer) in self._producers:
+        if self._closed or kind not in self.kinds:
+            return
+        if producer in self._piped.get(handle.room, ()):
+            self._remove_producer(handle.room, producer)
+        if (handle.room, producer) in self._producers:
             return
         transport = self._ensure_transport(handle)
-        entry = Producer(producer, kind, mid, paused, transport, is_voice)
+        entry = Producer(producer, kind, mid, paused, transport, handle.peer if is_voice else "")
         self._producers[handle.room, producer] = transport.producers[producer] = entry
         self._reassign_sections(transport)
 
@@ -190,7 +213,7 @@ class EmbeddedMediaNode(ABC):
 
     def move_producer(self, room: str, producer: str, mid: str) -> None:
         entry = self._producers.get((room, producer))
-        if entry is not None:
+        if entry is not None and entry.transport is not None:
             entry.wanted_mid, entry.mid = mid, None
             self._reassign_sections(entry.transport)
 
@@ -198,7 +221,7 @@ class EmbeddedMediaNode(ABC):
         entry = self._consumers.get((room, consumer))
         if entry is not None:
             entry.paused = paused
-            self._schedule_forwarding(room, [entry.producer])
+            self._schedule_routing(room, [entry])
 
     def set_layers(self, room: str, consumer: str, spatial: int, temporal: int, priority: int) -> None:
         entry = self._consumers.get((room, consumer))
@@ -211,17 +234,12 @@ class EmbeddedMediaNode(ABC):
         entry = self._consumers.get((room, consumer))
         if entry is not None:
             entry.padding_codec = codec
-            self._schedule_forwarding(room, [entry.producer])
+            self._schedule_routing(room, [entry])
 
     def close_producer(self, room: str, producer: str) -> None:
         for consumer in list(self._consumers_of(room, producer)):
             self.close_consumer(room, consumer.id)
-        entry = self._producers.pop((room, producer), None)
-        if entry is not None:
-            entry.transport.producers.pop(producer, None)
-            if entry.source is not None:
-                entry.source.reset()  # the section may carry another producer next
-            self._reassign_sections(entry.transport)
+        self._remove_producer(room, producer)
 
     def close_consumer(self, room: str, consumer: str) -> None:
         entry = self._consumers.pop((room, consumer), None)
@@ -231,7 +249,8 @@ class EmbeddedMediaNode(ABC):
             del consumers[consumer]
             if not consumers:
                 del self._consumers_by_producer[room, entry.producer]
-            self._schedule_forwarding(room, [entry.producer])
+            entry.mid = entry.downtrack = None
+            self._schedule_routing(room, [entry])
             self._to_reassign[entry.transport] = None
 
     def close_transport(self, handle: SfuTransportId) -> None:
@@ -263,6 +282,8 @@ class EmbeddedMediaNode(ABC):
                 self.close_consumer(room, consumer)
             for producer in [id for id in transport.producers if id not in kept_producers]:
                 self.close_producer(room, producer)
+        for producer in self._piped.get(room, set()) - kept_producers:
+            self.close_producer(room, producer)
         for handle in transports:
             connection = self._transports[handle].connection if handle in self._transports else None
             self._report_state(handle, "failed" if connection is None else connection.state)
@@ -277,7 +298,7 @@ class EmbeddedMediaNode(ABC):
         connections = [t.connection for t in self._transports.values() if t.connection is not None]
         return {
             "transports": len(connections),
-            "producers": len(self._producers),
+            "producers": len(self._producers) - sum(map(len, self._piped.values())),
             "consumers": len(self._consumers),
             "framesForwarded": self._forwarded + sum(connection.forwarded for connection in connections),
         }
@@ -291,6 +312,23 @@ class EmbeddedMediaNode(ABC):
             await asyncio.wait(self._tasks)
 
     # details
+
+    def _remove_producer(self, room: str, producer: str) -> None:
+        """Remove a producer, if it exists. Its consumers stay, and wait for another producer with the same id."""
+        entry = self._producers.pop((room, producer), None)
+        if entry is None:
+            return
+        if entry.source is not None:
+            entry.source.reset()  # the section may carry another producer next
+        self._schedule_forwarding(room, [producer])
+        self._schedule_routing(room, self._consumers_of(room, producer))
+        if entry.transport is not None:
+            entry.transport.producers.pop(producer, None)
+            self._reassign_sections(entry.transport)
+        else:
+            self._piped[room].remove(producer)
+            if not self._piped[room]:
+                del self._piped[room]
 
     def _ensure_transport(self, handle: SfuTransportId) -> Transport:
         if handle not in self._transports:
@@ -314,7 +352,7 @@ class EmbeddedMediaNode(ABC):
                 if consumer.mid == mid:
                     if reason == "codec" and not consumer.lacks_codec:
                         consumer.lacks_codec = True
-                        self._schedule_forwarding(transport.handle.room, [consumer.producer])
+                        self._schedule_routing(transport.handle.room, [consumer])
                     self._events.consumer_layers(transport.handle.room, consumer.id, spatial, temporal, reason)
 
         return self._new_connection(transport.handle, on_state, on_layers)
@@ -355,56 +393,89 @@ class EmbeddedMediaNode(ABC):
     def _reassign_sections(self, transport: Transport) -> None:
         """Match a transport's producers and consumers to its media sections again, and update the affected forwarding."""
         transport.assign()
-        touched = {*transport.producers, *(consumer.producer for consumer in transport.consumers.values())}
-        self._schedule_forwarding(transport.handle.room, touched)
+        self._schedule_forwarding(transport.handle.room, transport.producers)
+        self._schedule_routing(transport.handle.room, transport.consumers.values())
 
     def _schedule_forwarding(self, room: str, producers: Iterable[str]) -> None:
-        """Schedule an update of the downtracks that receive these producers' media, for the end of this event-loop turn."""
+        """Schedule an update of the engine's state of these producers, for the end of this event-loop turn."""
         if not self._to_forward:
             asyncio.get_running_loop().call_soon(self._update_forwarding)
-        self._to_forward.update(dict.fromkeys((room, producer) for producer in producers))
+        self._to_forward.update(dict.fromkeys((room, producer.removesuffix(BACKUP_SUFFIX)) for producer in producers))
+
+    def _schedule_routing(self, room: str, consumers: Iterable[Consumer]) -> None:
+        """Schedule an update of the media that these consumers get. The other consumers of their producers are not visited."""
+        changed = dict.fromkeys(consumers)
+        self._schedule_forwarding(room, [consumer.producer for consumer in changed])
+        self._to_route.update(changed)
 
     def _update_forwarding(self) -> None:
         """Apply the changes of this turn. They belong to any rooms, so an exception for one change must not drop the others."""
         transports, self._to_reassign = self._to_reassign, {}
         for transport in transports:
-            try:
+            with _log_errors("cannot assign the media sections of a transport", transport.handle.room):
                 self._reassign_sections(transport)
-            except Exception:
-                log.exception("cannot assign the media sections of a transport", extra={"room": transport.handle.room})
         producers, self._to_forward = self._to_forward, {}
+        consumers, self._to_route = self._to_route, {}
         for room, name in producers:
-            try:
-                self._forward(room, name)
-            except Exception:
-                log.exception("cannot update the receivers of a producer", extra={"room": room})
+            consumers.update(dict.fromkeys(self._consumers_to_reroute(room, name)))
+        # All old feeds end first, because a media section may pass from one consumer to another.
+        for step in (self._end_old_feed, self._start_feed):
+            for consumer in consumers:
+                with _log_errors("cannot update the source of a consumer", consumer.transport.handle.room):
+                    step(consumer)
+        for room, name in producers:
+            with _log_errors("cannot update a producer", room):
+                self._update_producer(room, name)
 
-    def _forward(self, room: str, name: str) -> None:
-        """Forward the media of a producer to the sections of its consumers that are not paused."""
-        name = name.removesuffix(BACKUP_SUFFIX)
+    def _consumers_to_reroute(self, room: str, name: str) -> Iterable[Consumer]:
+        """Return all consumers of a producer if its pause or its sources have changed since the last call, otherwise none."""
         producer, backup = self._producers.get((room, name)), self._producers.get((room, name + BACKUP_SUFFIX))
-        if producer is not None and producer.paused:
-            for consumer in self._consumers_of(room, name):
-                connection, codec = consumer.transport.connection, consumer.padding_codec
-                if (
-                    codec
-                    and connection is not None
-                    and consumer.mid is not None
-                    and connection.pad(consumer.mid, codec)
-                ):
-                    consumer.padding_codec = ""
-        if producer is not None and producer.source is not None:
-            consumers = () if producer.paused else self._consumers_of(room, name)
-            downtracks = {c.downtrack: c for c in consumers if c.downtrack is not None and not c.paused}
-            self._update_cache(producer, producer.paused)
-            if backup is None or backup.source is None:
-                producer.source.forward_to(frozenset(downtracks))
-            else:
-                self._update_cache(backup, producer.paused)
-                producer.source.forward_to(frozenset(track for track, c in downtracks.items() if not c.lacks_codec))
-                backup.source.forward_to(frozenset(track for track, c in downtracks.items() if c.lacks_codec))
-            if producer.is_voice:
-                self._update_speaker_detection(producer)
+        if producer is None:
+            return ()
+        before = producer.routed_as
+        producer.routed_as = producer.paused, producer.source, None if backup is None else backup.source
+        return () if producer.routed_as == before else self._consumers_of(room, name)
+
+    def _producer_for(self, consumer: Consumer) -> Producer | None:
+        """Return the producer that a consumer receives, or that of the backup codec if the client lacks the main one."""
+        room = consumer.transport.handle.room
+        backup = self._producers.get((room, consumer.producer + BACKUP_SUFFIX)) if consumer.lacks_codec else None
+        return self._producers.get((room, consumer.producer)) if backup is None or backup.source is None else backup
+
+    def _wanted_feed(self, consumer: Consumer) -> tuple[IncomingSection, OutgoingSection] | None:
+        """Return the sections between which a consumer's media are to be forwarded, or None if it gets no media now."""
+        main = self._producers.get((consumer.transport.handle.room, consumer.producer))
+        if main is None or main.paused or consumer.paused or consumer.downtrack is None:
+            return None
+        source = (self._producer_for(consumer) or main).source
+        return None if source is None else (source, consumer.downtrack)
+
+    def _end_old_feed(self, consumer: Consumer) -> None:
+        if consumer.feed is not None and consumer.feed != self._wanted_feed(consumer):
+            (source, downtrack), consumer.feed = consumer.feed, None
+            source.remove_downtrack(downtrack)
+
+    def _start_feed(self, consumer: Consumer) -> None:
+        """Start to forward media to a consumer that is to get them, or send the padding that it needs for a paused producer."""
+        if consumer.feed is None and (feed := self._wanted_feed(consumer)) is not None:
+            source, downtrack = consumer.feed = feed
+            source.add_downtrack(downtrack)
+        elif consumer.padding_codec and consumer.mid is not None:
+            producer = self._producers.get((consumer.transport.handle.room, consumer.producer))
+            connection = consumer.transport.connection if producer is not None and producer.paused else None
+            if connection is not None and connection.pad(consumer.mid, consumer.padding_codec):
+                consumer.padding_codec = ""
+
+    def _update_producer(self, room: str, name: str) -> None:
+        """Pass the state of a producer and of its backup codec to the engine."""
+        producer, backup = self._producers.get((room, name)), self._producers.get((room, name + BACKUP_SUFFIX))
+        paused = producer is None or producer.paused
+        for entry in filter(None, (producer, backup)):
+            self._update_pipes(room, entry, paused)
+            if entry.source is not None:
+                self._update_cache(entry, paused)
+        if producer is not None and producer.source is not None and producer.speaker:
+            self._update_speaker_detection(room, producer)
 
     def _consumers_of(self, room: str, producer: str) -> Iterable[Consumer]:
         return self._consumers_by_producer.get((room, producer), {}).values()
@@ -424,6 +495,14 @@ class EmbeddedMediaNode(ABC):
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+
+
+@contextmanager
+def _log_errors(message: str, room: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        log.exception(message, extra={"room": room})
 
 
 @contextmanager

@@ -17,12 +17,23 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from msgspec import Struct
 
 from palaver.media._engine import Engine
-from palaver.media.addresses import engine_addresses
+from palaver.media.addresses import engine_addresses, pipe_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
+from palaver.media.pipes import Pipes
 from palaver.media.transport import Producer
+from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
-from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, SfuTransportId
+from palaver.signaling.ports import (
+    BadSdp,
+    Candidate,
+    Direction,
+    Kind,
+    MediaEventListener,
+    MediaUnavailable,
+    PipeEnd,
+    SfuTransportId,
+)
 
 if TYPE_CHECKING:
     from palaver.media._engine import _Event
@@ -82,18 +93,65 @@ class NativeMediaNode(EmbeddedMediaNode):
             ipv6_prefix=ipv6_prefix,
         )
         self._engine = AsyncEngineWrapper(engine, events)
+        self._pipes = self._engine.pipes
+        self.pipe_addresses = pipe_addresses(engine.addresses)
 
     def _new_connection(
         self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
     ) -> NativeConnection:
         return NativeConnection(self._engine, handle, on_state, on_layers)
 
-    def _update_speaker_detection(self, producer: Producer) -> None:
-        handle = producer.transport.handle
-        cast("_IncomingSection", producer.source).set_speaker(None if producer.paused else (handle.room, handle.peer))
+    def _update_speaker_detection(self, room: str, producer: Producer) -> None:
+        cast("_IncomingSection", producer.source).set_speaker(None if producer.paused else (room, producer.speaker))
 
     def _update_cache(self, producer: Producer, paused: bool) -> None:
         cast("_IncomingSection", producer.source).set_paused(paused)
+
+    def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:
+        # A node sends only the tracks of its own publishers, so that no track circles between nodes.
+        if not self._closed and pipe.id not in self._pipes and producer not in self._piped.get(room, ()):
+            self._pipes.open_sending(room, producer, pipe)
+            self._schedule_forwarding(room, [producer])
+
+    def receive_track(self, room: str, producer: str, kind: Kind, paused: bool, speaker: str, pipe: PipeEnd) -> None:
+        if self._closed or pipe.id in self._pipes:
+            return
+        if producer not in self._piped.get(room, ()):
+            self._remove_producer(room, producer)
+            self._producers[room, producer] = Producer(producer, kind, None, paused, None, speaker)
+            self._piped.setdefault(room, set()).add(producer)
+        entry = self._producers[room, producer]
+        entry.paused = paused
+        section = self._pipes.open_receiving(room, producer, pipe)
+        if entry.source is None or cast("_IncomingSection", entry.source).section != section:
+            entry.source = _IncomingSection(self._engine.engine, kind, section)
+        self._schedule_forwarding(room, [producer])
+
+    def close_pipe(self, room: str, pipe: int) -> None:
+        if self._pipes.room_of(pipe) == room:
+            self._pipes.close(pipe)
+
+    def keep_only(
+        self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
+    ) -> None:
+        super().keep_only(room, transports, producers, consumers)
+        self._pipes.keep_only(room, {*producers})
+
+    def _remove_producer(self, room: str, producer: str) -> None:
+        super()._remove_producer(room, producer)
+        self._pipes.close_producer(room, producer)
+
+    def _update_pipes(self, room: str, producer: Producer, paused: bool) -> None:
+        source = cast("_IncomingSection | None", producer.source)
+        if source is None or producer.transport is not None:
+            self._pipes.update(room, producer.id, None if source is None or paused else source.section, False)
+            return
+        # A pause of the producer does not end the demand, so that the first words after it need not wait for a round trip.
+        consumers = self._consumers_of(room, producer.id.removesuffix(BACKUP_SUFFIX)) if paused else ()
+        is_wanted = source.downtrack_count > 0 or any(
+            not consumer.paused and self._producer_for(consumer) is producer for consumer in consumers
+        )
+        self._pipes.update(room, producer.id, None, is_wanted)
 
     def send_data(
         self,
@@ -138,10 +196,14 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     def stats(self) -> dict[str, int]:
         engine = self._engine.engine
+        pipe_bytes_sent, pipe_bytes_received = engine.pipe_bytes
         return super().stats() | {
             "framesForwarded": engine.forwarded,
             "busyMicros": engine.busy_micros,
             "bytesSent": engine.bytes_sent,
+            "pipes": len(self._pipes),
+            "pipeBytesSent": pipe_bytes_sent,
+            "pipeBytesReceived": pipe_bytes_received,
         }
 
     async def close(self) -> None:
@@ -150,12 +212,13 @@ class NativeMediaNode(EmbeddedMediaNode):
 
 
 class AsyncEngineWrapper:
-    """asyncio wrapper of the native engine, which dispatches replies and events on the loop that creates the first peer."""
+    """asyncio wrapper of the native engine, which dispatches replies and events on the loop of the first peer or pipe."""
 
     def __init__(self, engine: Engine, events: MediaEventListener) -> None:
         self.engine = engine
         self._events = events
         self._numbers = count(1)
+        self.pipes = Pipes(self.engine, self._new_id)
         self._requests: dict[int, asyncio.Future[str]] = {}
         self._peers: dict[int, NativeConnection] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -165,11 +228,14 @@ class AsyncEngineWrapper:
         self.crashed_at: float | None = None
         """Time at which the engine was last restarted after a crash, in monotonic seconds. None if it never crashed."""
 
-    def new_peer(self, connection: NativeConnection) -> int:
+    def _new_id(self) -> int:
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
             self._loop.add_reader(self.engine.fileno(), self._on_readable)
-        number = next(self._numbers)
+        return next(self._numbers)
+
+    def new_peer(self, connection: NativeConnection) -> int:
+        number = self._new_id()
         self._peers[number] = connection
         return number
 
@@ -235,6 +301,10 @@ class AsyncEngineWrapper:
                 self._fail_all(reason)
             case "speakers", room, speakers, levels:
                 self._events.speakers(room, speakers, [10 ** (dbov / 20) for dbov in levels])
+            case "pipe_silent", pipe if (pipe_room := self.pipes.room_of(pipe)) is not None:
+                self._events.pipe_silent(pipe_room, pipe)
+            case "pipe_closed", pipe:
+                self.pipes.close(pipe)
             case "channel", peer, label, is_open if peer in self._peers:
                 self._peers[peer].report_data_channel(label, is_open)
                 self._events.data_channel(self._peers[peer].handle, label, is_open)
@@ -291,33 +361,35 @@ class _IncomingSection:
     def __init__(self, engine: Engine, kind: str, section: tuple[int, str]) -> None:
         self.kind = kind
         self._engine = engine
-        self._section = section
-        self._downtracks: frozenset[_OutgoingSection] = frozenset()
+        self.section = section
+        self.downtrack_count = 0
         self._speaker: tuple[str, str] | None = None
         self._paused = False
 
-    def forward_to(self, downtracks: frozenset[_OutgoingSection]) -> None:
-        if downtracks != self._downtracks:
-            self._downtracks = downtracks
-            self._engine.plug(*self._section, [downtrack.section for downtrack in downtracks])
+    def add_downtrack(self, downtrack: _OutgoingSection) -> None:
+        self.downtrack_count += 1
+        self._engine.subscribe(self.section, downtrack.section)
+
+    def remove_downtrack(self, downtrack: _OutgoingSection) -> None:
+        self.downtrack_count -= 1
+        self._engine.unsubscribe(self.section, downtrack.section)
 
     def set_speaker(self, speaker: tuple[str, str] | None) -> None:
         """Register the section for speaker detection as the microphone of (room, peer). None unregisters the section."""
         if speaker != self._speaker:
             self._speaker = speaker
             if speaker is None:
-                self._engine.ignore(*self._section)
+                self._engine.ignore(*self.section)
             else:
-                self._engine.listen(*self._section, *speaker)
+                self._engine.listen(*self.section, *speaker)
 
     def set_paused(self, paused: bool) -> None:
         """Keep the video of a paused or closed producer out of the engine's cache, so that later consumers never see it."""
         if self.kind == "video" and paused != self._paused:
             self._paused = paused
-            self._engine.set_paused(*self._section, paused)
+            self._engine.set_paused(*self.section, paused)
 
     def reset(self) -> None:
-        self.forward_to(frozenset())
         self.set_paused(True)
         self.set_speaker(None)
 

@@ -21,11 +21,15 @@ class Producer(Struct, eq=False):
     kind: Kind
     wanted_mid: str | None
     paused: bool
-    transport: Transport
-    is_voice: bool
+    transport: Transport | None
+    """Transport of the publisher, or None if the producer comes from another node through a pipe."""
+    speaker: str
+    """Peer id of the publisher if the track takes part in active speaker detection, otherwise an empty string."""
     mid: str | None = None
     """Mid of the section that carries the producer, if any."""
     source: IncomingSection | None = None
+    routed_as: tuple[bool, IncomingSection | None, IncomingSection | None] | None = None
+    """Pause, source and source of the backup codec at the time when all consumers were last connected to their sources."""
 
 
 class Consumer(Struct, eq=False):
@@ -42,6 +46,8 @@ class Consumer(Struct, eq=False):
     """Whether the client cannot decode the producer's codec, and therefore gets the backup codec if there is one."""
     padding_codec: str = ""
     """Codec for which the consumer's section has yet to be announced by padding, or an empty string."""
+    feed: tuple[IncomingSection, OutgoingSection] | None = None
+    """Sections between which the engine forwards media for the consumer at present."""
 
 
 class Transport:
@@ -91,8 +97,6 @@ class Transport:
                 producer.mid = next((mid for mid in free if sources[mid].kind == producer.kind), None)
                 in_use.add(producer.mid)
             producer.source = None if producer.mid is None else sources[producer.mid]
-        for mid in sources.keys() - in_use:
-            sources[mid].forward_to(frozenset())
 
     def _assign_consumers(self, downtracks: Mapping[str, OutgoingSection]) -> None:
         for consumer in self.consumers.values():

@@ -145,6 +145,12 @@ class FanOut:
             self._converter.move_after_pause(self._last_frame)
             self._distribute(self._last_frame, added)
 
+    def add_downtrack(self, downtrack: SenderTrack) -> None:
+        self.forward_to(self.downtracks | {downtrack})
+
+    def remove_downtrack(self, downtrack: SenderTrack) -> None:
+        self.forward_to(self.downtracks - {downtrack})
+
     def reset(self) -> None:
         """Forget the last video frame, so that new downtracks do not get a frame of a previous producer."""
         self._last_frame = None

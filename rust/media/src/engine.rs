@@ -1,7 +1,7 @@
 //! The Python class `Engine`, which passes each call to the reactor thread.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +11,7 @@ use std::time::Instant;
 use mio::{Poll, Waker};
 use palaver_sfu::{
     DataMessage, Event, LayerPreference, LayerSelectionReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId,
-    Section, Sfu, State,
+    PipeEnd, PipeId, Section, Sfu, State,
 };
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyOSError, PyValueError};
@@ -38,6 +38,8 @@ pub(crate) struct Engine {
     thread: Mutex<Option<JoinHandle<()>>>,
     #[pyo3(get)]
     port: u16,
+    bound: Vec<SocketAddr>,
+    advertised: Vec<SocketAddr>,
 }
 
 #[pymethods]
@@ -67,6 +69,8 @@ impl Engine {
         }
         let sfu = Sfu::new(sockets::candidates(&sockets))
             .ok_or_else(|| PyOSError::new_err("cannot generate a certificate"))?;
+        let bound = sockets.iter().map(|pair| pair.udp.bound()).collect();
+        let advertised = sockets.iter().flat_map(|pair| pair.advertised.clone()).collect();
         let poll = Poll::new()?;
         let event_queue = Arc::new(EventQueue::new()?);
         let counters = Arc::new(ReactorCounters::default());
@@ -74,7 +78,7 @@ impl Engine {
         let (jobs, inbox) = channel();
         let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counters.clone())?;
         let thread = Builder::new().name("palaver-media".into()).spawn(|| reactor.run())?;
-        Ok(Self { jobs, waker, event_queue, counters, thread: Mutex::new(Some(thread)), port })
+        Ok(Self { jobs, waker, event_queue, counters, thread: Mutex::new(Some(thread)), port, bound, advertised })
     }
 
     #[getter]
@@ -97,6 +101,16 @@ impl Engine {
         self.counters.busy_time.total().as_micros()
     }
 
+    #[getter]
+    fn pipe_bytes(&self) -> (u64, u64) {
+        (self.counters.pipe_bytes_sent.load(Relaxed), self.counters.pipe_bytes_received.load(Relaxed))
+    }
+
+    #[getter]
+    fn addresses(&self) -> Vec<(IpAddr, u16)> {
+        self.advertised.iter().chain(&self.bound).map(|address| (address.ip(), address.port())).collect()
+    }
+
     fn fileno(&self) -> i32 {
         self.event_queue.descriptor()
     }
@@ -116,11 +130,43 @@ impl Engine {
         self.request_reply(request, move |sfu, now| sfu.accept(peer, &answer, now).map(|()| String::new()))
     }
 
-    fn plug(&self, peer: PeerId, mid: &str, outlets: Vec<(PeerId, String)>) -> PyResult<()> {
-        let source = Section { peer, mid: Mid::from(mid) };
-        let subscribers: Vec<Section> =
-            outlets.iter().map(|(peer, mid)| Section { peer: *peer, mid: Mid::from(mid.as_str()) }).collect();
-        self.submit(move |reactor| reactor.sfu.subscribe(source, &subscribers, Instant::now()))
+    fn subscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {
+        let (source, subscriber) = (to_section(source), to_section(subscriber));
+        self.submit(move |reactor| reactor.sfu.subscribe(source, subscriber, Instant::now()))
+    }
+
+    fn unsubscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {
+        let (source, subscriber) = (to_section(source), to_section(subscriber));
+        self.submit(move |reactor| reactor.sfu.unsubscribe(source, subscriber, Instant::now()))
+    }
+
+    fn open_sending_pipe(&self, sender: PeerId, pipe: PipeId, key: [u8; 16], addresses: Vec<String>) -> PyResult<()> {
+        let end = self.pipe_end(pipe, key, &addresses);
+        self.submit(move |reactor| reactor.sfu.open_sending_pipe(sender, &end, Instant::now()))
+    }
+
+    fn open_receiving_pipe(
+        &self,
+        receiver: PeerId,
+        pipe: PipeId,
+        key: [u8; 16],
+        addresses: Vec<String>,
+    ) -> PyResult<()> {
+        let end = self.pipe_end(pipe, key, &addresses);
+        self.submit(move |reactor| reactor.sfu.open_receiving_pipe(receiver, &end, Instant::now()))
+    }
+
+    fn close_pipe(&self, pipe: PipeId) -> PyResult<()> {
+        self.submit(move |reactor| reactor.sfu.close_pipe(pipe))
+    }
+
+    fn set_pipe_source(&self, sender: PeerId, source: Option<(PeerId, String)>) -> PyResult<()> {
+        let source = source.map(to_section);
+        self.submit(move |reactor| reactor.sfu.set_pipe_source(sender, source, Instant::now()))
+    }
+
+    fn set_pipe_wanted(&self, receiver: PeerId, wanted: bool) -> PyResult<()> {
+        self.submit(move |reactor| reactor.sfu.set_pipe_wanted(receiver, wanted, Instant::now()))
     }
 
     fn listen(&self, peer: PeerId, mid: &str, room: String, speaker: String) -> PyResult<()> {
@@ -198,6 +244,12 @@ impl Engine {
         Ok(self.waker.wake()?)
     }
 
+    /// Return the parameters of a pipe. Skip malformed addresses: a pipe without any address is reported as silent.
+    fn pipe_end(&self, id: PipeId, key: [u8; 16], addresses: &[String]) -> PipeEnd {
+        let other_addresses = addresses.iter().filter_map(|address| address.parse().ok()).collect();
+        PipeEnd { id, key, local_addresses: self.bound.clone(), other_addresses }
+    }
+
     fn request_reply(
         &self,
         request: u64,
@@ -212,6 +264,10 @@ impl Engine {
             reactor.event_queue.push(event);
         })
     }
+}
+
+fn to_section((peer, mid): (PeerId, String)) -> Section {
+    Section { peer, mid: Mid::from(mid.as_str()) }
 }
 
 fn event_to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny>> {
@@ -251,6 +307,8 @@ fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
             let (names, levels): (Vec<String>, Vec<i8>) = speakers.into_iter().unzip();
             ("speakers", room, names, levels).into_py_any(py)
         }
+        Event::PipeSilent(pipe) => ("pipe_silent", pipe).into_py_any(py),
+        Event::PipeClosed(pipe) => ("pipe_closed", pipe).into_py_any(py),
         Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(py),
         Event::ChannelBroken(peer, label, reason) => ("channel_broken", peer, label, reason).into_py_any(py),
         Event::MessageTooLarge(peer, label, size) => ("too_large", peer, label, size).into_py_any(py),

@@ -47,6 +47,8 @@ pub(crate) struct ReactorCounters {
     /// Size of all outgoing datagrams in bytes, without the headers of IP, UDP and TCP.
     pub(crate) bytes_sent: AtomicU64,
     pub(crate) busy_time: BusyTime,
+    pub(crate) pipe_bytes_sent: AtomicU64,
+    pub(crate) pipe_bytes_received: AtomicU64,
 }
 
 /// Request from Python, to be run on the media thread.
@@ -253,6 +255,8 @@ impl Reactor {
             self.data_windows.push(event, |event| self.event_queue.push(EngineEvent::Sfu(event)));
         }
         self.counters.forwarded.store(self.sfu.forwarded(), Relaxed);
+        self.counters.pipe_bytes_sent.store(self.sfu.pipe_traffic().sent, Relaxed);
+        self.counters.pipe_bytes_received.store(self.sfu.pipe_traffic().received, Relaxed);
     }
 }
 

@@ -54,6 +54,10 @@ impl DependencyDescriptor {
         (bytes.len() >= 3).then(|| Self(bytes.into()))
     }
 
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     pub(crate) fn frame_number(&self) -> u16 {
         u16::from_be_bytes([self.0[1], self.0[2]])
     }

@@ -7,6 +7,9 @@ use crate::descriptor::SpatialFrame;
 use crate::packet::Packet;
 use crate::tracks::Section;
 
+/// Number of times that a subscription may start with cached packets: once at its beginning, and once more if the receiver has lost them.
+const CACHED_STARTS: u8 = 2;
+
 /// Highest quality that a subscriber wants from a source, and its priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerPreference {
@@ -67,8 +70,8 @@ pub(crate) struct Downtrack {
     pub(crate) preference: LayerPreference,
     /// Whether forwarding of the current layer has started. Forwarding starts with a key frame.
     pub(crate) is_started: bool,
-    /// Whether the subscription to `source` is still active.
-    pub(crate) is_subscribed: bool,
+    /// Index among the subscribers of `source`, or None if the subscription has ended.
+    pub(crate) position: Option<usize>,
     /// Layer to change to at its next key frame, or None for no video.
     pub(crate) target: Option<u8>,
     /// Current simulcast or spatial layer.
@@ -99,7 +102,7 @@ impl Downtrack {
             source,
             preference: LayerPreference::default(),
             is_started: false,
-            is_subscribed: true,
+            position: None,
             target: None,
             layer: 0,
             needs_lower_layers: false,
@@ -109,6 +112,12 @@ impl Downtrack {
             lacks_codec: false,
             cached_starts: 0,
         }
+    }
+
+    /// Forget the state of forwarding, because the following packets have no relation to the earlier ones.
+    pub(crate) fn restart(&mut self) {
+        (self.is_started, self.target, self.reported, self.lacks_codec) = (false, None, None, false);
+        self.cached_starts = CACHED_STARTS;
     }
 
     /// Return the highest temporal layer that the subscriber wants and has the bandwidth for.
@@ -131,12 +140,12 @@ impl Downtrack {
 
     /// Return whether the downtrack has a source whose codec the subscriber has negotiated.
     pub(crate) fn gets_media(&self) -> bool {
-        self.is_subscribed && !self.lacks_codec
+        self.position.is_some() && !self.lacks_codec
     }
 
     /// Return whether the downtrack waits for a key frame of the layer to change to.
     pub(crate) fn awaits_keyframe(&self) -> bool {
-        !self.lacks_codec && self.target.is_some_and(|target| !self.is_started || self.layer != target)
+        self.gets_media() && self.target.is_some_and(|target| !self.is_started || self.layer != target)
     }
 
     /// Return whether forwarding may start with the cached packets of the layer that this packet belongs to.

@@ -67,8 +67,10 @@ struct QueuedPacket {
 #[derive(Default)]
 struct VideoQueue {
     sections: Vec<SectionPacketQueue>,
-    /// Index of the section that was served last.
-    turn: usize,
+    /// Index of each section in `sections`.
+    indexes: HashMap<Mid, usize>,
+    /// Indexes of the sections that have packets, in the order of their next turns. Most sections of a large meeting have none.
+    turns: VecDeque<usize>,
     /// Number of packets in all sections.
     len: usize,
 }
@@ -159,8 +161,8 @@ impl Egress {
         now: Instant,
     ) -> usize {
         let count = packets.map(|(packet, forwarding)| self.push(mid, packet, forwarding)).count();
-        for section in self.video_queue.sections.iter_mut().filter(|section| section.mid == mid) {
-            section.catch_up = Some(CatchUp::new(now));
+        if let Some(&index) = self.video_queue.indexes.get(&mid) {
+            self.video_queue.sections[index].catch_up = Some(CatchUp::new(now));
         }
         count
     }
@@ -170,7 +172,7 @@ impl Egress {
         if self.video_queue.len == 0 {
             return Vec::new();
         }
-        let late = self.video_queue.sections.iter().filter(|section| section.is_late(now));
+        let late = self.video_queue.waiting().filter(|section| section.is_late(now));
         let mids: Vec<Mid> = late.map(|section| section.mid).collect();
         mids.iter().for_each(|&mid| self.video_queue.clear(mid));
         mids
@@ -263,7 +265,7 @@ impl Egress {
     }
 
     fn pace(&self, now: Instant) -> PacingLimits {
-        if self.video_queue.sections.iter().any(SectionPacketQueue::has_backlog) {
+        if self.video_queue.waiting().any(SectionPacketQueue::has_backlog) {
             self.estimator.backlog_pace(now)
         } else {
             self.estimator.pace()
@@ -349,8 +351,7 @@ impl Egress {
 
 impl VideoQueue {
     fn push(&mut self, queued: QueuedPacket) {
-        let index = self.sections.iter().position(|section| section.mid == queued.mid);
-        let index = index.unwrap_or_else(|| {
+        let index = *self.indexes.entry(queued.mid).or_insert_with(|| {
             let (mid, packets) = (queued.mid, VecDeque::new());
             self.sections.push(SectionPacketQueue {
                 mid,
@@ -365,16 +366,20 @@ impl VideoQueue {
         if queued.packet.starts_keyframe {
             (section.keyframe, section.keyframe_sent) = (Some(queued.packet.time), None);
         }
+        if section.packets.is_empty() {
+            self.turns.push_back(index);
+        }
         section.packets.push_back(queued);
         self.len += 1;
     }
 
     fn pop(&mut self, now: Instant) -> Option<QueuedPacket> {
-        let count = self.sections.len();
-        let mut turns = (1..=count).map(|offset| (self.turn + offset) % count);
-        self.turn = turns.find(|&turn| !self.sections[turn].packets.is_empty())?;
-        let section = &mut self.sections[self.turn];
+        let index = self.turns.pop_front()?;
+        let section = &mut self.sections[index];
         let mut queued = section.packets.pop_front()?;
+        if !section.packets.is_empty() {
+            self.turns.push_back(index);
+        }
         if section.keyframe == Some(queued.packet.time) {
             section.keyframe_sent = Some(now);
         }
@@ -389,21 +394,30 @@ impl VideoQueue {
     }
 
     fn clear(&mut self, mid: Mid) {
-        for section in self.sections.iter_mut().filter(|section| section.mid == mid) {
-            self.len -= section.packets.len();
-            section.packets.clear();
-            section.catch_up = None;
-        }
+        let Some(&index) = self.indexes.get(&mid) else { return };
+        let section = &mut self.sections[index];
+        self.len -= section.packets.len();
+        section.packets.clear();
+        section.catch_up = None;
+        self.turns.retain(|&other| other != index);
+    }
+
+    fn get(&self, mid: Mid) -> Option<&SectionPacketQueue> {
+        self.indexes.get(&mid).map(|&index| &self.sections[index])
+    }
+
+    /// Iterate over the sections that have packets.
+    fn waiting(&self) -> impl Iterator<Item = &SectionPacketQueue> {
+        self.turns.iter().map(|&index| &self.sections[index])
     }
 
     /// Return whether a section is still catching up with the video before this key frame, which makes the rest of that video needless.
     fn is_catching_up_before(&self, mid: Mid, keyframe: &Packet) -> bool {
-        let section = self.sections.iter().find(|section| section.mid == mid);
-        section.is_some_and(|section| section.catch_up.is_some() && section.keyframe != Some(keyframe.time))
+        self.get(mid).is_some_and(|section| section.catch_up.is_some() && section.keyframe != Some(keyframe.time))
     }
 
     fn has_keyframe_under_way(&self, mid: Mid, now: Instant) -> bool {
-        self.sections.iter().any(|section| section.mid == mid && section.has_keyframe_within(KEYFRAME_TRANSIT, now))
+        self.get(mid).is_some_and(|section| section.has_keyframe_within(KEYFRAME_TRANSIT, now))
     }
 }
 

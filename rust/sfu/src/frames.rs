@@ -62,6 +62,11 @@ impl PendingFrames {
         self.frames.iter_mut().flat_map(|frame| &mut frame.packets).filter(move |packet| packet.source == source)
     }
 
+    /// Drop the waiting packets of a source.
+    pub(crate) fn remove(&mut self, source: Section) {
+        self.frames.retain(|frame| frame.packets[0].source != source);
+    }
+
     fn take(&mut self, index: usize) -> Vec<Packet> {
         let mut packets = self.frames.remove(index).packets;
         let largest = packets.iter().map(|packet| packet.payload.len()).max().unwrap_or(0);

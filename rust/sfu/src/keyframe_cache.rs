@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::packet::Packet;
+use crate::pipe_format::CachePolicy;
 
 /// Maximum size of the caches of one track in bytes: ten seconds at 6 Mbit/s. Simulcast layers get equal shares.
 pub(crate) const MAX_TRACK_BYTES: usize = 8 << 20;
@@ -39,6 +40,8 @@ pub(crate) struct KeyframeCache {
     answers: u8,
     /// Whether the publisher has been found to ignore requests. None until its behaviour is known.
     ignores_requests: Option<bool>,
+    /// Policy of the publisher's node if the track comes from a pipe. The policy replaces what this node observes.
+    pub(crate) remote_policy: Option<CachePolicy>,
 }
 
 impl KeyframeCache {
@@ -71,7 +74,19 @@ impl KeyframeCache {
     /// Return whether a packet belongs into the cache. Until their behaviour is known, publishers with congestion control (all browsers)
     /// are expected to answer requests, because they control their encoder.
     pub(crate) fn wants(&self, packet: &Packet) -> bool {
-        !packet.is_audio() && self.ignores_requests.unwrap_or(!packet.has_congestion_control)
+        match self.remote_policy {
+            Some(policy) => policy != CachePolicy::Off,
+            None => !packet.is_audio() && self.ignores_requests.unwrap_or(!packet.has_congestion_control),
+        }
+    }
+
+    /// Return what other nodes are to do with a packet.
+    pub(crate) fn policy(&self, packet: &Packet, now: Instant) -> CachePolicy {
+        match (self.wants(packet), self.is_needed(now)) {
+            (false, _) => CachePolicy::Off,
+            (true, false) => CachePolicy::Keep,
+            (true, true) => CachePolicy::Serve,
+        }
     }
 
     /// Add a packet. Beyond `max_bytes` or the node's limit, keep only the key frame, which new subscribers see as a still picture.
@@ -102,9 +117,32 @@ impl KeyframeCache {
     /// Return the packets that a new subscriber can start with, and whether the live packets continue them. Return None if there are no
     /// packets, or while the publisher may still answer a request.
     pub(crate) fn backlog(&self, now: Instant) -> Option<(&[Arc<Packet>], bool)> {
+        (self.is_needed(now) && !self.packets.is_empty()).then(|| self.content())
+    }
+
+    /// Return the cached packets, and whether the live packets continue them.
+    pub(crate) fn content(&self) -> (&[Arc<Packet>], bool) {
+        (&self.packets, !self.is_truncated)
+    }
+
+    fn is_needed(&self, now: Instant) -> bool {
+        if let Some(policy) = self.remote_policy {
+            return policy == CachePolicy::Serve;
+        }
         let is_overdue = self.unanswered.is_some_and(|(requested_at, _)| now >= requested_at + ANSWER_TIME);
-        let is_needed = is_overdue || self.ignores_requests == Some(true);
-        (is_needed && !self.packets.is_empty()).then_some((&self.packets, !self.is_truncated))
+        is_overdue || self.ignores_requests == Some(true)
+    }
+
+    /// Cache no packet after the present key frame, because the packets that continue it are missing.
+    pub(crate) fn mark_truncated(&mut self) {
+        self.is_truncated = !self.packets.is_empty();
+    }
+
+    /// Drop the cached packets after a loss that makes them undecodable. A lone key frame is still useful as a picture.
+    pub(crate) fn record_gap(&mut self) {
+        if !self.is_truncated {
+            self.clear();
+        }
     }
 
     /// Set the simulcast layer of the cached packets, after the layers of the track have been sorted.

@@ -7,13 +7,14 @@
 //! ```text
 //! let mut sfu = Sfu::new(candidates)?;
 //! let answer = sfu.answer(peer, &offer, now)?;    // the first offer creates the peer
-//! sfu.subscribe(source, &subscribers, now);       // forward the source to these sections
+//! sfu.subscribe(source, subscriber, now);         // forward the source to this section
 //! sfu.receive(&Datagram { … }, now);              // for each datagram that has arrived
 //! sfu.wake(now);                                  // while `deadline` has passed; then send `outbox` and handle `events`
 //! ```
 //!
 //! str0m does ICE, DTLS and SDP, and decrypts what publishers send. This crate rewrites, encrypts and paces the packets for subscribers:
-//! `tracks` knows which section receives which track, and `egress` queues all media towards one peer.
+//! `tracks` knows which section receives which track, and `egress` queues all media towards one peer. `pipe` carries tracks
+//! between nodes.
 
 mod bandwidth;
 mod bitrate_allocator;
@@ -41,6 +42,14 @@ mod packet;
 mod peer;
 mod peer_demux;
 mod peers;
+mod pipe;
+mod pipe_channel;
+mod pipe_format;
+#[cfg(test)]
+#[path = "../../lab/fuzz/checks/pipe.rs"]
+mod pipe_fuzz;
+mod pipe_receiver;
+mod pipe_sender;
 mod publisher_clock;
 mod quality;
 mod rtcp;
@@ -56,6 +65,9 @@ pub use data::DataMessage;
 pub use downtrack::{LayerPreference, LayerSelectionReason, LayerStatus};
 pub use outbox::{Outbox, TransportTuple};
 pub use peer::{PeerId, State};
+pub use pipe::{PipeTraffic, piped_source};
+pub use pipe_channel::PipeEnd;
+pub use pipe_format::PipeId;
 pub use quality::Quality;
 pub use sfu::{Datagram, Event, NegotiationError, SendBatch, Sfu};
 pub use str0m::media::{MediaKind, Mid};

@@ -50,15 +50,41 @@ pub(crate) struct Packet {
     pub(crate) captured: Instant,
 }
 
+/// Content of an RTP packet, from a publisher or from a pipe.
+pub(crate) struct RtpFields {
+    pub(crate) seq: u64,
+    pub(crate) time: u32,
+    pub(crate) marker: bool,
+    /// Whether the payload begins with redundant copies (RED).
+    pub(crate) is_red: bool,
+    pub(crate) extensions: ExtensionValues,
+    pub(crate) dependencies: Option<Arc<DependencyDescriptor>>,
+    pub(crate) payload: Arc<[u8]>,
+    pub(crate) arrived: Instant,
+}
+
 impl Packet {
-    /// Parse a packet. Return None if it is malformed.
+    /// Parse a packet of a publisher. Return None if it is malformed.
     pub(crate) fn parse(packet: RtpPacket, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
-        let codec = format.spec().codec;
-        let primary_offset = if format.red() == Some(packet.header.payload_type) {
-            Some(red_primary_offset(&packet.payload, *format.pt())?)
-        } else {
-            None
+        let header = packet.header;
+        let fields = RtpFields {
+            seq: *packet.seq_no,
+            time: header.timestamp,
+            marker: header.marker,
+            is_red: format.red() == Some(header.payload_type),
+            dependencies: header.ext_vals.user_values.get_arc(),
+            extensions: header.ext_vals,
+            payload: packet.payload,
+            arrived: packet.timestamp,
         };
+        Self::new(fields, source, layer, format)
+    }
+
+    /// Create a packet and parse its payload. Return None if the payload is malformed.
+    pub(crate) fn new(packet: RtpFields, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
+        let codec = format.spec().codec;
+        let primary_offset =
+            if packet.is_red { Some(red_primary_offset(&packet.payload, *format.pt())?) } else { None };
         let descriptor = match codec {
             Codec::Vp8 => PayloadDescriptor::vp8(&packet.payload),
             Codec::Vp9 => PayloadDescriptor::vp9(&packet.payload),
@@ -68,9 +94,9 @@ impl Packet {
             source,
             layer,
             is_scalable: false,
-            seq: *packet.seq_no,
-            time: packet.header.timestamp,
-            marker: packet.header.marker,
+            seq: packet.seq,
+            time: packet.time,
+            marker: packet.marker,
             format,
             starts_keyframe: match codec {
                 Codec::Vp8 | Codec::Vp9 => descriptor.is_some_and(|descriptor| descriptor.begins_keyframe),
@@ -80,15 +106,15 @@ impl Packet {
                 _ => true,
             },
             descriptor,
-            dependencies: if codec == Codec::Av1 { packet.header.ext_vals.user_values.get_arc() } else { None },
-            has_congestion_control: packet.header.ext_vals.transport_cc.is_some()
-                || packet.header.ext_vals.abs_send_time.is_some(),
-            extensions: forwarded_extensions(packet.header.ext_vals),
+            dependencies: packet.dependencies.filter(|_| codec == Codec::Av1),
+            has_congestion_control: packet.extensions.transport_cc.is_some()
+                || packet.extensions.abs_send_time.is_some(),
+            extensions: forwarded_extensions(packet.extensions),
             primary_offset,
             payload: packet.payload,
             padding: 0,
-            arrived: packet.timestamp,
-            captured: packet.timestamp,
+            arrived: packet.arrived,
+            captured: packet.arrived,
         })
     }
 

@@ -90,6 +90,8 @@ pub(crate) struct Peer {
     pub(crate) is_scheduled: bool,
     /// Whether queued packets wait for the pacer.
     pub(crate) is_paced: bool,
+    /// Time at which the peer's bandwidth was last divided because a track that the peer receives was due for its review.
+    pub(crate) reviewed_at: Option<Instant>,
     /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only answers checks.
     pub(crate) is_full_agent: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
@@ -142,6 +144,7 @@ impl Peer {
             needs_poll: false,
             is_scheduled: false,
             is_paced: false,
+            reviewed_at: None,
             is_full_agent,
             checks: (!is_full_agent).then(Vec::new),
             last_check: None,

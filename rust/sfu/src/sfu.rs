@@ -10,15 +10,18 @@ use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
 use str0m::media::{MediaKind, Mid};
 use str0m::net::{Protocol, Receive};
-use str0m::rtp::RtpPacket;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
 use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
+use crate::packet::Packet;
 use crate::peer::{CHECK_COST, Peer, PeerId, REPORT_COST, State, guarded};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
+use crate::pipe::{PipeTraffic, Pipes, piped_source};
+use crate::pipe_channel::{PipeEnd, PipeOutput};
+use crate::pipe_format::{Header, MessageType, PipeId};
 use crate::quality::Quality;
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
 use crate::stun;
@@ -43,9 +46,11 @@ pub struct Datagram<'a> {
 }
 
 impl Datagram<'_> {
-    /// Return whether the datagram is RTCP or STUN, which can wait for some milliseconds without delaying media or messages.
+    /// Return whether the datagram is RTCP, STUN or the status of a pipe, which can wait for some milliseconds without delaying media
+    /// or messages.
     pub fn is_control(&self) -> bool {
-        is_rtcp(self.bytes) || is_stun(self.bytes)
+        let is_status = || Header::parse(self.bytes).is_some_and(|header| header.message_type != MessageType::Media);
+        is_rtcp(self.bytes) || is_stun(self.bytes) || is_status()
     }
 }
 
@@ -71,6 +76,10 @@ pub enum Event {
     MessageTooLarge(PeerId, String, usize),
     /// Message that a peer has sent, with the label of its data channel. The application must call `acknowledge_data` for each.
     Data(PeerId, String, DataMessage),
+    /// Pipe whose receiving end has heard nothing from the sending end for some seconds. Reported once, and the pipe stays open.
+    PipeSilent(PipeId),
+    /// Pipe that the SFU has closed, because a newer one has replaced it or its other end is gone.
+    PipeClosed(PipeId),
 }
 
 /// Reason for rejecting an offer or answer. The peer keeps its previous state.
@@ -95,6 +104,7 @@ pub struct Sfu {
     tracks: Tracks,
     speakers: ActiveSpeakerDetector,
     channels: DataChannels,
+    pipes: Pipes,
 }
 
 impl Sfu {
@@ -110,6 +120,7 @@ impl Sfu {
             tracks: Tracks::default(),
             speakers: ActiveSpeakerDetector::default(),
             channels: DataChannels::default(),
+            pipes: Pipes::default(),
         })
     }
 
@@ -177,23 +188,35 @@ impl Sfu {
 
     // --- subscriptions ---
 
-    /// Set the sections that receive a source, in place of the previous ones.
-    pub fn subscribe(&mut self, source: Section, subscribers: &[Section], now: Instant) {
-        self.tracks.subscribe(source, subscribers, &mut self.peers, now);
-        self.flush(now);
+    /// Make a subscriber's section receive a source, in place of any other source.
+    pub fn subscribe(&mut self, source: Section, subscriber: Section, now: Instant) {
+        if self.has_source(source) {
+            self.tracks.subscribe(source, subscriber, now);
+        }
+    }
+
+    /// Return whether the peer or pipe receiver of a source exists. State about any other source would never be removed.
+    fn has_source(&mut self, source: Section) -> bool {
+        self.peers.get(source.peer).is_some() || self.pipes.is_receiver(source.peer)
+    }
+
+    /// End the subscription of a section, unless the section has another source by now.
+    pub fn unsubscribe(&mut self, source: Section, subscriber: Section, now: Instant) {
+        self.tracks.unsubscribe(source, subscriber, now);
     }
 
     /// Set whether a source is paused. Its video is then not cached, so that later subscribers never see what was sent during the pause.
     pub fn set_paused(&mut self, source: Section, is_paused: bool) {
-        if self.peers.get(source.peer).is_some() {
+        if self.has_source(source) {
             self.tracks.set_paused(source, is_paused);
         }
     }
 
     /// Treat a section as the microphone of a speaker in a room. In a large room, only the loudest microphones are forwarded.
     pub fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
-        if self.peers.get(section.peer).is_some() {
-            self.speakers.add_microphone(section, room, speaker, now);
+        if self.has_source(section) {
+            let is_piped = self.pipes.is_receiver(section.peer);
+            self.speakers.add_microphone(section, room, speaker, is_piped, now);
         }
     }
 
@@ -204,8 +227,7 @@ impl Sfu {
 
     /// Limit the layers that a subscriber's section receives, and set its priority.
     pub fn set_preference(&mut self, subscriber: Section, preference: LayerPreference, now: Instant) {
-        self.tracks.set_preference(subscriber, preference, &mut self.peers, now);
-        self.flush(now);
+        self.tracks.set_preference(subscriber, preference, now);
     }
 
     /// Announce a subscriber's section that has no media by some padding packets in the payload type of a codec, such as "opus".
@@ -233,11 +255,69 @@ impl Sfu {
         self.tracks.forwarded
     }
 
+    // --- pipes ---
+
+    /// Open the sending end of a pipe, and create `sender` if it is new. The pipe replaces the sender's earlier pipes once it is
+    /// established. A sender has an id like a peer, and `remove_peer` removes it.
+    pub fn open_sending_pipe(&mut self, sender: PeerId, end: &PipeEnd, now: Instant) {
+        self.pipes.open(sender, true, end, &mut self.events, now);
+    }
+
+    /// Open the receiving end of a pipe, like `open_sending_pipe`. Subscribers receive the track from `piped_source(receiver)`.
+    pub fn open_receiving_pipe(&mut self, receiver: PeerId, end: &PipeEnd, now: Instant) {
+        self.pipes.open(receiver, false, end, &mut self.events, now);
+    }
+
+    /// Close this node's end of a pipe. No event is emitted.
+    pub fn close_pipe(&mut self, pipe: PipeId) {
+        self.pipes.close(pipe);
+    }
+
+    /// Set the publisher's section whose track a sender sends, or None for no media.
+    pub fn set_pipe_source(&mut self, sender: PeerId, source: Option<Section>, now: Instant) {
+        self.pipes.set_source(sender, source, &mut self.tracks, now);
+    }
+
+    /// Set whether a receiver wants media. Otherwise its pipes carry only keepalives.
+    pub fn set_pipe_wanted(&mut self, receiver: PeerId, is_wanted: bool, now: Instant) {
+        self.pipes.set_wanted(receiver, is_wanted, now);
+        self.deliver(receiver, now);
+    }
+
+    /// Return the number of pipes that have an open end at this node.
+    pub fn pipe_count(&self) -> usize {
+        self.pipes.len()
+    }
+
+    /// Return the bytes that all pipes have carried so far.
+    pub fn pipe_traffic(&self) -> PipeTraffic {
+        self.pipes.traffic
+    }
+
+    /// Pass the pending input of a pipe receiver to its track.
+    fn deliver(&mut self, receiver: PeerId, now: Instant) {
+        let mut deliveries = std::mem::take(&mut self.pipes.deliveries);
+        for delivery in deliveries.drain(..) {
+            if let Some(packet) = self.tracks.deliver(piped_source(receiver), delivery, &mut self.peers) {
+                self.forward(packet, now);
+            }
+        }
+        self.pipes.deliveries = deliveries;
+    }
+
     // --- event loop ---
 
-    /// Process an incoming datagram. A datagram from an unknown peer is dropped at the cost of one hash lookup.
+    /// Process an incoming datagram. A datagram of an unknown peer or pipe is dropped at the cost of one hash lookup.
     pub fn receive(&mut self, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, bytes, .. } = datagram;
+        if let Some(header) = Header::parse(bytes).filter(|_| protocol == Protocol::Udp) {
+            let mut output = PipeOutput { outbox: &mut self.outbox, events: &mut self.events };
+            if let Some(id) = self.pipes.receive(header, datagram, &mut self.tracks, &mut output, now) {
+                self.deliver(id, now);
+                self.flush(now);
+            }
+            return;
+        }
         let Some((id, is_known_source)) = self.demux.find(protocol, from, bytes) else { return };
         let result = guarded(|| {
             self.process(id, is_known_source, datagram, now);
@@ -312,12 +392,20 @@ impl Sfu {
 
     /// Return the latest time at which `wake` must send media or request a key frame. Other timers tolerate some milliseconds of delay.
     pub fn send_deadline(&self) -> Option<Instant> {
-        [self.peers.scheduled_at, self.peers.next_tick, self.tracks.deadline()].into_iter().flatten().min()
+        [self.peers.scheduled_at, self.peers.next_tick, self.tracks.deadline(), self.pipes.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Run all due timers and write queued packets. Stop when `outbox` is full; `deadline` then stays due until the rest is written.
     pub fn wake(&mut self, now: Instant) {
         self.peers.wake(now);
+        while let mut output = (PipeOutput { outbox: &mut self.outbox, events: &mut self.events })
+            && let Some(id) = self.pipes.wake_next(&self.tracks, &mut output, now)
+        {
+            self.deliver(id, now);
+        }
         self.tracks.wake(&mut self.peers, now);
         if self.speakers.next_update.is_some_and(|due| due <= now) {
             let events = self.speakers.update(now);
@@ -388,6 +476,9 @@ impl Sfu {
             let result = peer.handle(Input::Timeout(now));
             self.drain_output(id, result, now);
         }
+        for (receiver, layer) in self.tracks.pipe_requests.drain(..) {
+            self.pipes.request_keyframe(receiver, layer, now);
+        }
         let changes = self.tracks.layer_changes.drain(..);
         self.events.extend(changes.map(|(subscriber, status)| Event::Layer(subscriber, status)));
     }
@@ -431,7 +522,7 @@ impl Sfu {
                     }
                     RtcEvent::Connected => {
                         peer.egress.open();
-                        self.tracks.request_keyframes(&mut self.peers, now);
+                        self.tracks.record_connected(id, &mut self.peers, now);
                         self.report_state(id, State::Connecting);
                         self.report_state(id, State::Connected);
                     }
@@ -470,7 +561,9 @@ impl Sfu {
             }
         }
         for packet in packets {
-            self.forward(id, packet, now);
+            if let Some(packet) = self.tracks.parse(id, packet, &mut self.peers) {
+                self.forward(packet, now);
+            }
         }
         if let Some(end) = final_state {
             self.report_state(id, end);
@@ -478,19 +571,22 @@ impl Sfu {
         }
     }
 
-    fn forward(&mut self, from: PeerId, packet: RtpPacket, now: Instant) {
-        let Some(packet) = self.tracks.parse(from, packet, &mut self.peers) else { return };
+    /// Pass a packet on to subscribers and pipes, unless it belongs to a voice that is not among the loudest.
+    fn forward(&mut self, packet: Packet, now: Instant) {
         let source = packet.source;
         match self.speakers.record_level(source, packet.extensions.audio_level, now) {
             AudioForwardingDecision::Buffer => return self.speakers.buffer(packet),
             AudioForwardingDecision::Activate => {
                 self.tracks.resume(source);
+                self.pipes.resume(source);
                 for buffered in self.speakers.take_buffered(source, now) {
+                    self.pipes.send(&buffered, &self.tracks, &mut self.outbox, now);
                     self.tracks.forward(buffered, &mut self.peers, now);
                 }
             }
             AudioForwardingDecision::Forward => {}
         }
+        self.pipes.send(&packet, &self.tracks, &mut self.outbox, now);
         self.tracks.forward(packet, &mut self.peers, now);
     }
 
@@ -524,13 +620,14 @@ impl Sfu {
         }
     }
 
-    /// Remove a peer without notifying the peer. No event is emitted.
+    /// Remove a peer without notifying the peer, or the sender or receiver of pipes. No event is emitted.
     pub fn remove_peer(&mut self, id: PeerId) {
         self.peers.remove(id);
         self.demux.forget(id);
         self.tracks.forget(id);
         self.speakers.forget(id);
         self.channels.forget(id);
+        self.pipes.forget(id);
     }
 
     /// Remove all peers after a panic in the SFU, which may have left them in any state. Each gets an event `State::Failed`.
@@ -542,6 +639,7 @@ impl Sfu {
         self.tracks = Tracks::default();
         self.speakers = ActiveSpeakerDetector::default();
         self.channels = DataChannels::default();
+        self.pipes.reset(&mut self.events);
     }
 
     /// Return whether a peer has passed an ICE connectivity check from this address.

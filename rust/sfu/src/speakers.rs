@@ -7,9 +7,11 @@
 //! The five loudest tracks of a room are forwarded. Another one replaces the softest of them as soon as it is clearly louder, and its
 //! packets from just before that moment are forwarded, too.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use foldhash::HashSet;
 
 use crate::packet::Packet;
 use crate::{Event, PeerId, Section};
@@ -52,6 +54,8 @@ pub(crate) enum AudioForwardingDecision {
 struct AudioTrackActivity {
     room: Arc<str>,
     speaker: Arc<str>,
+    /// Whether the track comes from another node, which reports the speaker itself.
+    is_piped: bool,
     /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
     slots: u32,
     /// Start time of the newest 50 ms slot of speech detection.
@@ -84,8 +88,8 @@ pub(crate) struct ActiveSpeakerDetector {
 }
 
 impl ActiveSpeakerDetector {
-    /// Register a section as the microphone of a speaker in a room.
-    pub(crate) fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
+    /// Register a section as the microphone of a speaker in a room. A piped microphone competes for being forwarded, but is not reported.
+    pub(crate) fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, is_piped: bool, now: Instant) {
         let known = self.microphones.get(&section);
         if known.is_some_and(|known| *known.room == *room && *known.speaker == *speaker) {
             return;
@@ -96,6 +100,7 @@ impl ActiveSpeakerDetector {
         let microphone = AudioTrackActivity {
             room,
             speaker: speaker.into(),
+            is_piped,
             slots: 0,
             slot_start: now,
             peak: f32::from(i8::MIN),
@@ -137,7 +142,7 @@ impl ActiveSpeakerDetector {
         let Some(level) = level else { return AudioForwardingDecision::Forward };
         let Some(microphone) = self.microphones.get_mut(&section) else { return AudioForwardingDecision::Forward };
         let Some(room) = self.rooms.get_mut(&microphone.room) else { return AudioForwardingDecision::Forward };
-        if level >= SPEECH_LEVEL {
+        if level >= SPEECH_LEVEL && !microphone.is_piped {
             microphone.advance(now);
             microphone.slots |= 1;
             if !room.recently_loud.contains(&section) {
@@ -295,7 +300,7 @@ mod tests {
                 decisions: HashMap::new(),
             };
             for other in 0..people {
-                talk.speakers.add_microphone(section(other), "garden", &other.to_string(), now);
+                talk.speakers.add_microphone(section(other), "garden", &other.to_string(), false, now);
             }
             talk
         }

@@ -147,6 +147,11 @@ impl OutgoingRtpStream {
         self.format = None;
     }
 
+    /// Forget the cached payload types, because the source may use its payload type for another codec from now on.
+    pub(crate) fn forget_format(&mut self) {
+        self.format = None;
+    }
+
     /// Return whether packets carry a transport-wide sequence number, so that the receiver reports their arrival times.
     pub(crate) fn has_transport_feedback(&self) -> bool {
         self.extensions.transport_seq > 0

@@ -1,10 +1,9 @@
 //! Published tracks with their layers and subscribers, the layer that each subscriber receives, and key frame requests.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use str0m::format::Codec;
 use str0m::media::{Mid, Rid, Rids};
 use str0m::rtp::{RtpPacket, Ssrc};
@@ -18,10 +17,19 @@ use crate::keyframe_cache::{CacheUsage, KeyframeCache, MAX_TRACK_BYTES};
 use crate::packet::Packet;
 use crate::peer::PeerId;
 use crate::peers::Peers;
+use crate::pipe_format::{MAX_LAYERS, Origin};
+use crate::pipe_receiver::Delivery;
+use crate::pipe_sender::OutgoingPacket;
 use crate::publisher_clock::PublisherClock;
+use crate::stream::OutgoingRtpStream;
 
-/// Minimum interval between key frame requests for one layer, however many subscribers wait for one.
-const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
+/// Limits of the interval between key frame requests for one layer, however many subscribers wait for one.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
+/// Share of each subscriber in the interval between key frame requests. A key frame for one newcomer goes to the whole audience.
+const REQUEST_INTERVAL_PER_SUBSCRIBER: Duration = Duration::from_millis(5);
+/// Time without a packet after which a video counts as a still picture, whose next packet may be far away.
+const STILL_AFTER: Duration = Duration::from_millis(250);
 /// Minimum interval between key frame requests that only serve a layer switch. Browsers drop frames to make up for the size of key frames:
 /// with a key frame every 0.5 s, a small layer freezes for 0.4 s each time.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(1_000);
@@ -36,14 +44,10 @@ const MAX_GAP: Duration = Duration::from_millis(500);
 const ASSUMED_BITRATE: f64 = 150e3;
 /// Assumed ratio between the bitrates of adjacent simulcast layers.
 const LAYER_FACTOR: f64 = 3.3;
-/// Maximum number of simulcast layers of one section.
-const MAX_LAYERS: usize = 8;
 /// Minimum number of subscribers at which packets are buffered until their frame is complete. Smaller calls get each packet at once.
 const MANY_SUBSCRIBERS: usize = 8;
 /// Maximum time between key frames of different layers that count as the same captured frame, so that their sizes can be compared.
 const SAME_FRAME: Duration = Duration::from_millis(200);
-/// Number of times that a subscription may start with cached packets: once at its beginning, and once more if the receiver has lost them.
-const CACHED_STARTS: u8 = 2;
 
 /// One media section of a peer's session description. It sends or receives one track.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,7 +58,7 @@ pub struct Section {
     pub mid: Mid,
 }
 
-/// Track that a publisher's section sends, and its subscribers.
+/// Track that a publisher's section or a pipe delivers, and its subscribers.
 #[derive(Default)]
 struct Track {
     /// Simulcast layers in ascending order. A layer that has not sent anything yet has no `sender`.
@@ -66,9 +70,15 @@ struct Track {
     is_audio: bool,
     /// Whether the application has paused the track, whose video must then not be cached.
     is_paused: bool,
+    /// Whether the track comes from another node.
+    is_piped: bool,
+    /// Whether the publisher of a piped track is an active speaker.
+    is_speaking: bool,
     /// Number of frames received in all layers.
     frames: u64,
     downtracks: Vec<Section>,
+    /// Subscribers that may wait for a key frame.
+    waiting: HashSet<Section>,
     /// Index in `downtracks` at which the latest fan-out started. The index rotates, so that no subscriber is always served last.
     first: usize,
     reviewed_at: Option<Instant>,
@@ -133,8 +143,17 @@ pub(crate) struct Tracks {
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
     pending_frames: PendingFrames,
-    /// Sources whose subscribers may wait for a key frame. Checking all tracks instead would take quadratic time on a busy node.
+    /// Key frame requests for piped tracks that the SFU has not yet passed on: the pipe receiver, and `Layer::index`.
+    pub(crate) pipe_requests: Vec<(PeerId, u8)>,
+    /// Sources that may have come to need a key frame. Checking all tracks instead would take quadratic time on a busy node.
     may_need_keyframes: HashSet<Section>,
+    /// Sources that are checked again at `next_request`.
+    deferred_requests: HashSet<Section>,
+    /// Subscribers whose bandwidth is to be divided again, once for all changes of a turn. `changed_at` is the time of the first change.
+    changed_subscribers: HashSet<PeerId>,
+    changed_at: Option<Instant>,
+    /// Sections of each peer that are keys of `by_source` or `downtracks`.
+    sections: HashMap<PeerId, Vec<Mid>>,
     downtracks: HashMap<Section, Downtrack>,
     /// Section and simulcast layer of each SSRC of each publisher.
     senders: HashMap<(PeerId, Ssrc), (Mid, u8)>,
@@ -145,43 +164,84 @@ pub(crate) struct Tracks {
 impl Tracks {
     /// Return the latest time for the next call of `wake`.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.next_request.into_iter().chain(self.pending_frames.deadline()).min()
+        [self.changed_at, self.next_request, self.pending_frames.deadline()].into_iter().flatten().min()
     }
 
-    /// Forward incomplete frames that have waited long enough, and send due key frame requests.
+    /// Apply changed subscriptions, forward incomplete frames that have waited long enough, and send due key frame requests.
     pub(crate) fn wake(&mut self, peers: &mut Peers, now: Instant) {
+        self.allocate_changed(peers, now);
         while let Some(packets) = self.pending_frames.pop_due(now) {
             self.fan_out(packets, peers, now);
         }
-        if self.next_request.is_some_and(|due| due <= now) {
+        if self.next_request.take_if(|due| *due <= now).is_some() {
+            self.may_need_keyframes.extend(self.deferred_requests.drain());
+        }
+        self.request_keyframes(peers, now);
+    }
+
+    /// Return the track of a source, which is created if it is new.
+    fn track(&mut self, source: Section) -> &mut Track {
+        self.by_source.entry(source).or_insert_with(|| {
+            self.sections.entry(source.peer).or_default().push(source.mid);
+            Track::default()
+        })
+    }
+
+    /// Make a section receive the track `source`, in place of any other track.
+    pub(crate) fn subscribe(&mut self, source: Section, section: Section, now: Instant) {
+        if self.downtracks.get(&section).is_some_and(|known| known.source == source && known.position.is_some()) {
+            return;
+        }
+        self.remove_from_track(section);
+        let subscribers = &mut self.track(source).downtracks;
+        let position = subscribers.len();
+        subscribers.push(section);
+        let downtrack = self.downtracks.entry(section).or_insert_with(|| {
+            self.sections.entry(section.peer).or_default().push(section.mid);
+            Downtrack::new(source)
+        });
+        (downtrack.source, downtrack.position) = (source, Some(position));
+        downtrack.restart();
+        self.mark_changed(section.peer, now);
+    }
+
+    /// End the subscription of a section, unless the section has another source by now.
+    pub(crate) fn unsubscribe(&mut self, source: Section, section: Section, now: Instant) {
+        if self.downtracks.get(&section).is_some_and(|downtrack| downtrack.source == source) {
+            self.remove_from_track(section);
+            self.mark_changed(section.peer, now);
+        }
+    }
+
+    fn remove_from_track(&mut self, section: Section) -> Option<()> {
+        let downtrack = self.downtracks.get_mut(&section)?;
+        downtrack.is_started = false;
+        let position = downtrack.position.take()?;
+        let track = self.by_source.get_mut(&downtrack.source)?;
+        track.waiting.remove(&section);
+        track.downtracks.swap_remove(position);
+        self.downtracks.get_mut(track.downtracks.get(position)?)?.position = Some(position);
+        Some(())
+    }
+
+    fn mark_changed(&mut self, subscriber: PeerId, now: Instant) {
+        self.changed_subscribers.insert(subscriber);
+        self.changed_at.get_or_insert(now);
+    }
+
+    /// Divide the bandwidth of the subscribers whose subscriptions or preferences have changed.
+    fn allocate_changed(&mut self, peers: &mut Peers, now: Instant) {
+        if self.changed_at.take().is_some() {
+            for id in std::mem::take(&mut self.changed_subscribers) {
+                self.allocate_bandwidth(id, peers, now);
+            }
             self.request_keyframes(peers, now);
         }
     }
 
-    /// Replace the list of subscriber sections that receive the published track `source`.
-    pub(crate) fn subscribe(&mut self, source: Section, downtracks: &[Section], peers: &mut Peers, now: Instant) {
-        let track = self.by_source.entry(source).or_default();
-        for removed in track.downtracks.iter().filter(|section| !downtracks.contains(section)) {
-            // The section may have another source by now, whose numbering must not be interrupted.
-            if let Some(downtrack) = self.downtracks.get_mut(removed).filter(|downtrack| downtrack.source == source) {
-                (downtrack.is_started, downtrack.is_subscribed) = (false, false);
-            }
-        }
-        for section in downtracks.iter().filter(|section| !track.downtracks.contains(section)) {
-            let downtrack = self.downtracks.entry(*section).or_insert_with(|| Downtrack::new(source));
-            (downtrack.source, downtrack.is_subscribed) = (source, true);
-            downtrack.cached_starts = CACHED_STARTS;
-            (downtrack.is_started, downtrack.target, downtrack.reported, downtrack.lacks_codec) =
-                (false, None, None, false);
-        }
-        track.downtracks = downtracks.to_vec();
-        self.review(source, peers, now);
-        self.request_keyframes(peers, now);
-    }
-
     /// Set whether a source is paused. A pause empties its caches.
     pub(crate) fn set_paused(&mut self, source: Section, is_paused: bool) {
-        let track = self.by_source.entry(source).or_default();
+        let track = self.track(source);
         track.is_paused = is_paused;
         if is_paused {
             track.layers.iter_mut().for_each(|layer| layer.cache.clear());
@@ -189,25 +249,27 @@ impl Tracks {
     }
 
     /// Set the highest layers and the priority that a subscriber wants for one downtrack.
-    pub(crate) fn set_preference(
-        &mut self,
-        section: Section,
-        preference: LayerPreference,
-        peers: &mut Peers,
-        now: Instant,
-    ) {
+    pub(crate) fn set_preference(&mut self, section: Section, preference: LayerPreference, now: Instant) {
         let Some(downtrack) = self.downtracks.get_mut(&section) else { return };
         downtrack.preference = preference;
-        self.allocate_bandwidth(section.peer, peers, now);
-        self.request_keyframes(peers, now);
+        self.mark_changed(section.peer, now);
     }
 
-    /// Choose the layer of every subscriber of a track again, by reallocating each subscriber's bandwidth.
-    fn review(&mut self, source: Section, peers: &mut Peers, now: Instant) {
+    /// Choose the layers for the subscribers of a track again, by reallocating their bandwidth. Unless the track `has_changed`, skip the
+    /// subscribers that the review of another track has just covered: each allocation visits all videos of its subscriber.
+    fn review(&mut self, source: Section, has_changed: bool, peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&source) else { return };
         track.reviewed_at = Some(now);
         self.may_need_keyframes.insert(source);
-        let receivers: Vec<PeerId> = track.downtracks.iter().map(|downtrack| downtrack.peer).collect();
+        let is_due = |&id: &PeerId| {
+            let Some(peer) = peers.get(id) else { return false };
+            let is_due = has_changed || peer.reviewed_at.is_none_or(|at| now >= at + REVIEW_INTERVAL);
+            if is_due {
+                peer.reviewed_at = Some(now);
+            }
+            is_due
+        };
+        let receivers: Vec<PeerId> = track.downtracks.iter().map(|downtrack| downtrack.peer).filter(is_due).collect();
         for id in receivers {
             self.allocate_bandwidth(id, peers, now);
         }
@@ -244,7 +306,7 @@ impl Tracks {
                 }
             };
             needed += present.checked_sub(1).map_or(0.0, |top| steps[top].rate);
-            let is_speaking = self.speaking.contains(&downtrack.source.peer);
+            let is_speaking = track.is_speaking || self.speaking.contains(&downtrack.source.peer);
             let rank = 2 * u16::from(downtrack.preference.priority) + u16::from(is_speaking);
             demands.push(VideoDemand {
                 rank,
@@ -276,7 +338,7 @@ impl Tracks {
                 _ => LayerSelectionReason::Publisher,
             };
             if downtrack.awaits_keyframe() {
-                self.may_need_keyframes.insert(downtrack.source);
+                self.expect_keyframe(section);
             } else if top > 0 || downtrack.reported.is_some() || reason == LayerSelectionReason::Bandwidth {
                 let spatial = target.map_or(-1, |layer| layer as i8);
                 let status = LayerStatus { spatial, temporal: downtrack.highest_temporal(), reason };
@@ -288,45 +350,69 @@ impl Tracks {
         waits
     }
 
+    /// Make the next call of `request_keyframes` check whether a subscriber's section needs a key frame.
+    fn expect_keyframe(&mut self, section: Section) {
+        if let Some(downtrack) = self.downtracks.get(&section).filter(|downtrack| downtrack.position.is_some())
+            && let Some(track) = self.by_source.get_mut(&downtrack.source)
+        {
+            track.waiting.insert(section);
+            self.may_need_keyframes.insert(downtrack.source);
+        }
+    }
+
+    /// Request key frames for a subscriber that has just connected. Earlier ones would not have reached the subscriber.
+    pub(crate) fn record_connected(&mut self, id: PeerId, peers: &mut Peers, now: Instant) {
+        for mid in self.sections.get(&id).cloned().unwrap_or_default() {
+            self.expect_keyframe(Section { peer: id, mid });
+        }
+        self.request_keyframes(peers, now);
+    }
+
     /// Request key frames from publishers for all layers that subscribers wait for, subject to the minimum intervals.
     pub(crate) fn request_keyframes(&mut self, peers: &mut Peers, now: Instant) {
-        self.next_request = None;
-        self.may_need_keyframes.retain(|source| {
-            let Some(track) = self.by_source.get_mut(source) else { return false };
-            if !peers.get(source.peer).is_some_and(|peer| peer.may_send_video(source.mid)) {
-                return false;
+        if self.may_need_keyframes.is_empty() {
+            return;
+        }
+        for source in std::mem::take(&mut self.may_need_keyframes) {
+            let Some(track) = self.by_source.get_mut(&source) else { continue };
+            let is_local_video = peers.get(source.peer).is_some_and(|peer| peer.may_send_video(source.mid));
+            if !(is_local_video || track.is_piped && !track.is_audio) {
+                continue;
             }
-            let is_scalable = track.is_scalable();
+            track.waiting.retain(|section| {
+                self.downtracks.get(section).is_some_and(Downtrack::awaits_keyframe)
+                    && peers.get(section.peer).is_some_and(|peer| peer.egress.is_open())
+            });
+            let (is_scalable, request_interval) = (track.is_scalable(), track.request_interval());
             for (index, layer) in track.layers.iter_mut().enumerate() {
                 let Some(sender) = layer.sender else { continue };
-                let waiting = track.downtracks.iter().filter_map(|section| {
+                let waiting = track.waiting.iter().filter_map(|section| {
                     let downtrack = self.downtracks.get(section)?;
-                    let waits = (is_scalable || downtrack.target.map(usize::from) == Some(index))
-                        && downtrack.awaits_keyframe()
-                        && peers.get(section.peer)?.egress.is_open();
-                    waits.then_some(downtrack.is_started)
+                    (is_scalable || downtrack.target.map(usize::from) == Some(index)).then_some(downtrack.is_started)
                 });
                 let all_are_switching = waiting.reduce(|all, is_started| all && is_started);
                 let (last, interval) = match all_are_switching {
                     None if !layer.needs_keyframe => continue,
-                    Some(true) if !layer.needs_keyframe => (layer.requested_at.max(layer.keyframe_at), SWITCH_INTERVAL),
-                    _ => (layer.requested_at, REQUEST_INTERVAL),
+                    Some(true) if !layer.needs_keyframe => {
+                        (layer.requested_at.max(layer.keyframe_at), SWITCH_INTERVAL.max(request_interval))
+                    }
+                    _ => (layer.requested_at, request_interval),
                 };
                 let mut due = last.map_or(now, |at| at + interval);
-                if due <= now
-                    && let Some(peer) = peers.get(source.peer)
-                {
-                    peer.request_keyframe(sender);
+                if due <= now {
+                    match peers.get(source.peer) {
+                        Some(peer) => peer.request_keyframe(sender),
+                        None => self.pipe_requests.push((source.peer, layer.index as u8)),
+                    }
                     peers.mark_for_poll(source.peer);
                     (layer.requested_at, layer.needs_keyframe) = (Some(now), false);
                     layer.cache.record_request(now);
-                    due = now + REQUEST_INTERVAL; // repeat the request until a key frame arrives, because feedback can be lost
+                    due = now + request_interval; // repeat the request until a key frame arrives, because feedback can be lost
                 }
+                self.deferred_requests.insert(source);
                 self.next_request = Some(self.next_request.map_or(due, |next| next.min(due)));
             }
-            let mut downtracks = track.downtracks.iter().filter_map(|section| self.downtracks.get(section));
-            track.layers.iter().any(|layer| layer.needs_keyframe) || downtracks.any(Downtrack::awaits_keyframe)
-        });
+        }
     }
 
     /// Return the section and the layer that an SSRC of a publisher belongs to.
@@ -344,14 +430,7 @@ impl Tracks {
         };
         let layer = rids.iter().take(MAX_LAYERS).position(|&other| Some(other) == rid).unwrap_or(0);
         let source = Section { peer: from, mid };
-        let track = self.by_source.entry(source).or_default();
-        let count = rids.len().clamp(layer + 1, MAX_LAYERS).max(track.layers.len());
-        let new = track.layers.len()..count;
-        track.layers.extend(new.map(|index| Layer {
-            index,
-            cache: KeyframeCache::new(&self.cache_usage),
-            ..Layer::default()
-        }));
+        let track = self.add_layers(source, 0..rids.len().clamp(layer + 1, MAX_LAYERS));
         let layer = track.layers.iter().position(|other| other.index == layer)?;
         if let Some(before) = track.layers[layer].sender.replace(ssrc) {
             self.senders.remove(&(from, before));
@@ -360,10 +439,23 @@ impl Tracks {
         Some((source, layer as u8))
     }
 
+    /// Append the layers with these positions in the publisher's session description that a track does not have yet. Return the track.
+    fn add_layers(&mut self, source: Section, indexes: impl Iterator<Item = usize>) -> &mut Track {
+        let usage = self.cache_usage.clone();
+        let track = self.track(source);
+        for index in indexes {
+            if track.layers.iter().all(|layer| layer.index != index) {
+                track.layers.push(Layer { index, cache: KeyframeCache::new(&usage), ..Layer::default() });
+            }
+        }
+        track
+    }
+
     /// Make a section wait for the next key frame, because its queued video was too old and has been dropped.
     pub(crate) fn interrupt(&mut self, section: Section) {
         if let Some(downtrack) = self.downtracks.get_mut(&section) {
             (downtrack.is_started, downtrack.cached_starts) = (false, 0); // cached video would be even older
+            self.expect_keyframe(section);
         }
     }
 
@@ -392,19 +484,42 @@ impl Tracks {
     /// Pass a packet of a publisher on to its subscribers, at once or with the rest of its frame.
     pub(crate) fn forward(&mut self, mut packet: Packet, peers: &mut Peers, now: Instant) {
         let source = packet.source;
+        let has_changed = self.record(&mut packet, now);
         let Some(track) = self.by_source.get_mut(&source) else { return };
-        let mut has_changed = track.record(&mut packet, now);
-        if track.ends_keyframe(&packet)
+        let cache = &mut track.layers[usize::from(packet.layer)].cache;
+        if track.downtracks.is_empty() && !cache.wants(&packet) {
+            cache.clear();
+            return;
+        }
+        let may_wait = track.downtracks.len() >= MANY_SUBSCRIBERS;
+        let is_first = track.reviewed_at.is_none();
+        let is_due = !track.is_audio && track.reviewed_at.is_none_or(|at| now >= at + REVIEW_INTERVAL);
+        self.allocate_changed(peers, now);
+        if has_changed || is_due {
+            self.review(source, has_changed || is_first, peers, now);
+            self.request_keyframes(peers, now);
+        }
+        if let Some(packets) = self.pending_frames.push(packet, may_wait, now) {
+            self.fan_out(packets, peers, now);
+        }
+    }
+
+    /// Record a packet for its track, and sort the layers after a key frame. Return whether the choice of layers may have changed.
+    fn record(&mut self, packet: &mut Packet, now: Instant) -> bool {
+        let source = packet.source;
+        let Some(track) = self.by_source.get_mut(&source) else { return false };
+        let mut has_changed = track.record(packet, now);
+        if track.ends_keyframe(packet)
             && let Some(order) = track.sort_layers()
         {
             has_changed = true;
             let new_index = |layer: u8| order.iter().position(|&from| from == usize::from(layer)).unwrap_or(0) as u8;
-            for packet in self.pending_frames.packets_of(source).chain([&mut packet]) {
+            for packet in self.pending_frames.packets_of(source).chain([packet]) {
                 packet.layer = new_index(packet.layer);
             }
             for (layer, place) in track.layers.iter_mut().zip(0..) {
                 layer.cache.set_layer(place);
-                if let Some(ssrc) = layer.sender {
+                if let Some(ssrc) = layer.sender.filter(|_| !track.is_piped) {
                     self.senders.insert((source.peer, ssrc), (source.mid, place));
                 }
             }
@@ -414,20 +529,7 @@ impl Tracks {
                 }
             }
         }
-        let cache = &mut track.layers[usize::from(packet.layer)].cache;
-        if track.downtracks.is_empty() && !cache.wants(&packet) {
-            cache.clear();
-            return;
-        }
-        let may_wait = track.downtracks.len() >= MANY_SUBSCRIBERS;
-        let is_due = !track.is_audio && track.reviewed_at.is_none_or(|at| now >= at + REVIEW_INTERVAL);
-        if has_changed || is_due {
-            self.review(source, peers, now);
-            self.request_keyframes(peers, now);
-        }
-        if let Some(packets) = self.pending_frames.push(packet, may_wait, now) {
-            self.fan_out(packets, peers, now);
-        }
+        has_changed
     }
 
     /// Queue packets of one source for all its subscribers.
@@ -485,19 +587,118 @@ impl Tracks {
             if downtrack.cached_starts > 0 && layer.cache.backlog(now).is_some_and(|(_, is_continued)| is_continued) {
                 downtrack.is_started = false;
             }
-            self.may_need_keyframes.insert(downtrack.source);
+            self.expect_keyframe(receiver);
             self.request_keyframes(peers, now);
         }
     }
 
     /// Remove all tracks and subscriptions of a peer.
     pub(crate) fn forget(&mut self, id: PeerId) {
-        self.senders.retain(|(peer, _), _| *peer != id);
         self.clocks.remove(&id);
-        self.downtracks.retain(|section, _| section.peer != id);
-        self.by_source.retain(|section, _| section.peer != id);
-        for track in self.by_source.values_mut() {
-            track.downtracks.retain(|section| section.peer != id);
+        for mid in self.sections.remove(&id).unwrap_or_default() {
+            let section = Section { peer: id, mid };
+            self.remove_from_track(section);
+            self.downtracks.remove(&section);
+            let Some(track) = self.by_source.remove(&section) else { continue };
+            for ssrc in track.layers.iter().filter_map(|layer| layer.sender) {
+                self.senders.remove(&(id, ssrc));
+            }
+            for subscriber in &track.downtracks {
+                self.downtracks.get_mut(subscriber).into_iter().for_each(|downtrack| downtrack.position = None);
+            }
+        }
+    }
+}
+
+/// Tracks that are sent to other nodes, or come from them.
+impl Tracks {
+    /// Return the cached packets that a new stream to another node begins with, in the order of their arrival.
+    ///
+    /// The other node requests a key frame when it gets the first packet. For a still picture, this method requests one in its place.
+    pub(crate) fn start_pipe(&mut self, source: Section, now: Instant) -> Vec<OutgoingPacket> {
+        let Some(track) = self.by_source.get(&source) else { return Vec::new() };
+        let is_still =
+            track.layers.iter().all(|layer| layer.activity.last_packet.is_none_or(|at| now >= at + STILL_AFTER));
+        let mut packets = Vec::new();
+        for (cached, is_continued) in track.layers.iter().map(|layer| layer.cache.content()) {
+            let origin = if is_continued { Origin::Cache } else { Origin::TruncatedCache };
+            packets.extend(cached.iter().map(|packet| (packet.clone(), origin)));
+        }
+        packets.sort_by_key(|(packet, _)| packet.arrived);
+        packets.extend(self.pending_frames.packets_of(source).map(|packet| (Arc::new(packet.clone()), Origin::Live)));
+        if is_still {
+            self.request_layers(source, u8::MAX, now);
+        }
+        packets.into_iter().filter_map(|(packet, origin)| self.outgoing(packet, origin, now)).collect()
+    }
+
+    /// Add to a packet what another node needs to know about its track.
+    pub(crate) fn outgoing(&self, packet: Arc<Packet>, origin: Origin, now: Instant) -> Option<OutgoingPacket> {
+        let layers = &self.by_source.get(&packet.source)?.layers;
+        let layer = layers.get(usize::from(packet.layer))?;
+        let cache_policy = layer.cache.policy(&packet, now);
+        Some(OutgoingPacket { packet, layer: layer.index as u8, layer_count: layers.len(), origin, cache_policy })
+    }
+
+    /// Return `Layer::index` of each simulcast layer of a source, from the lowest layer to the highest.
+    pub(crate) fn layer_order(&self, source: Section) -> Vec<u8> {
+        self.by_source.get(&source).into_iter().flat_map(|track| &track.layers).map(|layer| layer.index as u8).collect()
+    }
+
+    /// Request key frames for another node. `layers` has one bit for each `Layer::index`.
+    pub(crate) fn request_layers(&mut self, source: Section, layers: u8, now: Instant) {
+        for layer in self.by_source.get_mut(&source).into_iter().flat_map(|track| &mut track.layers) {
+            layer.needs_keyframe |= layers >> layer.index & 1 == 1 && layer.sender.is_some();
+        }
+        self.may_need_keyframes.insert(source);
+        self.changed_at.get_or_insert(now);
+    }
+
+    /// Apply input from a pipe to its track. Return the packet that is to be forwarded, if the input is a live one.
+    pub(crate) fn deliver(&mut self, source: Section, delivery: Delivery, peers: &mut Peers) -> Option<Packet> {
+        match delivery {
+            Delivery::Reset => self.reset(source, peers),
+            Delivery::Layers(order) => self.add_layers(source, order.into_iter().map(usize::from)).is_piped = true,
+            Delivery::Speaking(is_speaking) => self.track(source).is_speaking = is_speaking,
+            Delivery::Resume => self.resume(source),
+            Delivery::Packet(mut packet, origin, policy) => {
+                let layers = &mut self.by_source.get_mut(&source)?.layers;
+                let place = layers.iter().position(|layer| layer.index == usize::from(packet.layer))?;
+                // Key frame requests name a piped layer by its index, so any SSRC serves to mark the layer as sent.
+                (layers[place].sender, layers[place].cache.remote_policy) = (Some(0.into()), Some(policy));
+                packet.layer = place as u8;
+                if origin == Origin::Live {
+                    return Some(*packet);
+                }
+                self.cache(*packet, origin);
+            }
+        }
+        None
+    }
+
+    /// Add a packet from another node's cache to the own cache, without forwarding it.
+    fn cache(&mut self, mut packet: Packet, origin: Origin) {
+        let arrived = packet.arrived; // with the present time, the burst would be measured as a high bitrate
+        self.record(&mut packet, arrived);
+        let Some(track) = self.by_source.get_mut(&packet.source).filter(|track| !track.is_paused) else { return };
+        let max_cached_bytes = MAX_TRACK_BYTES / track.layers.len();
+        let cache = &mut track.layers[usize::from(packet.layer)].cache;
+        cache.push(&Arc::new(packet), max_cached_bytes);
+        if origin == Origin::TruncatedCache {
+            cache.mark_truncated();
+        }
+    }
+
+    /// Forget what a piped track has received. Its subscribers continue at the next key frame.
+    fn reset(&mut self, source: Section, peers: &mut Peers) {
+        let Some(track) = self.by_source.get_mut(&source) else { return };
+        *track =
+            Track { is_paused: track.is_paused, downtracks: std::mem::take(&mut track.downtracks), ..Track::default() };
+        self.pending_frames.remove(source);
+        for section in &track.downtracks {
+            self.downtracks.get_mut(section).into_iter().for_each(Downtrack::restart);
+            let stream = peers.get(section.peer).and_then(|peer| peer.egress.streams.get_mut(&section.mid));
+            stream.into_iter().for_each(OutgoingRtpStream::forget_format);
         }
     }
 }
@@ -537,7 +738,7 @@ impl Track {
         }
         layer.cache.observe(packet, now);
         if had_gap {
-            layer.cache.clear();
+            layer.cache.record_gap();
         }
         layer.newest = layer.newest.max(packet.seq);
         let codec = packet.format.spec().codec;
@@ -566,6 +767,12 @@ impl Track {
             self.spatial_layers[index..=last].iter_mut().for_each(|layer| layer.count(packet, now));
         }
         has_started
+    }
+
+    /// Return the minimum interval between key frame requests for a layer.
+    fn request_interval(&self) -> Duration {
+        let audience = u32::try_from(self.downtracks.len()).unwrap_or(u32::MAX);
+        (REQUEST_INTERVAL_PER_SUBSCRIBER * audience).clamp(MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL)
     }
 
     fn is_scalable(&self) -> bool {

@@ -102,9 +102,13 @@ impl World {
         Section { peer: client as PeerId, mid: self.clients[client].mid }
     }
 
+    /// Make exactly the clients `outlets` receive a source.
     fn subscribe(&mut self, source: usize, outlets: &[usize]) {
-        let outlets: Vec<Section> = outlets.iter().map(|&each| self.section(each)).collect();
-        self.sfu.subscribe(self.section(source), &outlets, self.now);
+        for client in 0..self.clients.len() {
+            let change = if outlets.contains(&client) { Sfu::subscribe } else { Sfu::unsubscribe };
+            let (source, subscriber) = (self.section(source), self.section(client));
+            change(&mut self.sfu, source, subscriber, self.now);
+        }
     }
 
     fn go_on(&mut self, duration: Duration) {

@@ -234,11 +234,11 @@ fn no_srtp_nonce_is_used_twice_across_renegotiations() {
         }),
         ("an inactive section", |studio| {
             let mid = studio.outlet().mid;
-            studio.sfu.subscribe(studio.source(), &[], studio.now);
+            studio.sfu.unsubscribe(studio.source(), studio.outlet(), studio.now);
             studio.renegotiate(|changes| changes.set_direction(mid, Direction::Inactive));
             studio.go_on(1.0);
             studio.renegotiate(|changes| changes.set_direction(mid, Direction::RecvOnly));
-            studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
+            studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
         }),
         ("an ICE restart by the viewer", |studio| drop(studio.renegotiate(|changes| changes.ice_restart(true)))),
         ("an ICE restart by the unit", |studio| studio.answer_offer(&[], true)),
@@ -282,7 +282,7 @@ const ENCODER_SIZE: usize = 9_000;
 /// Subscribe the viewer. Return the frames of the next `seconds`, after checking that the first one comes within a second.
 fn join_late(studio: &mut Studio, seconds: f64) -> Vec<Picture> {
     let joined = studio.now;
-    studio.sfu.subscribe(studio.source(), &[studio.outlet()], joined);
+    studio.sfu.subscribe(studio.source(), studio.outlet(), joined);
     let seen = studio.go_on(seconds);
     assert!(seen.first().is_some_and(|first| first.is_key && first.at < joined + Duration::from_secs(1)));
     seen
@@ -293,7 +293,7 @@ fn a_late_viewer_of_an_encoder_gets_a_picture_at_once_and_catches_up_with_live()
     for is_viewer_plain in [false, true] {
         let mut studio = Studio::with_encoder(ENCODER_SIZE, LONG_KEY_INTERVAL, is_viewer_plain);
         (studio.line.rate, studio.line.delay) = (Some(50e6), Duration::from_millis(20));
-        studio.go_on(5.0);
+        studio.go_on(4.8); // the cache of a layer holds a little over six seconds
         let catching_up = join_late(&mut studio, 2.5);
         let live = studio.go_on(2.5); // with the next key frame
         assert!(live.len() > 80 && live.iter().all(|picture| studio.age(picture) < 0.2), "{live:?}");
@@ -337,7 +337,7 @@ fn video_that_was_sent_during_a_pause_is_never_shown() {
     studio.sfu.set_paused(studio.source(), true);
     studio.go_on(3.0);
     studio.sfu.set_paused(studio.source(), false);
-    studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
+    studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
     let seen = studio.go_on(3.0);
     assert!(seen.first().is_some_and(|first| first.filmed > 4.0), "{:?}", seen.first());
 }

@@ -315,7 +315,7 @@ impl Studio {
         };
         studio.go_on(1.0);
         if key_interval.is_none() {
-            studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
+            studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
         }
         studio
     }
@@ -331,7 +331,7 @@ impl Studio {
     /// Make the viewer receive the camera in its second section, too, as if it were another camera.
     pub(crate) fn watch_twice(&mut self) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
-        self.sfu.subscribe(self.source(), &[self.outlet(), beside], self.now);
+        self.sfu.subscribe(self.source(), beside, self.now);
     }
 
     /// Apply an offer of the viewer with the changes that `change` makes, and return the result of `change`.
@@ -358,7 +358,8 @@ impl Studio {
         self.viewer.mids[0] =
             self.renegotiate(|changes| changes.add_media(MediaKind::Video, Direction::RecvOnly, None, None, simulcast));
         self.screens[0] = Screen::default();
-        self.sfu.subscribe(self.source(), &[self.outlet()], self.now);
+        self.sfu.unsubscribe(self.source(), Section { peer: 2, mid: stopped }, self.now);
+        self.sfu.subscribe(self.source(), self.outlet(), self.now);
     }
 
     /// Make the camera continue a layer with a new SSRC, and repeat its last `repeated` sequence numbers with other frames.
@@ -371,9 +372,9 @@ impl Studio {
 
     /// Subscribe sections of peers that never connect to the camera, beside the viewer.
     pub(crate) fn add_absent_subscribers(&mut self, count: u64) {
-        let absent = (0..count).map(|number| Section { peer: 100 + number, ..self.outlet() });
-        let subscribers: Vec<Section> = absent.chain([self.outlet()]).collect();
-        self.sfu.subscribe(self.source(), &subscribers, self.now);
+        for number in 0..count {
+            self.sfu.subscribe(self.source(), Section { peer: 100 + number, ..self.outlet() }, self.now);
+        }
     }
 
     /// Make the viewer send a bandwidth estimate of its own (REMB), in bits per second.

@@ -1,0 +1,259 @@
+//! Pipes, each of which carries one track from its publisher's node to one other node over the media port.
+//!
+//! The receiving node treats a pipe like a publisher, so the choice of layers, pacing and retransmission for viewers stay local. The
+//! application names each sender and receiver by an id from the range of peer ids, and may give it a new pipe to replace the present one.
+//! `pipe_format` describes the datagrams.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use foldhash::HashMap;
+use str0m::media::Mid;
+
+use crate::outbox::Outbox;
+use crate::packet::Packet;
+use crate::peer::PeerId;
+use crate::pipe_channel::{Channel, Channels, PipeEnd, PipeOutput};
+use crate::pipe_format::{Header, PipeId};
+use crate::pipe_receiver::{Delivery, PipeReceiver};
+use crate::pipe_sender::PipeSender;
+use crate::sfu::{Datagram, Event};
+use crate::tracks::{Section, Tracks};
+
+/// Return the section that subscribers name as their source to get the track of a pipe receiver.
+pub fn piped_source(receiver: PeerId) -> Section {
+    Section { peer: receiver, mid: Mid::from("0") }
+}
+
+/// Size of the datagrams of all pipes in bytes, without the headers of IP and UDP.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PipeTraffic {
+    /// Bytes of all sent datagrams.
+    pub sent: u64,
+    /// Bytes of the datagrams that were received and accepted.
+    pub received: u64,
+}
+
+enum Role {
+    Sender(PipeSender),
+    Receiver(PipeReceiver),
+}
+
+struct Endpoint {
+    role: Role,
+    /// Time of the endpoint's entry in `Pipes::timers`. Entries with other times are outdated.
+    due: Option<Instant>,
+}
+
+/// All senders and receivers of a node, and their timers.
+#[derive(Default)]
+pub(crate) struct Pipes {
+    pub(crate) traffic: PipeTraffic,
+    /// Input for the tracks of receivers, which the caller must drain after each call.
+    pub(crate) deliveries: Vec<Delivery>,
+    endpoints: HashMap<PeerId, Endpoint>,
+    by_pipe: HashMap<PipeId, PeerId>,
+    senders_by_source: HashMap<Section, Vec<PeerId>>,
+    timers: BinaryHeap<Reverse<(Instant, PeerId)>>,
+    /// Space for one decrypted message.
+    buffer: Vec<u8>,
+}
+
+impl Pipes {
+    /// Add a pipe to a sender or receiver, which is created if it is new. Ignore a pipe whose id is in use.
+    pub(crate) fn open(&mut self, id: PeerId, is_sender: bool, end: &PipeEnd, events: &mut Vec<Event>, now: Instant) {
+        if self.by_pipe.contains_key(&end.id) {
+            return;
+        }
+        self.by_pipe.insert(end.id, id);
+        let endpoint = self.endpoints.entry(id).or_insert_with(|| {
+            let role = if is_sender {
+                Role::Sender(PipeSender::new(end.id, now))
+            } else {
+                Role::Receiver(PipeReceiver::new(piped_source(id), end.id, now))
+            };
+            Endpoint { role, due: None }
+        });
+        let known_events = events.len();
+        endpoint.channels().add(Channel::new(end, now), events);
+        match &mut endpoint.role {
+            Role::Sender(sender) => sender.probe_now(now),
+            Role::Receiver(receiver) => receiver.report_now(now),
+        }
+        self.settle(id, &events[known_events..]);
+    }
+
+    /// Close one pipe. Its sender or receiver stays.
+    pub(crate) fn close(&mut self, pipe: PipeId) {
+        if let Some(endpoint) = self.by_pipe.remove(&pipe).and_then(|id| self.endpoints.get_mut(&id)) {
+            endpoint.channels().0.retain(|channel| channel.id != pipe);
+        }
+    }
+
+    /// Remove a sender or receiver with its pipes.
+    pub(crate) fn forget(&mut self, id: PeerId) {
+        let Some(mut endpoint) = self.endpoints.remove(&id) else { return };
+        for channel in &endpoint.channels().0 {
+            self.by_pipe.remove(&channel.id);
+        }
+        if let Role::Sender(sender) = endpoint.role {
+            self.detach(id, sender.source);
+        }
+    }
+
+    /// Remove everything after a panic, and report all pipes as closed.
+    pub(crate) fn reset(&mut self, events: &mut Vec<Event>) {
+        for (&pipe, &id) in &self.by_pipe {
+            events.extend(self.is_receiver(id).then_some(Event::PipeSilent(pipe)));
+            events.push(Event::PipeClosed(pipe));
+        }
+        *self = Self { traffic: self.traffic, ..Self::default() };
+    }
+
+    /// Return the number of open pipes.
+    pub(crate) fn len(&self) -> usize {
+        self.by_pipe.len()
+    }
+
+    pub(crate) fn is_receiver(&self, id: PeerId) -> bool {
+        matches!(self.endpoints.get(&id), Some(Endpoint { role: Role::Receiver(_), .. }))
+    }
+
+    /// Set the local track that a sender sends.
+    pub(crate) fn set_source(&mut self, id: PeerId, source: Option<Section>, tracks: &mut Tracks, now: Instant) {
+        let Some(Endpoint { role: Role::Sender(sender), .. }) = self.endpoints.get_mut(&id) else { return };
+        let before = std::mem::replace(&mut sender.source, source);
+        if before != source {
+            sender.restart(tracks, now);
+            self.detach(id, before);
+            source.into_iter().for_each(|source| self.senders_by_source.entry(source).or_default().push(id));
+            self.settle(id, &[]);
+        }
+    }
+
+    fn detach(&mut self, id: PeerId, source: Option<Section>) {
+        let Some(source) = source else { return };
+        let senders = self.senders_by_source.entry(source).or_default();
+        senders.retain(|&other| other != id);
+        if senders.is_empty() {
+            self.senders_by_source.remove(&source);
+        }
+    }
+
+    /// Set whether a receiver wants media.
+    pub(crate) fn set_wanted(&mut self, id: PeerId, is_wanted: bool, now: Instant) {
+        if let Some(Endpoint { role: Role::Receiver(receiver), .. }) = self.endpoints.get_mut(&id) {
+            receiver.set_wanted(is_wanted, &mut self.deliveries, now);
+            self.settle(id, &[]);
+        }
+    }
+
+    /// Make a receiver request a key frame of the layer at this position in the publisher's session description.
+    pub(crate) fn request_keyframe(&mut self, id: PeerId, layer: u8, now: Instant) {
+        if let Some(Endpoint { role: Role::Receiver(receiver), .. }) = self.endpoints.get_mut(&id) {
+            receiver.request_keyframe(layer, now);
+            self.settle(id, &[]);
+        }
+    }
+
+    /// Send a packet of a local publisher to all nodes that want its track.
+    pub(crate) fn send(&mut self, packet: &Packet, tracks: &Tracks, outbox: &mut Outbox, now: Instant) {
+        let Some(senders) = self.senders_by_source.get(&packet.source) else { return };
+        let (packet, size) = (Arc::new(packet.clone()), outbox.size());
+        for &id in senders {
+            let Some(endpoint) = self.endpoints.get_mut(&id) else { continue };
+            if let Role::Sender(sender) = &mut endpoint.role {
+                sender.send(&packet, tracks, outbox, now);
+            }
+            self.timers.extend(endpoint.advance_timer().map(|due| Reverse((due, id))));
+        }
+        self.traffic.sent += (outbox.size() - size) as u64;
+    }
+
+    /// Tell the nodes that receive a voice that the gap before its next packet is no loss.
+    pub(crate) fn resume(&mut self, source: Section) {
+        for id in self.senders_by_source.get(&source).into_iter().flatten() {
+            if let Some(Endpoint { role: Role::Sender(sender), .. }) = self.endpoints.get_mut(id) {
+                sender.resume();
+            }
+        }
+    }
+
+    /// Process a datagram, and return the id of its sender or receiver. A datagram of an unknown pipe costs one hash lookup.
+    pub(crate) fn receive(
+        &mut self,
+        header: Header,
+        datagram: &Datagram<'_>,
+        tracks: &mut Tracks,
+        output: &mut PipeOutput<'_>,
+        now: Instant,
+    ) -> Option<PeerId> {
+        let id = *self.by_pipe.get(&header.pipe)?;
+        let (size, known_events) = (output.outbox.size(), output.events.len());
+        let accepted = match &mut self.endpoints.get_mut(&id)?.role {
+            Role::Sender(sender) => sender.receive(header, datagram, &mut self.buffer, tracks, output, now),
+            Role::Receiver(receiver) => {
+                receiver.receive(header, datagram, &mut self.buffer, &mut self.deliveries, output.events, now)
+            }
+        };
+        self.traffic.received += accepted.map_or(0, |()| datagram.bytes.len() as u64);
+        self.traffic.sent += (output.outbox.size() - size) as u64;
+        self.settle(id, &output.events[known_events..]);
+        Some(id)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.timers.peek().map(|Reverse((due, _))| *due)
+    }
+
+    /// Run the timers of one sender or receiver that is due, and return its id. Return None if none is due.
+    pub(crate) fn wake_next(&mut self, tracks: &Tracks, output: &mut PipeOutput<'_>, now: Instant) -> Option<PeerId> {
+        while self.deadline()? <= now {
+            let Reverse((due, id)) = self.timers.pop()?;
+            let Some(endpoint) = self.endpoints.get_mut(&id).filter(|endpoint| endpoint.due == Some(due)) else {
+                continue;
+            };
+            endpoint.due = None;
+            let (size, known_events) = (output.outbox.size(), output.events.len());
+            match &mut endpoint.role {
+                Role::Sender(sender) => sender.wake(tracks, output, now),
+                Role::Receiver(receiver) => receiver.wake(&mut self.deliveries, output, now),
+            }
+            self.traffic.sent += (output.outbox.size() - size) as u64;
+            self.settle(id, &output.events[known_events..]);
+            return Some(id);
+        }
+        None
+    }
+
+    /// Update the timer of an endpoint after a change, and forget the pipes that it has reported as closed in `events`.
+    fn settle(&mut self, id: PeerId, events: &[Event]) {
+        for event in events {
+            if let Event::PipeClosed(pipe) = event {
+                self.by_pipe.remove(pipe);
+            }
+        }
+        let due = self.endpoints.get_mut(&id).and_then(Endpoint::advance_timer);
+        self.timers.extend(due.map(|due| Reverse((due, id))));
+    }
+}
+
+impl Endpoint {
+    fn channels(&mut self) -> &mut Channels {
+        match &mut self.role {
+            Role::Sender(sender) => &mut sender.channels,
+            Role::Receiver(receiver) => &mut receiver.channels,
+        }
+    }
+
+    /// Return the time for a new timer if the endpoint has none that is early enough.
+    fn advance_timer(&mut self) -> Option<Instant> {
+        let deadline = match &self.role {
+            Role::Sender(sender) => sender.deadline(),
+            Role::Receiver(receiver) => receiver.deadline(),
+        };
+        self.due.is_none_or(|due| deadline < due).then(|| *self.due.insert(deadline))
+    }
+}

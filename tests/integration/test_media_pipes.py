@@ -1,0 +1,98 @@
+"""Pipes between two native media nodes on loopback, with real clients. `rust/sfu/tests/pipes.rs` covers bad networks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator
+
+from harness.media import LOOPBACK, Peer, RecordedMediaEvents, eventually, send_video
+from palaver.media.native import NativeMediaNode
+from palaver.rtc.patterns import TestPicture, TestTone
+from palaver.signaling.ports import Kind, PipeEnd
+
+
+class TwoNodes:
+    """Two media nodes: Alice publishes at `origin`, and Bob watches at `edge`, where Carol can publish, too."""
+
+    def __init__(self) -> None:
+        self.events = RecordedMediaEvents()
+        self.origin = NativeMediaNode("origin", RecordedMediaEvents(), LOOPBACK)
+        self.edge = NativeMediaNode("edge", self.events, LOOPBACK)
+        self.alice, self.bob, self.carol = Peer(self.origin, "alice"), Peer(self.edge, "bob"), Peer(self.edge, "carol")
+
+    def open_pipe(self, id: int, producer: str, kind: Kind, speaker: str = "") -> None:
+        key = os.urandom(16)
+        self.edge.receive_track(
+            "r", producer, kind, False, speaker, PipeEnd(id, key, "origin", self.origin.pipe_addresses)
+        )
+        self.origin.send_track("r", producer, PipeEnd(id, key, "edge", self.edge.pipe_addresses))
+
+    def pipe_counts(self) -> tuple[int, int]:
+        return self.origin.stats()["pipes"], self.edge.stats()["pipes"]
+
+
+@contextlib.asynccontextmanager
+async def two_nodes() -> AsyncIterator[TwoNodes]:
+    nodes = TwoNodes()
+    try:
+        yield nodes
+    finally:
+        await asyncio.gather(nodes.alice.close(), nodes.bob.close(), nodes.carol.close())
+        await asyncio.gather(nodes.origin.close(), nodes.edge.close())
+
+
+async def test_picture_and_sound_cross_pipes_through_a_pause_and_a_takeover() -> None:
+    async with two_nodes() as nodes:
+        origin, edge, alice, bob = nodes.origin, nodes.edge, nodes.alice, nodes.bob
+        assert origin.pipe_addresses == (f"127.0.0.1:{origin.port}",)
+        picture = await bob.subscribe("video", "camera", "c1")
+        await alice.publish(camera=TestPicture(), microphone=TestTone())
+        nodes.open_pipe(1, "camera", "video")
+        nodes.open_pipe(2, "microphone", "audio", "alice")
+        sound = await bob.subscribe("audio", "microphone", "c2")
+        await asyncio.gather(picture.wait_for_frames(), sound.wait_for_frames())
+        assert 0 < edge.stats()["pipeBytesReceived"] <= origin.stats()["pipeBytesSent"]
+        assert edge.stats()["producers"] == 0
+
+        origin.pause_producer("r", "microphone", True)  # the publisher's node enforces a mute by itself
+        await sound.assert_no_frames(picture, 4)
+        origin.pause_producer("r", "microphone", False)
+        await sound.wait_for_frames()
+
+        origin.keep_only("r", [alice.send], ["camera", "microphone"], [])
+        edge.keep_only("r", [bob.recv], ["camera"], ["c1"])
+        nodes.open_pipe(3, "camera", "video")
+        origin.close_pipe("r", 2)
+        await eventually(lambda: nodes.pipe_counts() == (1, 1), "the new pipe has replaced the old one")
+        await picture.wait_for_frames()
+        assert nodes.events.spoken == []
+
+        origin.keep_only("r", [], [], [])
+        edge.keep_only("r", [], [], [])
+        assert nodes.pipe_counts() == (0, 0)
+        assert not edge._producers
+
+
+async def test_a_consumer_continues_when_its_source_changes_between_a_local_publisher_and_a_pipe() -> None:
+    async with two_nodes() as nodes:
+        picture = await send_video(nodes.carol, nodes.bob)
+        await nodes.alice.publish(camera=TestPicture())
+        nodes.open_pipe(1, "camera", "video")
+        nodes.edge.close_transport(nodes.carol.send)
+        await picture.wait_for_frames(10)
+
+        await nodes.bob.publish(camera=TestPicture())
+        assert nodes.pipe_counts() == (1, 0)
+        nodes.origin.close_producer("r", "camera")
+        assert nodes.pipe_counts() == (0, 0)
+        await picture.wait_for_frames(10)
+
+
+async def test_a_pipe_is_reported_when_its_sending_end_falls_silent() -> None:
+    async with two_nodes() as nodes:
+        nodes.open_pipe(7, "camera", "video")
+        await eventually(lambda: nodes.origin.stats()["pipeBytesReceived"] > 0, "the pipe is established")
+        await nodes.origin.close()
+        await eventually(lambda: nodes.events.silent_pipes == [("r", 7)], "the silence is reported")
