@@ -40,6 +40,7 @@ def find_issues(node: NodeComponents) -> Iterator[HealthIssue]:
     yield from check_expiries(node)
     yield from check_cluster(node)
     yield from check_media(node)
+    yield from check_pipes(node)
     yield from check_join_authorizer(node)
     yield from check_event_delivery(node)
     yield from check_refusals(node)
@@ -163,6 +164,17 @@ def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
         yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
     for issue in node.media.issues():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
+
+
+def check_pipes(node: NodeComponents) -> Iterator[HealthIssue]:
+    """Yield the pairs of media nodes between which a pipe of one of this node's rooms has failed recently."""
+    streams = node.plane.streams
+    for pair in streams.unreachable_pairs():
+        if all(id in streams.nodes for id in pair):
+            ends = sorted(f"{streams.nodes[id].node} ({', '.join(streams.nodes[id].pipe_addresses)})" for id in pair)
+            summary = f"no media get through between {' and '.join(ends)}, so rooms use only one of these nodes"
+            advice = "allow UDP between the media ports of all nodes, or set media.pipes = false"
+            yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
 
 
 def check_join_authorizer(node: NodeComponents) -> Iterator[HealthIssue]:
