@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 import uvloop
 from loaded_node import LoadedNode, print_progress
+from media_bookkeeping import join_costs, packet_cost
 from media_callers import Callers, ReceivedVideo, Refused, dropped_datagrams
 from media_deaths import kill_home, kill_media_node, kill_media_server, kill_owner
 from media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
@@ -80,9 +81,29 @@ class BenchSize(NamedTuple):
     narrow: float = 12.0
     switches: int = 1_000
     kills: int = 3
+    cameras: int = 100
+    watched: tuple[int, int] = (12, 60)
+    """Smaller and larger number of the `cameras` that each participant watches."""
+    audiences: tuple[int, int] = (100, 1_500)
+    """Smaller and larger number of viewers at which `joins` further viewers are measured."""
+    joins: int = 100
 
 
-QUICK: Final = BenchSize((2,), 20, (5, 10), rounds=2, idle=1.0, meeting=2.0, narrow=6.0, switches=50, kills=1)
+QUICK: Final = BenchSize(
+    (2,),
+    20,
+    (5, 10),
+    rounds=2,
+    idle=1.0,
+    meeting=2.0,
+    narrow=6.0,
+    switches=50,
+    kills=1,
+    cameras=10,
+    watched=(2, 8),
+    audiences=(5, 30),
+    joins=10,
+)
 
 
 class BurstResult(NamedTuple):
@@ -339,6 +360,17 @@ async def meeting(bench: Bench) -> AsyncIterator[Row]:
     yield row_with_verdict("people of a meeting who all send, on one core", fits, "d", 15, 25, f" ({said[2:]})")
 
 
+async def growth(bench: Bench) -> AsyncIterator[Row]:
+    """Measure how the engine's cost of a packet grows with a meeting, and its cost of a join with the audience."""
+    size = bench.extent
+    few, many = [await packet_cost(bench.program, size.cameras, count, size.meeting) for count in size.watched]
+    what = f"CPU a packet among {size.cameras} cameras if each watches {size.watched[1]} ÷ {size.watched[0]}"
+    yield row_with_verdict(what, many / few, ".2f", 1.5, 1.2, f" ({many:.1f} and {few:.1f} µs)")
+    early, late = await join_costs(bench.program, size.audiences, size.joins, size.idle)
+    what = f"CPU of the engine for a viewer's join at {size.audiences[1]:,} ÷ {size.audiences[0]:,}"
+    yield row_with_verdict(what, late / early, ".2f", 1.3, 1.1, f" ({late:,.0f} and {early:,.0f} µs)")
+
+
 # --- low bandwidth ---
 
 
@@ -406,6 +438,7 @@ PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
     "audience": audience,
     "cores": cores,
     "meeting": meeting,
+    "growth": growth,
     "narrow": narrow,
     "switches": switches,
     "killed": killed,
@@ -434,7 +467,7 @@ def main() -> None:
     os.sched_setaffinity(0, {LOAD_CORE})
     rivals = {} if chosen.alone else RIVALS
     bench = Bench(chosen.callers, QUICK if chosen.quick else BenchSize(), rivals)
-    raise_file_limit(4 * bench.extent.audience)
+    raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, [chosen.only] if chosen.only else list(PARTS)))
     text = table(["", "ours", "bar", "goal", ""], [list(row) for row in rows])

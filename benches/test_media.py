@@ -7,10 +7,24 @@ from compare_media import Bench, BenchSize, measure
 from page import ROOT
 
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
-SMALL = BenchSize((1, 2), 3, (2,), rounds=1, warm_up=0.1, burst=0.3, idle=0.1, meeting=0.5, narrow=1.0)
+SMALL = BenchSize(
+    (1, 2),
+    3,
+    (2,),
+    rounds=1,
+    warm_up=0.1,
+    burst=0.3,
+    idle=0.1,
+    meeting=0.5,
+    narrow=1.0,
+    cameras=3,
+    watched=(1, 2),
+    audiences=(1, 4),
+    joins=2,
+)
 
 
-@pytest.mark.parametrize("part", ["receivers", "audience", "cores", "meeting", "narrow"])
+@pytest.mark.parametrize("part", ["receivers", "audience", "cores", "meeting", "growth", "narrow"])
 async def test_a_part_has_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])
@@ -20,6 +34,7 @@ async def test_a_part_has_its_rows(part: str) -> None:
         "audience": ["CPU", "…", "memory", "CPU"],
         "cores": ["one"],
         "meeting": ["people"],
+        "growth": ["CPU", "CPU"],
         "narrow": ["bandwidth", "…"],
     }[part]
-    assert all(row.ours[0].isdigit() for row in rows)
+    assert all(row.ours.lstrip("-")[0].isdigit() for row in rows)

@@ -257,3 +257,72 @@ impl Endpoint {
         self.due.is_none_or(|due| deadline < due).then(|| *self.due.insert(deadline))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use str0m::Rtc;
+    use str0m::format::{Codec, PayloadParams};
+    use str0m::net::Protocol;
+    use str0m::rtp::ExtensionValues;
+
+    use super::*;
+    use crate::capabilities::negotiable;
+    use crate::dependencies::DependencyDescriptor;
+    use crate::packet::RtpFields;
+    use crate::peers::Peers;
+
+    /// Send a packet through a new pipe. Return what the receiver delivers, and the size of the largest datagram.
+    fn carry(packet: &Packet, now: Instant) -> (Packet, usize) {
+        let (mut nodes, mut tracks) = ([Pipes::default(), Pipes::default()], Tracks::default());
+        let (mut outbox, mut events, mut largest) = (Outbox::default(), Vec::new(), 0);
+        let addresses = vec![([10, 0, 0, 1], 7883).into()];
+        let end = PipeEnd { id: 1, key: [1; 16], local_addresses: addresses.clone(), other_addresses: addresses };
+        tracks.deliver(packet.source, Delivery::Layers(vec![0]), &mut Peers::default());
+        for (node, is_sender) in nodes.iter_mut().zip([true, false]) {
+            node.open(7, is_sender, &end, &mut events, now);
+            node.set_source(7, Some(packet.source), &mut tracks, now);
+            node.set_wanted(7, true, now);
+        }
+        nodes[1].wake_next(&tracks, &mut PipeOutput { outbox: &mut outbox, events: &mut events }, now);
+        for node in &mut nodes {
+            for (route, bytes) in std::mem::take(&mut outbox).iter() {
+                let datagram = Datagram { protocol: Protocol::Udp, from: route.from, to: route.to, bytes };
+                let mut output = PipeOutput { outbox: &mut outbox, events: &mut events };
+                node.receive(Header::parse(bytes).unwrap(), &datagram, &mut tracks, &mut output, now);
+                largest = largest.max(bytes.len());
+            }
+            node.send(packet, &tracks, &mut outbox, now);
+        }
+        let Some(Delivery::Packet(delivered, ..)) = nodes[1].deliveries.pop() else { panic!("no packet has arrived") };
+        (*delivered, largest)
+    }
+
+    #[test]
+    fn a_packet_of_each_codec_keeps_its_format_descriptor_and_capture_time() {
+        let now = Instant::now() + Duration::from_secs(1);
+        let formats: Vec<PayloadParams> = negotiable(Rtc::builder()).codec_config().params().to_vec();
+        for format in formats {
+            let fields = RtpFields {
+                seq: 1 << 20,
+                time: u32::MAX,
+                marker: true,
+                is_red: false,
+                extensions: ExtensionValues::default(),
+                dependencies: DependencyDescriptor::new(&[0xc1, 2, 3]).map(Arc::new),
+                payload: vec![0x10; 1_388].into(), // of an RTP packet of 1,400 bytes, the default of GStreamer
+                arrived: now - Duration::from_millis(3),
+            };
+            let packet = Packet::new(fields, piped_source(1), 0, format).unwrap();
+            let sent = Packet { captured: now - Duration::from_millis(40), ..packet };
+            let (received, size) = carry(&sent, now);
+            assert_eq!((received.format.pt(), received.format.spec()), (format.pt(), format.spec()));
+            assert_eq!((received.seq, received.time, &received.payload), (sent.seq, sent.time, &sent.payload));
+            assert_eq!((received.captured, received.arrived), (sent.captured, sent.arrived));
+            let descriptor = received.dependencies.as_ref().map(|descriptor| descriptor.as_bytes());
+            assert_eq!(descriptor, (format.spec().codec == Codec::Av1).then_some(&[0xc1, 2, 3][..]));
+            assert!(size + 48 <= 1_500, "with the headers of IPv6 and UDP, {size} bytes fit into an Ethernet frame");
+        }
+    }
+}

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use palaver_sfu::{
     Candidate, DataMessage, Datagram, Event, LayerSelectionReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId,
-    Protocol, Section, Sfu, State,
+    PipeEnd, Protocol, Section, Sfu, State, piped_source,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
@@ -23,6 +23,8 @@ const OPUS: u8 = 111;
 const RED: u8 = 63;
 /// RTP ticks of an audio packet of 20 ms.
 const FRAME: u32 = 960;
+/// Address of both ends of all pipes. `go_on_together` passes their datagrams to the other unit.
+const PIPE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1)), 7883);
 
 struct Client {
     at: SocketAddr,
@@ -63,6 +65,8 @@ struct World {
     is_busy: bool,
     /// Number of batches that were run outside of the unit.
     parts: u32,
+    /// Datagrams of pipes that the unit has sent.
+    piped: Vec<Vec<u8>>,
 }
 
 impl World {
@@ -71,8 +75,17 @@ impl World {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
         let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let mut world =
-            Self { now, node, local: node, sfu, clients: Vec::new(), seen: Vec::new(), is_busy: false, parts: 0 };
+        let mut world = Self {
+            now,
+            node,
+            local: node,
+            sfu,
+            clients: Vec::new(),
+            seen: Vec::new(),
+            is_busy: false,
+            parts: 0,
+            piped: Vec::new(),
+        };
         for (index, &speaks) in voices.iter().enumerate() {
             world.join(speaks, Rtc::builder().enable_opus(true, index % 2 == 0));
         }
@@ -159,6 +172,8 @@ impl World {
     }
 
     fn deliver(&mut self) {
+        let piped = self.sfu.outbox.iter().filter(|(route, _)| route.from == PIPE_ADDRESS);
+        self.piped.extend(piped.map(|(_, bytes)| bytes.to_vec()));
         hand_out(&mut self.sfu.outbox, &mut self.clients, self.now, (self.local, self.node));
         for event in std::mem::take(&mut self.sfu.events) {
             if let Event::Data(peer, _, data) = &event
@@ -846,4 +861,78 @@ fn binding_request(user: &str) -> Vec<u8> {
     request.extend_from_slice(&[7; 12]);
     request.extend_from_slice(&attributes);
     request
+}
+
+/// Make a client of `edge` hear the microphone of a client of `origin` through a pipe.
+fn pipe_voice(origin: &mut World, speaker: usize, edge: &mut World, listener: usize) {
+    let (id, source, addresses) = (100 + speaker as PeerId, origin.section(speaker), vec![PIPE_ADDRESS]);
+    let end =
+        PipeEnd { id: id as u32, key: [id as u8; 16], local_addresses: addresses.clone(), other_addresses: addresses };
+    origin.sfu.add_microphone(source, "garden", &speaker.to_string(), origin.now);
+    origin.sfu.open_sending_pipe(id, &end, origin.now);
+    origin.sfu.set_pipe_source(id, Some(source), origin.now);
+    edge.sfu.open_receiving_pipe(id, &end, edge.now);
+    edge.sfu.set_pipe_wanted(id, true, edge.now);
+    edge.sfu.add_microphone(piped_source(id), "garden", &speaker.to_string(), edge.now);
+    edge.sfu.subscribe(piped_source(id), edge.section(listener), edge.now);
+}
+
+/// Advance the time of two units, and pass the datagrams of their pipes to each other.
+fn go_on_together(mut worlds: [&mut World; 2], millis: u64) {
+    for _ in 0..2 * millis / 20 {
+        let [world, other] = &mut worlds;
+        for bytes in std::mem::take(&mut other.piped) {
+            let datagram = Datagram { protocol: Protocol::Udp, from: PIPE_ADDRESS, to: PIPE_ADDRESS, bytes: &bytes };
+            world.sfu.receive(&datagram, world.now);
+        }
+        world.go_on(Duration::from_millis(20) - STEP); // a call of 20 ms would begin and end with a packet
+        world.now += STEP;
+        worlds.reverse();
+    }
+}
+
+#[test]
+fn a_pipe_keeps_redundancy_and_levels_and_adds_little_to_audio() {
+    let (mut origin, mut edge) = (World::new(&[Some((60_000, 1))]), World::new(&[None, None]));
+    pipe_voice(&mut origin, 0, &mut edge, 0);
+    edge.sfu.subscribe(piped_source(100), edge.section(1), edge.now);
+    go_on_together([&mut origin, &mut edge], 2_000);
+    let bytes = |world: &World| world.sfu.pipe_traffic().sent + world.sfu.pipe_traffic().received;
+    let before = bytes(&origin);
+    go_on_together([&mut origin, &mut edge], 2_000);
+    let track = 100 * (12 + 12 + 40 + 16); // header, extensions, payload and tag of each SRTP packet
+    assert!((bytes(&origin) - before) * 100 < track * 110, "{}", bytes(&origin) - before);
+
+    origin.clients[0].copies = true;
+    go_on_together([&mut origin, &mut edge], 200);
+    for (listener, pt, size) in [(0, RED, 85), (1, OPUS, 40)] {
+        let packet = edge.heard(listener).pop().unwrap();
+        let ExtensionValues { audio_level, voice_activity, .. } = packet.header.ext_vals;
+        assert_eq!((*packet.header.payload_type, packet.payload.len()), (pt, size));
+        assert_eq!((audio_level, voice_activity), (Some(-30), Some(true)));
+    }
+}
+
+#[test]
+fn only_the_loudest_voices_are_piped_and_only_their_own_node_reports_them() {
+    let (mut origin, mut edge) = (World::new(&[Some((1, 1)); 6]), World::new(&[None; 6]));
+    (0..6).for_each(|client| pipe_voice(&mut origin, client, &mut edge, client));
+    let mut heard = Vec::new();
+    for soft in [0, 5, 0, 5] {
+        origin
+            .clients
+            .iter_mut()
+            .zip(0..)
+            .for_each(|(client, index)| client.level = if index == soft { -70 } else { -20 });
+        go_on_together([&mut origin, &mut edge], 1_500);
+        heard.extend(edge.heard(5));
+        edge.heard(0);
+        let before = origin.sfu.pipe_traffic().sent;
+        go_on_together([&mut origin, &mut edge], 400);
+        assert!(origin.sfu.pipe_traffic().sent - before < 6 * 20 * 75);
+        assert!(edge.clients[soft].heard.is_empty() && edge.clients[5 - soft].heard.len() > 15);
+    }
+    assert!(heard.windows(2).all(|pair| *pair[1].seq_no == *pair[0].seq_no + 1), "a pause is no loss");
+    let reports = |world: &World| world.seen.iter().any(|event| matches!(event, Event::Speakers(..)));
+    assert!(reports(&origin) && !reports(&edge));
 }

@@ -16,7 +16,7 @@ use str0m::{Candidate, Event, Input, Output, Rtc};
 use crate::decoder::{Decoder, VideoStatistics};
 use crate::downlink::Downlink;
 use crate::packet_metadata::{Clock, PacketMetadata};
-use crate::sender::{LAYERS, Sender};
+use crate::sender::{LAYERS, Sender, VideoRate};
 use crate::totals::Totals;
 
 const BUFFER: usize = 1 << 20;
@@ -165,11 +165,11 @@ impl Caller {
     }
 
     /// Run due timers, and send due media.
-    pub(crate) fn run_timers(&mut self, rate: u32, clock: Clock, now: Instant, totals: &mut Totals) {
+    pub(crate) fn run_timers(&mut self, rate: VideoRate, clock: Clock, now: Instant, totals: &mut Totals) {
         while let Some((from, packet)) = self.downlink.pop(now) {
             self.handle_packet(from, &packet, now, clock, totals);
         }
-        if self.is_connected && rate > 0 {
+        if self.is_connected && rate.bits > 0 {
             for sender in &mut self.senders {
                 while sender.due <= now {
                     sender.send(&mut self.rtc, rate, clock, now, totals);

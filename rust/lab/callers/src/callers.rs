@@ -3,6 +3,7 @@
 use std::collections::{HashMap, hash_map::Entry};
 use std::io::{self, BufRead, Write};
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use str0m::crypto::from_feature_flags;
 
 use crate::caller::{Caller, Failure};
 use crate::packet_metadata::Clock;
+use crate::sender::{FRAMES, VideoRate};
 use crate::totals::Totals;
 
 const COMMAND: Token = Token(usize::MAX);
@@ -25,8 +27,7 @@ pub(crate) struct Callers {
     address: IpAddr,
     certificate: DtlsCert,
     callers: HashMap<usize, Caller>,
-    /// Bitrate of a video without simulcast in bits per second, or 0 if no media is sent.
-    rate: u32,
+    rate: VideoRate,
     clock: Clock,
     totals: Totals,
 }
@@ -50,7 +51,16 @@ impl Callers {
             .generate_certificate()
             .ok_or_else(|| io::Error::other("cannot generate a certificate"))?;
         let (clock, totals) = (Clock(Instant::now()), Totals::default());
-        Ok(Self { poll, commands, address, certificate, callers: HashMap::new(), rate: 0, clock, totals })
+        Ok(Self {
+            poll,
+            commands,
+            address,
+            certificate,
+            callers: HashMap::new(),
+            rate: VideoRate { bits: 0, frames: FRAMES },
+            clock,
+            totals,
+        })
     }
 
     /// Run until stdin ends.
@@ -66,7 +76,7 @@ impl Callers {
             for event in &events {
                 if let Some(caller) = self.callers.get_mut(&event.token().0) {
                     caller.read(self.clock, &mut self.totals);
-                    due = due.min(caller.due(self.rate > 0));
+                    due = due.min(caller.due(self.rate.bits > 0));
                 }
             }
             loop {
@@ -94,10 +104,10 @@ impl Callers {
         let now = Instant::now();
         let mut next = now + MAX_WAIT;
         for caller in self.callers.values_mut() {
-            if caller.due(self.rate > 0) <= now {
+            if caller.due(self.rate.bits > 0) <= now {
                 caller.run_timers(self.rate, self.clock, now, &mut self.totals);
             }
-            next = next.min(caller.due(self.rate > 0));
+            next = next.min(caller.due(self.rate.bits > 0));
         }
         next
     }
@@ -120,7 +130,8 @@ impl Callers {
                 self.caller(number()? as usize)?.narrow(rate, now);
             }
             "send" => {
-                self.rate = number()?;
+                let frames = if text.is_empty() { FRAMES } else { text.parse::<NonZeroU32>()?.get() };
+                self.rate = VideoRate { bits: number()?, frames };
                 self.callers.values_mut().for_each(|caller| caller.begin(now));
             }
             "deafen" => self.caller(number()? as usize)?.drop_media()?,

@@ -10,7 +10,7 @@
 //! | `offer CALLER send\|receive KIND…` | an offer | adds a section for each kind: `audio`, `video`, `layers` (video with three simulcast layers) |
 //! | `accept CALLER ANSWER` | | |
 //! | `answer CALLER OFFER` | an answer | |
-//! | `send BITS` | | all clients start to send, with this bitrate for each video; 0 stops them |
+//! | `send BITS [FRAMES]` | | all clients start to send, with this bitrate and frame rate (default: 30) for each video; 0 bits stop them |
 //! | `narrow CALLER BITS` | | limits the downlink of this client to this bitrate; 0: no limit |
 //! | `deafen CALLER` | | the kernel drops all media for this client, which stays connected and uses no CPU time |
 //! | `hang-up CALLER` | | removes this client without closing its connection |

@@ -11,7 +11,8 @@ use crate::totals::Totals;
 
 /// Simulcast layers and their bitrates in bits per second, as browsers use for 720p.
 pub(crate) const LAYERS: [(&str, u32); 3] = [("q", 150_000), ("h", 500_000), ("f", 1_700_000)];
-const FRAMES: u32 = 30;
+/// Default frame rate, in frames per second.
+pub(crate) const FRAMES: u32 = 30;
 const PACKET: usize = 1_100;
 /// Size of a key frame relative to other frames.
 const KEY: usize = 6;
@@ -21,6 +22,15 @@ const VOICE_EVERY: Duration = Duration::from_millis(20);
 const VOICE: usize = 80;
 /// Audio level in decibels relative to the maximum (RFC 6464).
 const LOUD: i8 = -30;
+
+/// Rates of the videos.
+#[derive(Clone, Copy)]
+pub(crate) struct VideoRate {
+    /// Bitrate of a video without simulcast in bits per second, or 0 if no media is sent.
+    pub(crate) bits: u32,
+    /// Frames per second, at least 1.
+    pub(crate) frames: u32,
+}
 
 /// Media section that sends.
 pub(crate) struct Sender {
@@ -64,20 +74,20 @@ impl Sender {
         }
     }
 
-    /// Send the next frame. `rate` is the bitrate of a video without simulcast.
-    pub(crate) fn send(&mut self, rtc: &mut Rtc, rate: u32, clock: Clock, now: Instant, totals: &mut Totals) {
+    /// Send the next frame.
+    pub(crate) fn send(&mut self, rtc: &mut Rtc, rate: VideoRate, clock: Clock, now: Instant, totals: &mut Totals) {
         let is_video = self.kind.is_video();
-        let every = if is_video { Duration::from_secs(1) / FRAMES } else { VOICE_EVERY };
+        let every = if is_video { Duration::from_secs(1) / rate.frames } else { VOICE_EVERY };
         self.due = (self.due + every).max(now - 5 * every); // after a delay, only some of the missed frames are sent
         let Some(pt) = rtc.media(self.mid).and_then(|media| media.remote_pts().first().copied()) else {
             return;
         };
         self.frame += 1;
-        let time = self.frame.wrapping_mul(if is_video { 90_000 / FRAMES } else { 960 });
+        let time = self.frame.wrapping_mul(if is_video { 90_000 / rate.frames } else { 960 });
         for (number, layer) in self.layers.iter_mut().enumerate() {
             let is_key = !is_video || layer.is_time_for_key(now); // audio can be decoded from any packet on
             let size = if is_video {
-                let usual = layer.rate.unwrap_or(rate) / 8 / FRAMES;
+                let usual = layer.rate.unwrap_or(rate.bits) / 8 / rate.frames;
                 usual as usize * if is_key { KEY } else { 1 }
             } else {
                 VOICE

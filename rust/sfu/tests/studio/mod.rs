@@ -2,13 +2,16 @@
 #![allow(clippy::unwrap_used, dead_code)]
 
 mod nonces;
+pub(crate) mod origin;
 mod svc;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
-use palaver_sfu::{Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, Outbox, Protocol, Section, Sfu};
+use palaver_sfu::{
+    Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, Outbox, PipeId, Protocol, Section, Sfu, piped_source,
+};
 use str0m::bwe::Bitrate;
 use str0m::change::{SdpAnswer, SdpApi, SdpOffer};
 use str0m::crypto::from_feature_flags;
@@ -19,6 +22,7 @@ use str0m::rtp::{Extension, RtpPacket, RtpWrite};
 use str0m::{Event as RtcEvent, Input, Output, Rtc};
 
 use self::nonces::Nonces;
+use self::origin::{Origin, RECEIVER, SENDER, receiving_end, sending_end};
 pub(crate) use self::svc::SvcMode;
 use self::svc::{SvcDecoder, SvcEncoder};
 
@@ -95,6 +99,8 @@ pub(crate) struct Studio {
     pub(crate) now: Instant,
     node: SocketAddr,
     pub(crate) sfu: Sfu,
+    /// Unit that the camera publishes to, if that is not the viewer's.
+    pub(crate) origin: Option<Origin>,
     pub(crate) camera: Client,
     pub(crate) viewer: Client,
     pub(crate) encodings: [Encoding; 3],
@@ -194,6 +200,24 @@ impl Client {
 }
 
 impl Line {
+    fn new(now: Instant) -> Self {
+        Self {
+            rate: None,
+            delay: Duration::ZERO,
+            jitter: Duration::ZERO,
+            noise: 1,
+            loses: 0,
+            queue: Duration::from_millis(300),
+            free: now,
+            sent: 0,
+            departures: Vec::new(),
+            under_way: BTreeMap::new(),
+            on_the_way_back: BTreeMap::new(),
+            sent_back: 0,
+            waited: Duration::ZERO,
+        }
+    }
+
     /// Queue a datagram towards the viewer, or drop it if the queue is full.
     fn carry(&mut self, bytes: &[u8], now: Instant) {
         self.sent += 1;
@@ -221,6 +245,10 @@ impl Line {
     }
 }
 
+fn camera_unit<'a>(origin: &'a mut Option<Origin>, sfu: &'a mut Sfu) -> &'a mut Sfu {
+    origin.as_mut().map_or(sfu, |origin| &mut origin.sfu)
+}
+
 fn is_rtp(bytes: &[u8]) -> bool {
     matches!(bytes, [128..=191, 0..192 | 224.., ..])
 }
@@ -233,17 +261,17 @@ fn next_arrival(under_way: &mut BTreeMap<(Instant, u32), Vec<u8>>, now: Instant)
 impl Studio {
     /// Create a studio. `sizes` are the bytes of a frame for each layer.
     pub(crate) fn new(sizes: [usize; 3]) -> Self {
-        Self::build(sizes, false, None, None)
+        Self::build(sizes, false, None, None, false)
     }
 
     /// Create a studio whose viewer sends receiver reports but no transport-wide feedback.
     pub(crate) fn with_plain_viewer(sizes: [usize; 3]) -> Self {
-        Self::build(sizes, true, None, None)
+        Self::build(sizes, true, None, None, false)
     }
 
     /// Create a studio whose camera sends VP9 with three spatial layers, and whose viewer already receives the highest one.
     pub(crate) fn with_svc(sizes: [usize; 3], mode: SvcMode) -> Self {
-        let mut studio = Self::build(sizes, false, Some(SvcEncoder::new(mode)), None);
+        let mut studio = Self::build(sizes, false, Some(SvcEncoder::new(mode)), None, false);
         studio.go_on(4.0);
         studio.events.clear();
         studio
@@ -252,7 +280,26 @@ impl Studio {
     /// Create a studio whose camera is like OBS: it sends one layer with a key frame every `key_interval` frames, has no congestion control
     /// and ignores key frame requests. The viewer is connected, but not subscribed.
     pub(crate) fn with_encoder(size: usize, key_interval: u16, is_viewer_plain: bool) -> Self {
-        Self::build([size, 0, 0], is_viewer_plain, None, Some(key_interval))
+        Self::build([size, 0, 0], is_viewer_plain, None, Some(key_interval), false)
+    }
+
+    /// Create a studio whose camera publishes to a second unit. The viewer is connected, but there is no pipe yet.
+    pub(crate) fn piped(sizes: [usize; 3], svc: Option<SvcMode>, key_interval: Option<u16>) -> Self {
+        Self::build(sizes, false, svc.map(SvcEncoder::new), key_interval, true)
+    }
+
+    pub(crate) fn origin(&mut self) -> &mut Origin {
+        self.origin.as_mut().unwrap()
+    }
+
+    /// Open both ends of a pipe for the camera, and subscribe the viewer to it.
+    pub(crate) fn watch_pipe(&mut self, id: PipeId) {
+        let (source, now) = (self.source(), self.now);
+        self.origin().sfu.open_sending_pipe(SENDER, &sending_end(id), now);
+        self.origin().sfu.set_pipe_source(SENDER, Some(source), now);
+        self.sfu.open_receiving_pipe(RECEIVER, &receiving_end(id), now);
+        self.sfu.set_pipe_wanted(RECEIVER, true, now);
+        self.sfu.subscribe(piped_source(RECEIVER), self.outlet(), now);
     }
 
     /// Return the number of sequence numbers that are missing between the frames that the viewer has shown of a VP9 stream.
@@ -260,11 +307,25 @@ impl Studio {
         self.screens[0].svc.gaps
     }
 
-    fn build(sizes: [usize; 3], is_plain: bool, svc: Option<SvcEncoder>, key_interval: Option<u16>) -> Self {
+    fn build(
+        sizes: [usize; 3],
+        is_plain: bool,
+        svc: Option<SvcEncoder>,
+        key_interval: Option<u16>,
+        is_piped: bool,
+    ) -> Self {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
-        let mut sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let camera = Client::new(1, &mut sfu, now, Direction::SendOnly, key_interval.is_some(), svc.is_some());
+        let new_sfu = || Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
+        let (mut sfu, mut origin) = (new_sfu(), is_piped.then(|| Origin::new(new_sfu(), now)));
+        let camera = Client::new(
+            1,
+            camera_unit(&mut origin, &mut sfu),
+            now,
+            Direction::SendOnly,
+            key_interval.is_some(),
+            svc.is_some(),
+        );
         let viewer = Client::new(2, &mut sfu, now, Direction::RecvOnly, is_plain, svc.is_some());
         let mut seqs = [7, 40_000, 65_500].into_iter();
         let encodings = sizes.map(|size| Encoding {
@@ -276,21 +337,6 @@ impl Studio {
             needs_key: true,
             ..Encoding::default()
         });
-        let line = Line {
-            rate: None,
-            delay: Duration::ZERO,
-            jitter: Duration::ZERO,
-            noise: 1,
-            loses: 0,
-            queue: Duration::from_millis(300),
-            free: now,
-            sent: 0,
-            departures: Vec::new(),
-            under_way: BTreeMap::new(),
-            on_the_way_back: BTreeMap::new(),
-            sent_back: 0,
-            waited: Duration::ZERO,
-        };
         let mut studio = Self {
             now,
             node,
@@ -299,7 +345,8 @@ impl Studio {
             viewer,
             encodings,
             svc,
-            line,
+            line: Line::new(now),
+            origin,
             camera_loses: 0,
             camera_sent: 0,
             camera_omits_checks: false,
@@ -314,7 +361,7 @@ impl Studio {
             nonces: Nonces::default(),
         };
         studio.go_on(1.0);
-        if key_interval.is_none() {
+        if key_interval.is_none() && !is_piped {
             studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
         }
         studio
@@ -497,12 +544,18 @@ impl Studio {
                 });
                 self.sfu.return_batch(batch, self.now);
             }
+            let for_camera = self.origin.as_mut().map(|origin| origin.run(&mut self.sfu, self.camera.at, self.now));
+            for bytes in for_camera.into_iter().flatten() {
+                self.hear(Some(&bytes), true);
+            }
             self.sfu.wake(self.now);
             let outbox = std::mem::take(&mut self.sfu.outbox);
             for (route, bytes) in outbox.iter() {
                 self.nonces.observe(route.to, bytes);
                 if route.to == self.camera.at {
                     self.hear(Some(bytes), true);
+                } else if route.to != self.viewer.at {
+                    self.origin.as_mut().unwrap().carry_back(route.to, bytes, self.now);
                 } else {
                     self.alone += u32::from(is_rtp(bytes));
                     self.line.carry(bytes, self.now);
@@ -510,7 +563,8 @@ impl Studio {
             }
             while let Some(bytes) = next_arrival(&mut self.from_camera, self.now) {
                 let (from, to) = (self.camera.at, self.node);
-                self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
+                camera_unit(&mut self.origin, &mut self.sfu)
+                    .receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
             }
             while let Some(bytes) = next_arrival(&mut self.line.under_way, self.now) {
                 self.hear(Some(&bytes), false);
@@ -560,7 +614,7 @@ impl Studio {
                             }
                             None => {
                                 let datagram = Datagram { protocol: Protocol::Udp, from, to: node, bytes };
-                                self.sfu.receive(&datagram, now);
+                                camera_unit(&mut self.origin, &mut self.sfu).receive(&datagram, now);
                             }
                         }
                     } else {
