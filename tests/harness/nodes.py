@@ -9,6 +9,8 @@ from functools import partial
 from itertools import count, permutations
 from typing import Any
 
+from msgspec.structs import replace
+
 from harness.memory_links import MemoryNetwork
 from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
@@ -322,6 +324,17 @@ class Cluster(Stage):
         for client in node.clients:
             client.closed = client.closed or (1006, "")
         self._update_rosters()
+
+    def kill_zone(self, location: tuple[str, str], with_machines: bool = True) -> list[str]:
+        """Kill all nodes of a region's zone at the same time, and return their names."""
+        names = [name for name in self.others() if self.locations.get(name) == location]
+        for name in names:
+            self.kill(name, with_machines)
+        return names
+
+    def set_limits(self, name: str, **limits: int) -> None:
+        """Change `[limits]` of one node's process."""
+        self.nodes[name].plane.prepare(replace(self.settings, limits=replace(self.settings.limits, **limits)))()
 
     def stop(self, name: str) -> None:
         """Suspend a node's process. Its sockets stay open."""

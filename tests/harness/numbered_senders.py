@@ -7,6 +7,7 @@ necessary at another node. `missed`, `repeated` and `lost_sessions` must stay em
 from __future__ import annotations
 
 import random
+from collections.abc import Mapping
 from typing import Any, Final
 
 from harness.nodes import Cluster, ClusterClient
@@ -124,10 +125,18 @@ class NumberedSender:
 class NumberedSenders:
     """A cluster with clients at each node."""
 
-    def __init__(self, seed: int, names: str = "abc", people: int = 6, *, sends_heartbeats: bool = False) -> None:
+    def __init__(
+        self,
+        seed: int,
+        names: str = "abc",
+        people: int = 6,
+        *,
+        sends_heartbeats: bool = False,
+        locations: Mapping[str, tuple[str, str]] | None = None,
+    ) -> None:
         self.sends_heartbeats = sends_heartbeats
         """Whether clients acknowledge events."""
-        self.cluster = Cluster(*names, seed=seed)
+        self.cluster = Cluster(*names, seed=seed, locations=locations)
         self.chance = random.Random(seed)
         self.people = [NumberedSender(self, f"p{n}", names[n % len(names)]) for n in range(people)]
 

@@ -24,6 +24,7 @@ from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
 from unit.sharing.test_replica_slices import slice_every_room
 
 NAMES = ("a", "b", "c")
+LOCATIONS = (("eu", "1"), ("eu", "2"), ("us", "1"), ("us", ""), ("local", ""))
 STEPS = 52
 SEEDS = 50
 GRACE = 10.0
@@ -46,7 +47,9 @@ class Moving(Cluster):
         """Where the next client comes, if not to the node whose turn it is."""
         self.side: list[str] = [*NAMES]
         """The nodes that things happen at."""
-        super().__init__(*NAMES, settings=settings, seed=seed)
+        chance = random.Random(seed)
+        locations = {name: chance.choice(LOCATIONS) for name in NAMES} if seed % 4 > 1 else None
+        super().__init__(*NAMES, settings=settings, seed=seed, locations=locations)
 
     @property
     def plane(self) -> SignalingPlane:
@@ -74,6 +77,8 @@ class Nodes(Plane):
         self.seed = seed
         super().__init__()
         self.chance = random.Random(seed)
+        self.loads = random.Random(seed)
+        """Source of the changes that make nodes full, in clusters with regions."""
         self.seen: Counter[str] = Counter()
         self.lost_at: dict[str, float] = {}
         self.people = [*IDENTITIES]
@@ -287,6 +292,9 @@ class Nodes(Plane):
         self.look_for_the_lost()
 
     def hold(self) -> None:
+        roster = self.stage.nodes[self.loads.choice(NAMES)].router.roster
+        if self.stage.locations and self.stage.nodes[roster.name].runs:
+            roster.set_status(is_full=self.loads.random() < 0.4)
         self.stage.advance(0.01)  # what is under way arrives
         self.homes_find_the_room()
         self.look_for_the_lost()

@@ -38,9 +38,9 @@ def settled_at_once(roster: NodeRoster, *, begin: Any = NodeRoster.__init__, **a
     roster.is_settled = True
 
 
-def drops_the_last_copy_first(copying: ReplicaSender, room: Room, begin: Any = ReplicaSender.begin) -> None:
+def drops_the_last_copy_first(copying: ReplicaSender, room: Room, *more: Any, begin: Any = ReplicaSender.begin) -> None:
     before = copying.successor(room.id)
-    begin(copying, room)
+    begin(copying, room, *more)
     if before is not None and copying.successor(room.id) != before:
         copying._links.send(before, wire.encode(wire.ReplicaDropped(room.id)))
 
@@ -78,6 +78,9 @@ def the_owner_is_killed_as_soon_as_it_has_another_successor() -> None:
         owner = stage.owner()
         copying = stage.nodes[owner].router.replica_sender
         before = copying.successor("room")
+        for node in stage.nodes.values():  # makes the newcomer a better successor
+            node.router.roster.set_location("eu", "1")
+        stage.locations[name] = "eu", "2"
         newcomer = stage.start(name)
         for _ in range(2000):
             if copying.successor("room") != before:

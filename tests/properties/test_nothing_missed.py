@@ -7,11 +7,13 @@ directions, while people at all nodes talk. `make soak-rooms` runs thousands of 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import pytest
 
 from harness.numbered_senders import NumberedSenders
+from harness.suites import seeds
+from properties.test_placement_histories import LAYOUTS
 
 Fault = Callable[[NumberedSenders, random.Random], None]
 PAUSES = (0.8, 1.3, 1.6, 2.0, 5.0, 20.0)
@@ -62,6 +64,20 @@ def cut_twice(world: NumberedSenders, chance: random.Random) -> None:
     world.cluster.heal_partition()
 
 
+def lose_zone(world: NumberedSenders, chance: random.Random) -> None:
+    cluster = world.cluster
+    name = chance.choice([cluster.owner(), *cluster.nodes])
+    lost = cluster.kill_zone(cluster.locations[name], with_machines=chance.random() < 0.7)
+    world.run(chance.choice([0.1, 2.0, 5.0]))
+    for name in lost:
+        cluster.start(name)
+
+
+def outgrow_owner(world: NumberedSenders, chance: random.Random) -> None:
+    """Move the room as its owner does at `limits.sessions`."""
+    assert world.cluster.nodes[world.cluster.owner()].router.relocate("room")
+
+
 FAULTS: dict[Fault, int] = {
     stand_still: 4,
     kill: 2,
@@ -75,7 +91,21 @@ def history(seed: int, *faults: Fault) -> None:
     """Two faults, one after the other has been got over."""
     chance = random.Random(seed)
     world = NumberedSenders(seed, "abcd"[: chance.choice([2, 3, 4])])
-    for fault in faults or chance.choices([*FAULTS], [*FAULTS.values()], k=2):
+    check_faults(world, chance, faults or chance.choices([*FAULTS], [*FAULTS.values()], k=2))
+
+
+def regional_history(seed: int) -> None:
+    """Let a zone fail, before or after another fault, in a cluster with regions and full nodes."""
+    chance = random.Random(seed)
+    locations = chance.choice(LAYOUTS)
+    world = NumberedSenders(seed, "".join(locations), locations=locations)
+    for node in world.cluster.nodes.values():
+        node.router.roster.set_status(is_full=chance.random() < 0.3)
+    check_faults(world, chance, chance.sample([lose_zone, chance.choice([*FAULTS, outgrow_owner])], 2))
+
+
+def check_faults(world: NumberedSenders, chance: random.Random, faults: Iterable[Fault]) -> None:
+    for fault in faults:
         world.run(chance.uniform(0.5, 3.0))
         fault(world, chance)
         world.finish()
@@ -135,6 +165,11 @@ def test_a_heartbeat_during_a_takeover_acknowledges_no_missed_message(seed: int)
 def test_nobody_misses_a_message_or_loses_a_seat(fault: Fault, seed: int) -> None:
     """Each fault, and any other one after it."""
     history(seed, fault, random.Random(seed).choice([*FAULTS]))
+
+
+@pytest.mark.parametrize("seed", seeds(12, quick=3))
+def test_the_failure_of_a_zone_costs_no_message_and_no_seat(seed: int) -> None:
+    regional_history(seed)
 
 
 @pytest.mark.parametrize("seed", [20232, 20244])

@@ -1,7 +1,8 @@
 """Soak test of rooms that span nodes: thousands of random histories with killed, frozen, drained and isolated nodes.
 
-Time is simulated. Each seed has two histories: in one, clients send any request that the protocol allows; in the other, clients
-exchange messages and must not miss one.
+Time is simulated. Each seed has four histories. In the first, clients send any request that the protocol allows. In the next two,
+clients exchange messages and must not miss one, without and with zones that fail. In the last, many rooms open at once in a cluster
+with regions and full nodes.
 
     make soak-rooms                          # ten thousand of them
     make soak-rooms SEEDS=100 FIRST=5000
@@ -20,14 +21,16 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from properties import test_cluster_machine, test_nothing_missed
+from properties import test_cluster_machine, test_nothing_missed, test_placement_histories
 
 
 def broken(seed: int) -> tuple[int, str]:
-    """Run both histories of a seed, and return the seed with the traceback of a failure, or with an empty text."""
+    """Run all histories of a seed, and return the seed with the traceback of a failure, or with an empty text."""
     try:
         test_cluster_machine.history(seed)
         test_nothing_missed.history(seed)
+        test_nothing_missed.regional_history(seed)
+        test_placement_histories.history(seed)
     except Exception:
         return seed, traceback.format_exc()
     return seed, ""

@@ -252,6 +252,9 @@ class Codec(ABC):
     def failure(self, request: int | str | None, error: ProtocolError) -> bytes:
         return self._encode(_ErrorReply("2.0", request, error.body()))
 
+    def encode_request(self, id: int | str, method: str, params: Struct) -> bytes:
+        return self._encode({"jsonrpc": "2.0", "id": id, "method": method, "params": params})
+
     def with_traceparent(self, traceparent: str, message: bytes) -> bytes:
         """Return an encoded request with its W3C `traceparent` field replaced. Batches are returned unchanged."""
         if self._is_batch(message):

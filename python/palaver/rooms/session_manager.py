@@ -48,6 +48,12 @@ from palaver.settings import AgentSettings, LimitSettings, RoomSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
 NO_CALLERS: Final = "the last participant has left the room"
+FULL_RETRY_MS: Final = 2000
+"""Retry delay for a join to a room whose owner is at `limits.sessions` and cannot move the room, in milliseconds."""
+
+
+class NodeFullError(ProtocolError):
+    """Refusal because this node is at `limits.sessions` or `limits.rooms`. Another node may have space."""
 
 
 class RandomBytePool:
@@ -419,7 +425,10 @@ class SessionManager:
             if replaced is not None:
                 return
         if len(self.sessions) >= self.limits.sessions:
-            raise ProtocolError("limit", f"this node holds at most {self.limits.sessions} sessions")
+            rule = f"this node holds at most {self.limits.sessions} sessions"
+            if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
+                raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same")
+            raise NodeFullError("limit", rule)
 
     def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
         if (
@@ -474,7 +483,7 @@ class SessionManager:
 
     def _check_room_limit(self) -> None:
         if len(self.rooms) >= self.limits.rooms:
-            raise ProtocolError("limit", f"this node holds at most {self.limits.rooms} rooms")
+            raise NodeFullError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
     def open_room(self, id: str, call: CallKind, plan: PreparedRoomSettings | None, wait_seconds: float) -> Room:
         """Open a room without participants, which closes unless somebody joins within `wait_seconds`.

@@ -1,8 +1,12 @@
 """Ownership of rooms: which node owns a room, how it is found, and who keeps a room after a partition.
 
-There is no directory. All members with the same view compute the same order of members for a room (`rendezvous`), and a node that
-looks for the owner asks the first. That member *claims* the room: it asks all others, and becomes the owner if there is none. An
-owner keeps the room until it ends, whoever joins the cluster, so participants never move because of a new node.
+There is no directory. A node that looks for a room's owner asks the member that should get the room if it is new (`placement`).
+That member *claims* the room: it asks all others, and becomes the owner if there is none. A claimant that turns out to be unsuitable
+*passes* the room on to a node that claims it in turn. Of two simultaneous claimants one yields, so nodes need not agree on whom to ask.
+An owner keeps the room whoever joins the cluster, so participants never move because of a new node.
+
+The *first member* for a room is the first of all nodes in the order of `rendezvous`, whatever their region and load. Earlier releases
+ask only the first member, and claim only as the first member.
 
 tests/soak/rooms.py checks the rules with thousands of random histories of nodes that are killed, frozen or isolated.
 """
@@ -17,8 +21,9 @@ from msgspec import Struct
 
 from palaver.core import rendezvous
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.sharing import wire
+from palaver.sharing import placement, wire
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+from palaver.sharing.roster import NodeRoster
 
 FIND_TIMEOUT_SECONDS: Final = 3.0
 """Timeout for finding an owner, in seconds."""
@@ -26,6 +31,10 @@ RETRY_SECONDS: Final = 0.1
 """Delay before the search for an owner is repeated because members disagree about the membership, in seconds."""
 UNOPENED_SECONDS: Final = 30.0
 """Time after which this node releases a claimed room that nobody opens, in seconds. Exceeds a join's wait for a media node."""
+MAX_PASSES: Final = 16
+"""Maximum number of times that claimants pass a room on. Ends a cycle of nodes that disagree about each other's status."""
+MAX_CLAIM_NUMBER: Final = 0xFFFF
+"""Number after which the numbers of claims start again at 1, which keeps them short."""
 MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
@@ -42,6 +51,9 @@ class OwnershipCallbacks(Protocol):
 
     def raise_epoch(self, epoch: int) -> None:
         """Give all rooms opened from now on an epoch above the given one, to tell them from earlier rooms with the same names."""
+
+    def announce_space(self) -> None:
+        """Bring `spare_sessions` in this node's status up to date."""
 
     def open_replica(self, replica: Replica) -> None:
         """Open a room from a replica. Its participants reconnect by themselves."""
@@ -69,14 +81,36 @@ OwnerCallback = Callable[[NodeIncarnation | None], None]
 """Callback for the result of `Ownership.find`: the owner, None after a timeout, or NO_OWNER if the room does not exist."""
 
 
+class _Search(Struct):
+    """Pending lookup of a room's owner."""
+
+    callbacks: list[OwnerCallback]
+    region: str
+    """Region in which the room should open if it does not exist."""
+    is_wanted: bool = False
+    """Whether an owner must be elected if there is none, which a mere query must not cause."""
+    is_claimant: bool = False
+    """Whether this node claims the room itself, and does not ask the node that it would choose."""
+    passes: int = 0
+    """Number of claimants that have passed the room on before this node."""
+
+
 class _Claim(Struct):
     """State of this node's attempt to become the owner of a room, while it waits for the other members' answers."""
 
+    number: int
     unanswered: set[NodeIncarnation]
     newest_version: tuple[int, int] = (0, 0)
     """Ownership term and last event number of the newest replica of the claimed room that a member has reported."""
     holder: NodeIncarnation | None = None
     """Member that has reported the newest replica; None once the replica has been requested."""
+    region: str = ""
+    """Region of the lost owner from which the newest replica stems."""
+    former_owner: NodeIncarnation | None = None
+    """Member that has just handed the room over. Only a claim of that member cannot overtake the handover."""
+    is_won: bool = False
+    """Whether all members have answered, and this node only waits for the replica. The holder has deleted its own by then, so a
+    rival that won now would open the room without its state."""
     has_unreachable_owner: bool = False
     """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must fail."""
 
@@ -91,8 +125,7 @@ class Ownership:
     later: CallLater
     clock: Callable[[], float]
     """Function that returns monotonic seconds."""
-    supports: Callable[[NodeIncarnation, str], bool]
-    """Function that returns whether a member has announced a feature."""
+    roster: NodeRoster
 
     def __post_init__(self) -> None:
         self._me = self.links.me
@@ -111,9 +144,12 @@ class Ownership:
         """Times at which this node became the owner of rooms that it has not opened yet, by room."""
         self._cached_owners: dict[str, NodeIncarnation] = {}
         self._claims: dict[str, _Claim] = {}
-        self._callbacks: dict[str, list[OwnerCallback]] = {}
-        self._wanted: set[str] = set()
-        """Rooms with a pending owner lookup that, unlike a mere query, must elect an owner if there is none."""
+        self._last_claim_number = 0
+        self._handovers: dict[str, NodeIncarnation] = {}
+        """Receivers of the rooms that this node has handed over within the lifetime of a claim, by room."""
+        self._searches: dict[str, _Search] = {}
+        self._candidates: tuple[placement.Statuses, str, placement.Candidates] = {}, "", {}
+        """Arguments and result of the last call of `placement.owner_candidates`."""
 
     def __len__(self) -> int:
         """Return the number of this node's rooms, including unopened ones."""
@@ -124,8 +160,13 @@ class Ownership:
     def owns(self, room: str) -> bool:
         return room in self._owned_terms
 
+    @property
+    def unopened_count(self) -> int:
+        """Number of rooms that this node has won but not opened yet."""
+        return len(self._unopened)
+
     def is_first(self, room: str) -> bool:
-        """Return whether rendezvous hashing ranks this node first for the room, so that it becomes the owner if there is none."""
+        """Return whether this node is the room's first member, which gets a new room unless regions or load decide otherwise."""
         return self._first_member(room) == self._me
 
     def likely_owner(self, room: str) -> NodeIncarnation:
@@ -134,7 +175,9 @@ class Ownership:
         An owner that drains is skipped, because it accepts no new connections.
         """
         owner = self._owner(room)
-        return owner if owner is not None and owner.node in self._weights else self._first_member(room)
+        if owner is not None and owner.node in self._weights:
+            return owner
+        return self._preferred_owner(room, self.roster.own_status.region, self._first_member(room))
 
     def term(self, room: str) -> int:
         """Return this node's ownership term for the room, which increases with each new owner, or 0 if it is not the owner."""
@@ -148,16 +191,7 @@ class Ownership:
         owner = self._owner(room)
         if owner is not None:
             on_owner(owner)
-            return
-        waiting = self._callbacks.setdefault(room, [])
-        waiting.append(on_owner)
-        is_newly_wanted = is_wanted and room not in self._wanted
-        if is_wanted:
-            self._wanted.add(room)
-        is_new_search = len(waiting) == 1
-        if is_new_search:
-            self.later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, waiting))
-        if is_new_search or is_newly_wanted:
+        elif self._join_search(room, on_owner, is_wanted, self.roster.own_status.region):
             self._search_owner(room)
 
     def opened(self, room: str) -> None:
@@ -172,18 +206,29 @@ class Ownership:
                 self._announce_rooms(member, [room])
 
     def closed(self, room: str) -> None:
-        """Record that a room has closed, and notify the member that would elect its next owner."""
+        """Give up a room that has closed or was never opened, and notify the members that must not keep this node in their cache.
+
+        The first member answers queries from its cache. Members in other regions would open the next room of this name here.
+        """
         self._owned_terms.pop(room, None)
-        first = self._first_member(room)
-        if first != self._me:
-            self._send(first, wire.NotOwner(room))
+        self._unopened.pop(room, None)
+        first, region = self._first_member(room), self.roster.own_status.region
+        for member in self._members:
+            if member == first or self.roster.region_of(member) != region:
+                self._send(member, wire.NotOwner(room))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
         for member in self._members:
             self._send(member, wire.Handover(room) if member == successor else wire.NotOwner(room))
+        self._handovers[room] = successor
+        self.later(FIND_TIMEOUT_SECONDS, lambda: self._forget_handover(room, successor))
         self._set_owner(room, successor)
+
+    def _forget_handover(self, room: str, successor: NodeIncarnation) -> None:
+        if self._handovers.get(room) == successor:
+            del self._handovers[room]
 
     def accept_handover(self, room: str, owner: NodeIncarnation) -> None:
         """Become the owner of a room that its previous `owner` hands over to this node, its successor."""
@@ -197,6 +242,9 @@ class Ownership:
             self.rooms.merge_replica(replica)
         else:
             self._become_owner(room, replica)
+        if self._is_legacy(first := self._first_member(room)):
+            # An earlier release may complete a claim that has overtaken the handover. The announcement reveals two owners.
+            self.later(FIND_TIMEOUT_SECONDS, lambda: self._announce_rooms(first, [room] if self.owns(room) else []))
 
     def forget_owner(self, room: str, owner: NodeIncarnation) -> None:
         """Remove a member from the cache of owners after it turned out not to own the room."""
@@ -211,7 +259,7 @@ class Ownership:
         """Give up rooms that this node has owned for UNOPENED_SECONDS without anybody opening them. Call this regularly."""
         cutoff = self.clock() - UNOPENED_SECONDS
         for room in [room for room, since in self._unopened.items() if since < cutoff]:
-            del self._unopened[room], self._owned_terms[room]
+            self.closed(room)
 
     # --- membership ---
 
@@ -225,6 +273,7 @@ class Ownership:
         departed = before - self._members
         if departed:
             self._cached_owners = {room: owner for room, owner in self._cached_owners.items() if owner not in departed}
+            self._handovers = {room: owner for room, owner in self._handovers.items() if owner not in departed}
         for member in self._members - before:
             self._exchange_rooms(member)
         if self.is_cut_off:
@@ -232,7 +281,7 @@ class Ownership:
         for room, claim in list(self._claims.items()):
             claim.unanswered -= departed
             self._complete_claim(room)
-        for room in [room for room in self._callbacks if room not in self._claims]:
+        for room in [room for room in self._searches if room not in self._claims]:
             self._search_owner(room)
 
     def _release_all_unopened(self) -> None:
@@ -250,7 +299,7 @@ class Ownership:
         self._announce_rooms(member, self._owned_terms)
         for room, claim in self._claims.items():
             claim.unanswered.add(member)
-            self._send(member, wire.OwnershipClaim([room]))
+            self._send(member, wire.OwnershipClaim([room], claim.number))
 
     def _announce_rooms(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         terms = {room: self._owned_terms[room] for room in rooms}
@@ -262,39 +311,59 @@ class Ownership:
 
     def handle_query(self, member: NodeIncarnation, query: wire.OwnerQuery) -> None:
         room = query.room
+
+        def reply(owner: NodeIncarnation | None) -> None:
+            self._send(member, wire.OwnerReply(room, owner))
+
+        if query.may_claim:  # Only the cache of the first member is reliable (`closed`).
+            self._cached_owners.pop(room, None)
         self.forget_owner(room, member)
-        if self._owner(room) is None and self._first_member(room) != self._me:
-            self._send(member, wire.OwnerReply(room, None))
-        else:
-            self.find(room, lambda owner: self._send(member, wire.OwnerReply(room, owner)), query.is_wanted)
+        owner = self._owner(room)
+        if owner is not None or not (query.may_claim or self.is_first(room)):
+            reply(owner)
+            return
+        is_changed = self._join_search(room, reply, query.is_wanted, query.region)
+        search = self._searches[room]
+        # A search that waits for another node starts again, because that node may be waiting for this one.
+        if is_changed or query.passes or not search.is_claimant:
+            search.is_claimant, search.passes = True, max(search.passes, query.passes)
+            self._search_owner(room)
 
     def handle_reply(self, member: NodeIncarnation, reply: wire.OwnerReply) -> None:
         room, owner = reply.room, reply.owner
-        if owner == NO_OWNER and room not in self._wanted:
+        if owner == NO_OWNER and not self._is_wanted(room):
             self._notify_callbacks(room, NO_OWNER)
-        elif owner is not None and self._is_reachable(owner):
+        elif owner is not None and (owner in self._members or (owner == self._me and self.owns(room))):
             self._set_owner(room, owner)
         else:
             self._search_again_later(room)
 
     def handle_claim(self, member: NodeIncarnation, claim: wire.OwnershipClaim) -> None:
         known = {room: self._answer_claim(member, room) for room in claim.rooms}
-        self._send(member, wire.ClaimReply(known, self.rooms.epoch))
+        self._send(member, wire.ClaimReply(known, self.rooms.epoch, claim.number))
 
     def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.RoomOwnershipInfo:
         if room in self._owned_terms:
             return wire.RoomOwnershipInfo(self._me, self._owned_terms[room])
-        if room in self._claims:  # Both members consider themselves first. The greater id wins.
-            if self._me > claimant:
+        if room in self._claims:  # Of two claimants, the greater id wins.
+            if self._me > claimant or self._claims[room].is_won:
                 return wire.RoomOwnershipInfo(self._me, 0)
-            del self._claims[room]
-            self._search_again_later(room)
+            self._yield_claim(room, claimant)
         replica = self.replicas.get(room)
+        has_handed_over = room in self._handovers
         if replica is None:
-            return wire.RoomOwnershipInfo(self._cached_owners.get(room), 0)
+            return wire.RoomOwnershipInfo(self._cached_owners.get(room), 0, has_handed_over=has_handed_over)
         # The replica of a room that this node has suspended names this node, which is no longer the owner.
         has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
-        return wire.RoomOwnershipInfo(replica.owner if has_owner else None, replica.term, replica.seq)
+        owner = replica.owner if has_owner else None
+        return wire.RoomOwnershipInfo(owner, replica.term, replica.seq, replica.region, has_handed_over)
+
+    def _yield_claim(self, room: str, member: NodeIncarnation) -> None:
+        """Cancel this node's claim, and let another member claim the room and report the owner."""
+        del self._claims[room]
+        if (search := self._searches.get(room)) is not None:
+            search.is_claimant = True
+            self._send(member, wire.OwnerQuery(room, search.is_wanted, True, search.region, search.passes + 1))
 
     def handle_claim_reply(self, member: NodeIncarnation, reply: wire.ClaimReply) -> None:
         """Process a member's answer to this node's ownership claim.
@@ -304,15 +373,22 @@ class Ownership:
         self.rooms.raise_epoch(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
-            if claim is None:
+            if claim is None or reply.number not in (0, claim.number):
+                continue
+            if known.owner == member and not known.term:  # a rival claimant
+                self._yield_claim(room, member)
                 continue
             if known.owner == member:
                 del self._claims[room]
                 self._set_owner(room, member)
                 continue
             claim.unanswered.discard(member)
+            if known.has_handed_over:
+                claim.former_owner = member
+            else:
+                self._forget_handover(room, member)
             if known.version > claim.newest_version:
-                claim.newest_version, claim.holder = known.version, member
+                claim.newest_version, claim.holder, claim.region = known.version, member, known.region
             claim.has_unreachable_owner |= known.owner is not None and not self._is_reachable(known.owner)
             self._complete_claim(room)
 
@@ -320,11 +396,13 @@ class Ownership:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self.replicas.pop(room, None)
         if replica is not None:
-            in_slices = bool(replica.participants) and self.supports(member, wire.REPLICA_SLICES)
+            in_slices = bool(replica.participants) and self.roster.supports(member, wire.REPLICA_SLICES)
             for participants in replica.slices(room) if in_slices else ():
                 wire.send(self.links, member, participants)
             messages = replica.transfer_messages(room, self.clock(), follows_slices=in_slices)
-            wire.send_change(self.links, member, [*messages], as_batch=self.supports(member, wire.REPLICA_BATCHES))
+            wire.send_change(
+                self.links, member, [*messages], as_batch=self.roster.supports(member, wire.REPLICA_BATCHES)
+            )
         self._send(member, wire.ReplicaTransferEnd(room))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:
@@ -375,27 +453,68 @@ class Ownership:
             return self._me
         return self._members_by_node[rendezvous(room, self._weights)[0]]
 
+    def _owner_candidates(self, region: str) -> placement.Candidates:
+        nodes = self.roster.eligible
+        if self._candidates[0] is not nodes or self._candidates[1] != region:
+            self._candidates = nodes, region, placement.owner_candidates(nodes, region)
+        return self._candidates[2]
+
+    def _is_legacy(self, member: NodeIncarnation) -> bool:
+        return member != self._me and not self.roster.supports(member, wire.PLACEMENT)
+
+    def _preferred_owner(self, room: str, region: str, first: NodeIncarnation) -> NodeIncarnation:
+        """Return the member that should get a new room that somebody in `region` asks for. `first` is the room's first member."""
+        node = None if self._is_legacy(first) else placement.choose(room, self._owner_candidates(region), first.node)
+        return first if node is None else self._members_by_node[node]
+
     def _is_reachable(self, member: NodeIncarnation) -> bool:
         return member == self._me or member in self._members
 
     def _send(self, member: NodeIncarnation, message: wire.Message) -> None:
         self.links.send(member, wire.encode(message))
 
+    def _is_wanted(self, room: str) -> bool:
+        return room in self._searches and self._searches[room].is_wanted
+
+    def _join_search(self, room: str, on_owner: OwnerCallback, is_wanted: bool, region: str) -> bool:
+        """Add a callback to the search for a room's owner. Return whether the search is new, or has just become wanted."""
+        search = self._searches.get(room)
+        if search is None:
+            started = self._searches[room] = _Search([on_owner], region, is_wanted)
+            self.later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, started))
+            return True
+        search.callbacks.append(on_owner)
+        if search.is_wanted or not is_wanted:
+            return False
+        search.is_wanted, search.region = True, region
+        return True
+
+    def _choose_claimant(self, room: str, search: _Search, first: NodeIncarnation) -> NodeIncarnation:
+        # A first member of an earlier release would yield to a rival even while it fetches the replica, so it gets no rivals.
+        if self._is_legacy(first):
+            return first
+        replica = self.replicas.get(room)
+        has_orphan = replica is not None and replica.owner not in self._members and self._me.node in self._weights
+        return self._me if search.is_claimant or has_orphan else self._preferred_owner(room, search.region, first)
+
     def _search_owner(self, room: str) -> None:
-        if room not in self._callbacks or room in self._claims or not (self._weights or self._is_settled):
+        search = self._searches.get(room)
+        if search is None or room in self._claims or not (self._weights or self._is_settled):
             return
         if self.is_cut_off:
-            self._end_search(room, self._callbacks[room])
+            self._end_search(room, search)
             return
         if self._is_settled and room in self._owned_terms:
             self._notify_callbacks(room, self._me)
             return
         first = self._first_member(room)
-        if first != self._me:
-            self._send(first, wire.OwnerQuery(room, room in self._wanted))
+        claimant = self._choose_claimant(room, search, first)
+        if claimant != self._me:
+            self._send(claimant, wire.OwnerQuery(room, search.is_wanted, claimant != first, search.region))
             return
-        self._claims[room] = _Claim(set(self._members))
-        claim = wire.encode(wire.OwnershipClaim([room]))
+        self._last_claim_number = number = self._last_claim_number % MAX_CLAIM_NUMBER + 1
+        self._claims[room] = _Claim(number, set(self._members))
+        claim = wire.encode(wire.OwnershipClaim([room], number))
         for member in self._members:
             self.links.send(member, claim)
         self._complete_claim(room)
@@ -404,7 +523,7 @@ class Ownership:
         self.later(RETRY_SECONDS, lambda: self._search_owner(room))
 
     def _complete_claim(self, room: str) -> None:
-        """Become the owner of a claimed room once all members have answered and the newest replica has arrived."""
+        """Decide a claim once all members have answered: pass the room on, or own it as soon as the newest replica is here."""
         claim = self._claims[room]
         if claim.unanswered or not self._is_settled:
             return
@@ -412,17 +531,45 @@ class Ownership:
             del self._claims[room]
             self._search_again_later(room)
             return
+        if claim.former_owner is not None and claim.former_owner in self._members:
+            self._yield_claim(room, claim.former_owner)
+            return
         replica = self.replicas.get(room)
-        if claim.holder in self._members and (replica is None or replica.version < claim.newest_version):
-            holder, claim.holder = claim.holder, None
+        is_outdated = replica is None or replica.version < claim.newest_version
+        holder = claim.holder if is_outdated and claim.holder in self._members else None
+        if not claim.is_won and self._pass_on(room, holder, claim.region):
+            return
+        if holder is not None:
+            claim.holder, claim.is_won = None, True
             claim.unanswered.add(holder)
             self._send(holder, wire.ReplicaRequest(room))
             return
         del self._claims[room]
-        if replica is None and room not in self._wanted:
+        if replica is None and not self._is_wanted(room):
             self._notify_callbacks(room, NO_OWNER)
         else:
             self._become_owner(room, replica, claim.newest_version[0])
+
+    def _pass_on(self, room: str, holder: NodeIncarnation | None, holder_region: str) -> bool:
+        """Pass a claimed room without an owner on to a more suitable node. Return False if this node should keep the room.
+
+        `holder` is the member with a newer replica than this node, if any, and `holder_region` the region of that replica.
+        """
+        search, replica = self._searches.get(room), self.replicas.get(room)
+        if search is None or search.passes >= MAX_PASSES:
+            return False
+        self.rooms.announce_space()
+        if holder is not None:
+            candidates = placement.takeover_candidates(self.roster.eligible, holder_region)
+        elif replica is not None:
+            candidates = placement.takeover_candidates(self.roster.eligible, replica.region)
+        else:
+            candidates = self._owner_candidates(search.region) if search.is_wanted else {}
+        node = placement.choose(room, candidates, (holder or self._me).node, self._me.node)
+        if node is None or node == self._me.node:
+            return False
+        self._yield_claim(room, self._members_by_node[node])
+        return True
 
     def _become_owner(self, room: str, replica: Replica | None, term: int = 0) -> None:
         """Become the owner of a new room, or of a room that continues from a replica.
@@ -431,6 +578,7 @@ class Ownership:
         """
         self._owned_terms[room] = max(term, 0 if replica is None else replica.term) + 1
         self._unopened[room] = self.clock()
+        self._handovers.pop(room, None)
         self._cached_owners.pop(room, None)
         if replica is not None:
             del self.replicas[room]
@@ -445,11 +593,11 @@ class Ownership:
         self._notify_callbacks(room, owner)
 
     def _notify_callbacks(self, room: str, owner: NodeIncarnation | None) -> None:
-        self._wanted.discard(room)
-        for on_owner in self._callbacks.pop(room, ()):
+        search = self._searches.pop(room, None)
+        for on_owner in () if search is None else search.callbacks:
             on_owner(owner)
 
-    def _end_search(self, room: str, waiting: list[OwnerCallback]) -> None:
-        if self._callbacks.get(room) is waiting:
+    def _end_search(self, room: str, search: _Search) -> None:
+        if self._searches.get(room) is search:
             self._claims.pop(room, None)
             self._notify_callbacks(room, None)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -91,6 +91,8 @@ class NodeRoster:
         self._timeout_number = 0
         """Number of the current timer that limits the wait for all members' answers after a start or stall. Older timers do
         nothing."""
+        self._eligible: dict[str, wire.NodeStatus] | None = None
+        """Cached value of `eligible`; None after a change."""
         self._update_client_urls()
         self._start_timeout()
 
@@ -131,12 +133,36 @@ class NodeRoster:
         return others | {self.links.me.node: self._own_status}
 
     @property
+    def own_status(self) -> wire.NodeStatus:
+        return self._own_status
+
+    @property
+    def eligible(self) -> Mapping[str, wire.NodeStatus]:
+        """Statuses of the nodes that may own rooms, by node id. The same object is returned until more than a load changes."""
+        if self._eligible is None:
+            self._eligible = {member.node: status for member, status in self._statuses.items() if status.weight}
+            if self.is_settled and self._own_status.weight:
+                self._eligible[self.links.me.node] = self._own_status
+        return self._eligible
+
+    def region_of(self, member: NodeIncarnation) -> str:
+        """Return the region of a linked member, and this node's region for any other."""
+        return self._statuses.get(member, self._own_status).region
+
+    @property
     def failover_urls(self) -> tuple[str, ...]:
         """WebSocket URLs at which clients can resume if their node fails. Empty if this node has no links.
 
         A single URL counts, because a client may be connected to a node that is not listed, such as a starting or draining one.
         """
         return self.client_urls if self._statuses else ()
+
+    def distant_urls(self, home: NodeIncarnation) -> list[str]:
+        """Return the WebSocket URLs that lead only to nodes outside the region of a client's `home`."""
+        region, statuses = self.region_of(home), self.eligible.values()
+        distant = [status.client_url for status in statuses if status.region != region]
+        near = {status.client_url for status in statuses if status.region == region} if distant else ()
+        return [url for url in distant if url not in near]
 
     @property
     def legacy_members(self) -> frozenset[NodeIncarnation]:
@@ -187,10 +213,13 @@ class NodeRoster:
             return
         if self.is_settled:
             self._announce_status()
-        if _affects_rooms(before, self._own_status):
-            self._update_client_urls()
-            if self.is_settled:
-                self._report_change()
+        self._status_changed(before, self._own_status)
+
+    def set_spare_sessions(self, spare: int) -> None:
+        """Announce how many more sessions this node can accept, if the last announcement is too high or far too low."""
+        announced = self._own_status.spare_sessions
+        if spare < announced or (spare > 0 and spare >= 2 * announced):
+            self.set_status(spare_sessions=spare - spare // 4)
 
     def set_location(self, region: str, zone: str) -> None:
         """Announce this node's `node.region` and `cluster.zone`."""
@@ -218,7 +247,15 @@ class NodeRoster:
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         before, self._statuses[member] = self._statuses[member], status
-        if _affects_rooms(before, status):
+        self._status_changed(before, status)
+
+    def _status_changed(self, before: wire.NodeStatus, after: wire.NodeStatus) -> None:
+        """Apply a changed status. Figures of load and capacity change often, so they must cause no walk over the rooms."""
+        figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}
+        before = replace(before, **figures)
+        if before != after:
+            self._eligible = None
+        if replace(before, is_full=after.is_full, spare_sessions=after.spare_sessions) != after:
             self._report_change()
 
     def settle_if_complete(self) -> None:
@@ -249,13 +286,6 @@ class NodeRoster:
 
     def _report_change(self) -> None:
         self._update_client_urls()
-        weights = {member.node: status.weight for member, status in self._statuses.items() if status.weight}
-        if self.is_settled and self._own_status.weight:
-            weights[self.links.me.node] = self._own_status.weight
+        self._eligible = None
+        weights = {node: status.weight for node, status in self.eligible.items()}
         self.on_change(self.members, weights, self.is_settled)
-
-
-def _affects_rooms(before: wire.NodeStatus, after: wire.NodeStatus) -> bool:
-    """Return whether two statuses differ in more than the figures that change all the time, which move no room or replica."""
-    figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}
-    return replace(before, **figures) != after

@@ -17,7 +17,7 @@ wait until all members have answered.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, get_args
 
@@ -27,7 +27,7 @@ from palaver.links.indirect import IndirectLinks
 from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatReplyContext
 from palaver.rooms.replica import Snapshot, take_snapshot
-from palaver.sharing import wire
+from palaver.sharing import placement, wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
     HEARTBEAT_FORWARD_SECONDS,
@@ -36,7 +36,7 @@ from palaver.sharing.clients.proxies import (
     ClientProxies,
     ProcessHandoff,
 )
-from palaver.sharing.clients.remote_clients import RemoteClients
+from palaver.sharing.clients.remote_clients import RemoteClient, RemoteClients
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.media_placement import MediaPlacement
@@ -44,7 +44,7 @@ from palaver.sharing.media.remote_media_node import FutureLike
 from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
-from palaver.sharing.replica.replica_sender import ReplicaSender
+from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, NodeRoster, ProcessStallDetector
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
@@ -116,18 +116,6 @@ class RoomRouter:
 
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.limits, clock)
-        self.ownership = Ownership(links, self, self.replicas, later, clock, self._supports)
-        self.client_links = ClientTrafficLinks(links, self.replicas)
-        self.replica_sender = ReplicaSender(
-            links=links,
-            client_links=self.client_links,
-            sessions=plane.sessions,
-            clock=clock,
-            soon=soon,
-            term_of=self.ownership.term,
-            supports=self._supports,
-            is_sibling=is_sibling,
-        )
         self.roster = NodeRoster(
             links=links,
             later=later,
@@ -136,6 +124,18 @@ class RoomRouter:
             is_in_sync=self._is_in_sync,
             client_url=client_url,
             name=name,
+        )
+        self.ownership = Ownership(links, self, self.replicas, later, clock, self.roster)
+        self.client_links = ClientTrafficLinks(links, self.replicas)
+        self.replica_sender = ReplicaSender(
+            links=links,
+            client_links=self.client_links,
+            sessions=plane.sessions,
+            clock=clock,
+            soon=soon,
+            term_of=self.ownership.term,
+            supports=self.roster.supports,
+            is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(
             links=links,
@@ -186,12 +186,14 @@ class RoomRouter:
         self._handlers = self._message_handlers()
         if hosted_media.engine is not None:
             self.roster.set_status(pipe_addresses=hosted_media.engine.pipe_addresses)
+        self.announce_space()
 
     def tick(self) -> None:
         self.check_stall()
         self.roster.settle_if_complete()
         self.proxies.update_slow_clients()
         self.ownership.release_unopened()
+        self.announce_space()
         self.replica_sender.send_changes()
         self.bans.tick()
         self.room_setup.tick()
@@ -206,9 +208,6 @@ class RoomRouter:
         if self.roster.recover():
             self.remote_clients.close_fast_paths()
             self._buffered = self._buffered or []
-
-    def _supports(self, member: NodeIncarnation, feature: str) -> bool:
-        return self.roster.supports(member, feature)
 
     def _is_in_sync(self) -> bool:
         return self.bans.is_in_sync and self.room_setup.is_in_sync
@@ -305,6 +304,13 @@ class RoomRouter:
     def raise_epoch(self, epoch: int) -> None:
         self._plane.sessions.raise_epoch(epoch)
 
+    def announce_space(self) -> None:
+        # Each room that this node has won has a place reserved for the client that asked for it.
+        sessions, reserved = self._plane.sessions, self.ownership.unopened_count
+        has_room = len(sessions.rooms) + reserved < sessions.limits.rooms
+        spare = sessions.limits.sessions - len(sessions.sessions) - reserved
+        self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
+
     def open_replica(self, replica: Replica) -> None:
         snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
         room = snapshot.room.id
@@ -379,15 +385,15 @@ class RoomRouter:
         sessions = self._plane.sessions
         return sessions.rooms | sessions.turns.operations
 
-    def hand_over(self, room: str) -> bool:
-        """Transfer a room to its successor and redirect its participants. Return False if there is no other node.
+    def hand_over(self, room: str, target: NodeIncarnation | None = None, reason: ReleaseReason = "drain") -> bool:
+        """Transfer a room to `target`, by default its successor, and redirect its participants. Return False if there is none.
 
-        Clients connected to other nodes notice nothing, because these nodes forward them to the successor.
+        Clients connected to other nodes notice nothing, because these nodes forward them to the new owner.
         """
         local_room = self._plane.sessions.find_room(room)
         if local_room is None or not self.owns(room):
             return False
-        self.replica_sender.begin(local_room)
+        self.replica_sender.begin(local_room, target)
         self.replica_sender.finish_transfer(room)
         successor = self.replica_sender.successor(room)
         if successor is None:
@@ -399,8 +405,33 @@ class RoomRouter:
             return True
         self.replica_sender.stop(room)
         self.remote_clients.redirect(local_room)
-        self._release_room(successor, room, "drain")
+        self._release_room(successor, room, reason)
         return True
+
+    def find_space(self, room: str) -> NodeIncarnation | None:
+        """Return a member that has places for all participants of a room and one more, or None. The room need not be open."""
+        local_room, successor = self._plane.sessions.rooms.get(room), self.replica_sender.holder(room)
+        others = self._eligible_members()
+        if local_room is not None and is_large(local_room):  # a complete replica for another node would block this one
+            others = {node: status for node, status in others.items() if successor and node == successor.node}
+        needed = 1 if local_room is None else len(local_room.participants) + 1
+        candidates = placement.relocation_candidates(others, self.roster.own_status.region, needed)
+        node = placement.choose(room, candidates, "" if successor is None else successor.node)
+        return next((member for member in self.roster.members if member.node == node), None)
+
+    def relocate(self, room: str) -> bool:
+        """Give up a room for whose next participant this node has no place. Return False if no other node has enough places."""
+        target = self.find_space(room)
+        if target is None:
+            return False
+        self.announce_space()
+        if room in self._plane.sessions.rooms:
+            return self.hand_over(room, target, "full")
+        self.ownership.closed(room)
+        return True
+
+    def _eligible_members(self) -> placement.Statuses:
+        return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
 
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
@@ -413,8 +444,8 @@ class RoomRouter:
     ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        on_other_machines = {node: weight for node, weight in weights.items() if node not in self._local_nodes}
-        self.replica_sender.set_members(members, on_other_machines or weights, self.roster.legacy_members)
+        successors = placement.successor_candidates(self._eligible_members(), self.roster.own_status, self._local_nodes)
+        self.replica_sender.set_members(members, successors, self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)
@@ -430,7 +461,8 @@ class RoomRouter:
         if local_room is None:  # the room was being closed
             return
         sessions.deliver_all()
-        self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room))
+        region = self.roster.own_status.region
+        self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room), region)
         self.ownership.release(room)
         self.replica_sender.drop_replicas(room)
         self._release_room(self.links.me, room, "cut")
@@ -447,6 +479,12 @@ class RoomRouter:
                 on_reply(None if reply is None else reply.body)
 
         self.owner_requests.send_to_owner(room, question, handle_reply, by_client=True)
+
+    def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
+        """Move the URLs of nodes outside a client's region to the end."""
+        home = client.home if isinstance(client, RemoteClient) else self.links.me
+        distant = {url.replace("{host}", client.host) for url in self.roster.distant_urls(home)}
+        return sorted(urls, key=distant.__contains__) if distant else urls
 
     def _answer_client(self, question: bytes) -> bytes:
         return self._plane.room_queries.answer(question, self._clock())
@@ -470,7 +508,7 @@ class RoomRouter:
         self.remote_clients.home_lost(member, SOCKET_LOST if is_complete else SOCKET_NODE_LOST)
         # While this node was stalled, the member may have continued alone.
         has_ended = is_complete and not self._stall_detector.has_recently_stalled
-        self.replicas.unlinked(member, has_ended)
+        self.replicas.unlinked(member, has_ended, self.roster.region_of(member))
         self.hosted_media.unlinked(member)
         self.media.unlinked(member, has_ended, self._stall_detector.has_recently_stalled)
         self.roster.unlinked(member, has_ended)
@@ -640,6 +678,15 @@ class DeferredRoomRouter:
 
     def has_successor(self, room: str) -> bool:
         return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+
+    def can_relocate(self, room: str) -> bool:
+        return self.router is not None and self.router.find_space(room) is not None
+
+    def relocate(self, room: str) -> bool:
+        return self.router is not None and self.router.relocate(room)
+
+    def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
+        return urls if self.router is None else self.router.sort_by_distance(client, urls)
 
     def may_unlist(self, room: str) -> bool:
         successor = None if self.router is None else self.router.replica_sender.successor(room)

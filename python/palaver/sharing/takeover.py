@@ -158,15 +158,16 @@ MAX_LOGGED_NAMES: Final = 5
 
 
 TakeoverReason = Literal["lost", "drain", "cut"]
-ReleaseReason = Literal["drain", "parted", "cut"]
+ReleaseReason = Literal["drain", "full", "parted", "cut"]
 
 TAKEOVER_MESSAGES: Final[dict[TakeoverReason, str]] = {
     "lost": "took over rooms of a node that is unreachable",
-    "drain": "took over rooms of a node that drains",
+    "drain": "took over rooms of a node that drains or is full",
     "cut": "reopened suspended rooms, because enough nodes are reachable again",
 }
 RELEASE_MESSAGES: Final[dict[ReleaseReason, str]] = {
     "drain": "handed over rooms to another node, because this node drains",
+    "full": "handed over rooms to another node, because this node has reached limits.sessions",
     "parted": "handed over rooms to another node that also owned them after a partition",
     "cut": "suspended rooms, because fewer than half of the nodes are reachable",
 }

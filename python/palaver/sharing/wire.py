@@ -25,7 +25,9 @@ AUDIENCE: Final = "audience"
 """Feature of a node that keeps unlisted participants unlisted when it takes over their room."""
 SHARED_FRAMES: Final = "shared-frames"
 """Feature of a node that understands `FramesToClients`."""
-FEATURES: Final = frozenset({AUDIENCE, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
+PLACEMENT: Final = "placement"
+"""Feature of a node that obeys `OwnerQuery.may_claim`, and announces `NodeStatus.spare_sessions`."""
+FEATURES: Final = frozenset({AUDIENCE, PLACEMENT, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
 """Additions to this protocol that this release understands. A node must use one only with members that announce it, because
 earlier releases skip unknown messages silently."""
 
@@ -155,6 +157,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """`MediaNode.pipe_addresses` of the sender's media engine."""
     scarcest_resource: str = ""
     """Name of the resource that `load` refers to, for operators; empty from releases that report no load."""
+    spare_sessions: int = 0
+    """Lower bound of the sessions that the sender can still accept; 0 only at `limits.sessions` or `limits.rooms`."""
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):
@@ -206,19 +210,25 @@ class NotOwner(Message, frozen=True, tag="Over"):
     room: str
 
 
-class OwnerQuery(Message, frozen=True, tag="Where"):
+class OwnerQuery(Message, frozen=True, tag="Where", omit_defaults=True):
     """Query for a room's owner."""
 
-    route = "member", "first member"
+    route = "member", "claimant"
     room: str
     is_wanted: bool = True
     """Whether an owner must be elected if the room has none. False for a query that must not create the room."""
+    may_claim: bool = False
+    """Whether the receiver must claim the room even if rendezvous hashing ranks another member first."""
+    region: str = ""
+    """Region in which the room should open if it does not exist."""
+    passes: int = 0
+    """Number of claimants that have passed the room on or yielded it to a rival; 0 in the query of any other member."""
 
 
 class OwnerReply(Message, frozen=True, tag="There"):
     """Answer to an `OwnerQuery`, which names the node that owns the room."""
 
-    route = "first member", "member"
+    route = "claimant", "member"
     room: str
     owner: NodeIncarnation | None
     """Owner of the room; NO_OWNER if the room does not exist; None if the receiver must ask again."""
@@ -227,11 +237,13 @@ class OwnerReply(Message, frozen=True, tag="There"):
 class OwnershipClaim(Message, frozen=True, tag="Claim"):
     """Announcement that the sender will own these rooms unless they have an owner."""
 
-    route = "first member", "member"
+    route = "claimant", "member"
     rooms: list[str]
+    number: int = 0
+    """Number that the `ClaimReply` repeats, so that a late answer to a cancelled claim does not count for the next one."""
 
 
-class RoomOwnershipInfo(Struct, frozen=True, array_like=True):
+class RoomOwnershipInfo(Struct, frozen=True, array_like=True, omit_defaults=True):
     """One member's knowledge about the owner and the replica of a room that another member claims."""
 
     owner: NodeIncarnation | None
@@ -241,6 +253,10 @@ class RoomOwnershipInfo(Struct, frozen=True, array_like=True):
     otherwise 0."""
     seq: int = 0
     """Sequence number of the last event in the answering member's replica."""
+    region: str = ""
+    """Region of the lost owner from which the answering member has its replica."""
+    has_handed_over: bool = False
+    """Whether the answering member has just handed the room over, perhaps to a node that had already answered the same claim."""
 
     @property
     def version(self) -> tuple[int, int]:
@@ -251,10 +267,12 @@ class RoomOwnershipInfo(Struct, frozen=True, array_like=True):
 class ClaimReply(Message, frozen=True, tag="Answer"):
     """Answer to an `OwnershipClaim`: what the sender knows about the owner and the replica of each claimed room."""
 
-    route = "member", "first member"
+    route = "member", "claimant"
     rooms: dict[str, RoomOwnershipInfo]
     epoch: int
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
+    number: int = 0
+    """`OwnershipClaim.number` of the claim; 0 from earlier releases."""
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):

@@ -410,9 +410,9 @@ class SignalingMessageHandler:
             result = await outcome
         except QueryNeedsOwnerError as query:
             self._ask_owner(query.room, message, batch)
-        except (RoomOwnedByOtherNode, KeyRefreshPending):
-            # The original message is no longer available to forward, or the issuer has not answered.
-            self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
+        except (RoomOwnedByOtherNode, KeyRefreshPending) as error:
+            if not (isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error)):
+                self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
         except Exception as error:
             self._complete(message, error, batch)
         else:
@@ -420,6 +420,17 @@ class SignalingMessageHandler:
                 self._reply_after_replication(message, result, batch, self.forwarding)
             else:
                 self._complete(message, result, batch)
+
+    def _forward_join(self, message: Message, error: RoomOwnedByOtherNode) -> bool:
+        """Forward a join whose room has moved while the join waited. Return False if other input of the client is waiting, too."""
+        caller = message.caller
+        is_alone = [*caller.pending] == [message] and caller.backlog is None
+        if not is_alone or message.id is UNSET or not caller.connection.is_open or caller.session.room is not None:
+            return False
+        caller.pending.clear()
+        error.span, error.token = message.span, message.params.token
+        self._forward(caller, error, [message.codec.encode_request(message.id, message.method, message.params)])
+        return True
 
     def _ask_owner(self, room: str, message: Message, batch: BatchReplies | None) -> None:
         """Forward a request to the owner of the room and reply with the owner's answer."""

@@ -171,6 +171,7 @@ class SignalingPlane:
             join_policy=join_policy,
             node=node,
             check_opening_hours=self.prepared.check_opening_hours,
+            forwarding=forwarding,
         )
         auth.check_entry = joins.check_entry
         self.administration.send_token = auth.token_expiry.send_changed_token

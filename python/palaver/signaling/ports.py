@@ -379,6 +379,15 @@ class ClientForwarder(Protocol):
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 
+    def can_relocate(self, room: str) -> bool:
+        """Return whether another node has places for all participants of a room and one more. The room need not be open."""
+
+    def relocate(self, room: str) -> bool:
+        """Give up a room of this node if `can_relocate`, so that a join is forwarded. Return whether the room was given up."""
+
+    def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
+        """Return the result of `RoomDirectory.nodes` with the nodes of the client's own region first."""
+
     def may_unlist(self, room: str) -> bool:
         """Return whether a room may have an audience, which is not so if its successor is of a release without audiences."""
 

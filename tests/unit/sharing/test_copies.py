@@ -20,6 +20,8 @@ from palaver.sharing.replica.replica_store import ReplicaStore
 from palaver.sharing.router import REPLICATION_DELAY_SECONDS
 
 ROOMS = [f"room {number}" for number in range(12)]
+BETTER_SUCCESSORS = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("eu", "2"), "d": ("eu", "2")}
+"""Locations with which the replicas of "a" and "b" move to "c" and "d" when these start."""
 
 
 def fill(cluster: Cluster) -> None:
@@ -46,7 +48,7 @@ def copies(cluster: Cluster) -> dict[str, list[str]]:
 
 
 def test_two_nodes_that_start_at_once_leave_no_copy_behind() -> None:
-    cluster = DelayedCluster("a", "b")
+    cluster = DelayedCluster("a", "b", locations=BETTER_SUCCESSORS)
     fill(cluster)
     cluster.start("c")
     cluster.start("d")
@@ -55,7 +57,7 @@ def test_two_nodes_that_start_at_once_leave_no_copy_behind() -> None:
 
 
 def test_of_two_copies_of_a_lost_owner_none_stays_behind() -> None:
-    cluster = DelayedCluster("a", "b")
+    cluster = DelayedCluster("a", "b", locations=BETTER_SUCCESSORS)
     fill(cluster)
     cluster.start("c")
     cluster.start("d")
@@ -157,6 +159,7 @@ def test_each_next_successor_gets_all_of_the_room() -> None:
     copy_is_whole(cluster)
     for name in ("e", "f", "g", "h"):
         cluster.start(name)
+        cluster.nodes[cluster.successor()].router.roster.set_weight(0)
         cluster.advance(1.0)
         copy_is_whole(cluster)
     cluster.kill(cluster.successor())

@@ -60,6 +60,21 @@ def test_a_client_of_a_draining_node_keeps_the_url_of_the_only_other_node(home: 
     assert alice.call("heartbeat", t=0)["nodes"] == [url(other)]
 
 
+def test_the_urls_of_the_clients_own_region_come_first() -> None:
+    locations = {name: ("eu" if name in "ab" else "us", "") for name in "abcdefghijk"}
+    cluster = WaitingCluster(*locations, locations=locations)
+    cluster.enter_at("c", "opener")
+    for home in "abc":
+        urls = cluster.connect_at(home).join(token=cluster.token(f"at {home}"))["nodes"]
+        near = {url(name) for name in locations if locations[name] == locations[home]}
+        assert set(urls[: len(near)]) <= near
+    alice = cluster.enter_at("a", "alice")
+    for name in cluster.others("a", "b", cluster.owner())[:4]:
+        cluster.kill(name)
+    cluster.advance(1.5)
+    assert set(alice.call("heartbeat", t=0)["nodes"][:2]) == {url("a"), url("b")}
+
+
 @pytest.mark.parametrize("loses_owner", [False, True], ids=["successor", "owner"])
 @pytest.mark.parametrize("loses_media", [False, True], ids=["without media", "with media"])
 def test_a_call_recovers_within_a_second_when_one_of_two_nodes_is_killed(loses_owner: bool, loses_media: bool) -> None:

@@ -2,9 +2,47 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
-from harness.nodes import Cluster
+from harness.nodes import Cluster, ClusterClient, DelayedCluster, MediaCluster
+from harness.plane import SDP, Refusal
+from harness.settings import node_settings
+from palaver.links.port import NodeIncarnation
+from palaver.sharing import placement, wire
+
+TWO_ZONES = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("eu", "2"), "d": ("eu", "2")}
+ZONE_PER_REGION = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("us", "1"), "d": ("us", "1")}
+TWO_REGIONS = {"a": ("eu", ""), "b": ("eu", ""), "c": ("us", ""), "d": ("us", "")}
+CROWD = node_settings(limits={"address_factor": 1000})
+"""Settings that admit hundreds of clients from one address."""
+
+
+def cluster_of(locations: dict[str, tuple[str, str]], kind: type[Cluster] = Cluster) -> Cluster:
+    return kind(*locations, locations=locations, settings=CROWD)
+
+
+def room_names(count: int) -> list[str]:
+    return [f"room {number}" for number in range(count)]
+
+
+def join_at_once(cluster: Cluster, home: str, rooms: list[str]) -> list[ClusterClient]:
+    """Send a join for each room before any is answered, and wait for the replies. Raise Refusal if one is refused."""
+    clients = [cluster.connect_at(home) for _ in rooms]
+    requests = [
+        client.request("join", room=room, token=cluster.token(f"client {client.id} at {home}"))
+        for client, room in zip(clients, rooms, strict=True)
+    ]
+    cluster.advance(1.0)
+    for client, request in zip(clients, requests, strict=True):
+        client._note(client.result(request))
+    return clients
+
+
+def status(location: str, weight: int = 1) -> wire.NodeStatus:
+    region, _, zone = location.partition("/")
+    return wire.NodeStatus(weight, region=region, zone=zone)
 
 
 def test_nodes_announce_region_and_zone_and_the_default_region_counts_as_none() -> None:
@@ -20,6 +58,194 @@ def test_a_change_of_load_reaches_all_nodes_without_a_walk_over_rooms(monkeypatc
     for node in cluster.nodes.values():
         monkeypatch.setattr(node.router.replica_sender, "begin", lambda room: pytest.fail("walked over the rooms"))
     for node in cluster.nodes.values():
-        node.router.roster.set_status(load=7, media_capacity=3)
+        node.router.roster.set_status(load=7, media_capacity=3, is_full=True)
     cluster.advance(0.1)
     assert {status.load for node in cluster.nodes.values() for status in node.router.roster.statuses.values()} == {7}
+
+
+# --- successors ---
+
+
+@pytest.mark.parametrize(
+    ("owner", "others", "same_machine", "best"),
+    [
+        (status("eu/1"), ["eu/1", "eu/2", "us/1"], [], ["eu/2"]),
+        (status("eu/1"), ["eu/1", "us/1"], [], ["us/1"]),
+        (status("eu/1"), ["eu/1", ""], [], [""]),
+        (status("eu/1"), ["eu/2", ""], [], ["eu/2"]),
+        (status("eu/1"), ["eu/1"], ["eu/1"], ["eu/1"]),
+        (status("eu"), ["eu", "eu/1", "us"], [], ["eu", "eu/1"]),
+        (status("eu"), ["eu", "us"], ["eu"], ["us"]),
+        (status("/1"), ["/1", "/2"], [], ["/2"]),
+        (status("eu/1", weight=0), ["eu/1", "us/1"], [], ["eu/1"]),
+    ],
+)
+def test_a_replica_avoids_the_owners_machine_and_zone_and_otherwise_stays_near(
+    owner: wire.NodeStatus, others: list[str], same_machine: list[str], best: list[str]
+) -> None:
+    assert [*placement.successor_candidates({id: status(id) for id in others}, owner, same_machine)] == best
+
+
+@pytest.mark.parametrize(
+    ("locations", "count", "is_silent"),
+    [(TWO_ZONES, 240, False), (TWO_ZONES, 40, True), (ZONE_PER_REGION, 40, False)],
+    ids=["processes", "machines", "one zone for each region"],
+)
+def test_no_room_loses_its_state_when_one_of_two_zones_fails(
+    locations: dict[str, tuple[str, str]], count: int, is_silent: bool
+) -> None:
+    cluster, rooms = cluster_of(locations), room_names(count)
+    join_at_once(cluster, "a", rooms)
+    survivors = join_at_once(cluster, "c", rooms)
+    assert sum(cluster.owner(room) in "ab" for room in rooms) > count // 3
+    cluster.kill_zone(locations["a"], with_machines=is_silent)
+    cluster.advance(3.0)
+    for room, client in zip(rooms, survivors, strict=True):
+        assert len(cluster.nodes[cluster.owner(room)].plane.sessions.rooms[room].participants) == 2
+        if is_silent and client.closed is not None:  # the last events may be lost, so the client needs a snapshot
+            assert cluster.connect_at("c", bearer=cluster.token(f"client {client.id} at c")).resume(client, room=room)[
+                "resumed"
+            ]
+        else:
+            assert len(client.call("roomInfo")["peers"]) == 2
+
+
+def test_new_nodes_get_no_replicas_unless_they_are_better_successors() -> None:
+    cluster, rooms = Cluster("a", "c", locations=TWO_ZONES, settings=CROWD), room_names(20)
+    join_at_once(cluster, "a", rooms)
+    before = [*map(cluster.successor, rooms)]
+    cluster.start("b")
+    cluster.start("d")
+    cluster.advance(1.0)
+    assert [*map(cluster.successor, rooms)] == before
+
+
+# --- regions ---
+
+
+def test_calls_open_in_the_region_of_their_first_client() -> None:
+    cluster, rooms = cluster_of(TWO_REGIONS, DelayedCluster), room_names(80)
+    for homes, own_rooms in ("ab", rooms[:40]), ("cd", rooms[40:]):
+        for home in homes:
+            join_at_once(cluster, home, own_rooms)
+        assert {*map(cluster.owner, own_rooms)} == {*map(cluster.successor, own_rooms)} == set(homes)
+        steered = {cluster.nodes[homes[0]].router.ownership.likely_owner(f"new {room}") for room in own_rooms}
+        assert steered == {cluster.nodes[home].member for home in homes}
+
+
+def test_a_name_that_was_used_abroad_opens_in_the_region_of_its_next_client() -> None:
+    cluster, rooms = cluster_of(TWO_REGIONS), room_names(8)
+    for client in [client for home in "acd" for client in join_at_once(cluster, home, rooms)]:
+        client.call("leave")
+    cluster.advance(60.0)
+    assert not any(node.plane.sessions.rooms for node in cluster.nodes.values())
+    join_at_once(cluster, "c", rooms)
+    assert {*map(cluster.owner, rooms)} == {"c", "d"}
+
+
+@pytest.mark.parametrize("locations", [TWO_REGIONS, ZONE_PER_REGION], ids=["replica near", "replica abroad"])
+@pytest.mark.parametrize("drains", [False, True], ids=["killed", "drained"])
+def test_rooms_stay_in_their_region_when_their_owner_ends(locations: dict[str, tuple[str, str]], drains: bool) -> None:
+    cluster, rooms = cluster_of(locations, DelayedCluster), room_names(20)
+    join_at_once(cluster, "b", rooms)
+    visitors = join_at_once(cluster, "c", rooms) + join_at_once(cluster, "d", rooms)
+    if drains:
+        router = cluster.nodes["a"].router
+        router.roster.set_weight(0)
+        assert all([router.hand_over(room) for room in [*router.open_rooms]])
+    else:
+        cluster.kill("a")
+    cluster.advance(1.0)
+    assert {*map(cluster.owner, rooms)} == {"b"}
+    assert {len(room.participants) for room in cluster.nodes["b"].plane.sessions.rooms.values()} == {3}
+    assert all(client.closed is None for client in visitors)
+
+
+def test_a_node_of_an_earlier_release_is_asked_for_exactly_the_rooms_for_which_it_ranks_first() -> None:
+    cluster, rooms = cluster_of(TWO_REGIONS), room_names(40)
+    earlier = cluster.nodes["d"].router
+    earlier.roster.set_status(features=wire.FEATURES - {wire.PLACEMENT}, region="")
+    cluster.pump()
+    ownership = cluster.nodes["c"].router.ownership
+    for room in rooms:
+        assert ownership.likely_owner(room) == cluster.nodes["d" if earlier.ownership.is_first(room) else "c"].member
+
+
+# --- full nodes ---
+
+
+def test_new_rooms_avoid_a_full_node_then_a_full_region_and_open_nearby_if_all_are_full() -> None:
+    cluster = cluster_of(TWO_REGIONS)
+    for full, owners in ("a", "b"), ("b", "cd"), ("cd", "ab"):
+        for name in full:
+            cluster.nodes[name].router.roster.set_status(is_full=True)
+        rooms = [f"{room} after {full}" for room in room_names(12)]
+        join_at_once(cluster, "a", rooms)
+        assert {*map(cluster.owner, rooms)} == set(owners)
+
+
+@pytest.mark.parametrize(("limit", "count"), [("sessions", 600), ("rooms", 120)])
+def test_no_join_is_refused_beside_a_node_that_reaches_its_limit_between_two_statuses(limit: str, count: int) -> None:
+    cluster, rooms = DelayedCluster("a", "b", "c", settings=CROWD), room_names(count)
+    cluster.set_limits("b", **{limit: 20})
+    join_at_once(cluster, "a", rooms)
+    assert Counter(map(cluster.owner, rooms))["b"] == 20
+    assert sum(len(node.router.proxies) for name, node in cluster.nodes.items() if name != "a") == 0, "second hops"
+
+
+def test_rooms_that_the_admin_api_opens_together_avoid_a_node_at_its_limit() -> None:
+    cluster, owners = DelayedCluster("a", "b"), list[NodeIncarnation | None]()
+    cluster.set_limits("b", rooms=3)
+    for room in room_names(30):
+        cluster.nodes["a"].router.ownership.find(room, owners.append)
+    cluster.advance(1.0)
+    assert Counter(owners) == {cluster.nodes["a"].member: 27, cluster.nodes["b"].member: 3}
+
+
+def test_a_room_that_outgrows_its_owner_moves_to_a_node_with_enough_places() -> None:
+    cluster = Cluster("a", "b", "c")
+    opener = cluster.enter_at("a", "opener")
+    owner, successor = cluster.owner(), cluster.successor()
+    (spacious,) = cluster.others(owner, successor)
+    cluster.set_limits(owner, sessions=2)
+    cluster.set_limits(successor, sessions=2)
+    alice = cluster.enter_at(successor, "alice")
+    opener.call("leave")
+    cluster.enter_at(successor, "bob")
+    cluster.advance(0.1)
+    for node in cluster.nodes:
+        for room in ("room", "new"):
+            client = cluster.connect_at(node, bearer=cluster.token("carol"))
+            assert client.call("validateToken", room=room, action="enter")["wouldAllow"]
+    assert cluster.owner() == owner
+    cluster.enter_at(successor, "carol")
+    assert cluster.owner() == spacious
+    assert [peer["identity"] for peer in alice.take("peerJoined")] == ["bob", "carol"]
+
+
+def test_a_join_that_waits_for_media_follows_its_room_when_the_owner_fills_up() -> None:
+    cluster = MediaCluster("a", "b")
+    cluster.enter_at("a", "alice")
+    owner = cluster.owner()
+    (home,) = cluster.others(owner)
+    bob = cluster.connect_at(home)
+    offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
+    request = bob.request("join", room="room", token=cluster.token("bob"), offer=offer)
+    assert request not in bob.replies
+    cluster.set_limits(owner, sessions=1)
+    cluster.advance(1.0)
+    assert "answer" in bob.result(request)
+    assert cluster.owner() == home
+
+
+def test_a_full_cluster_advises_to_retry_and_admits_the_client_once_any_node_has_places() -> None:
+    cluster = Cluster("a", "b", settings=node_settings(limits={"sessions": 1}))
+    cluster.enter_at("a", "alice")
+    (other,) = cluster.others(cluster.owner())
+    with pytest.raises(Refusal, match="limit") as refused:
+        cluster.enter_at(other, "bob")
+    assert (refused.value.data["retry"], refused.value.data["afterMs"]) == ("same", 2000)
+    cluster.set_limits(other, sessions=10)
+    cluster.advance(0.1)
+    cluster.enter_at(other, "bob")
+    assert cluster.owner() == other

@@ -392,7 +392,7 @@ def test_a_room_that_is_left_to_who_has_decided_it_too_is_taken_into_that() -> N
     other = msgspec.msgpack.encode(replica.take(elsewhere.plane.sessions.rooms["room"]))
     owner = cluster.nodes[cluster.owner()]
     (drains,) = owner.router.roster.members
-    owner.router.replicas.store(drains, msgspec.msgpack.decode(other, type=replica.Snapshot), 1)
+    owner.router.replicas.store(drains, msgspec.msgpack.decode(other, type=replica.Snapshot), 1, "")
     owner.router.ownership.accept_handover("room", drains)
     cluster.pump()
     assert [each["identity"] for each in here.take("peerJoined")] == ["there"]

@@ -1,4 +1,4 @@
-"""Replication of this node's rooms to their successors: standby nodes, chosen among the other members by rendezvous hashing.
+"""Replication of this node's rooms to their successors: standby nodes, chosen among the other members by `placement`.
 
 The changes of a loop iteration are sent together, before clients see them: `send_changes` must be called before writing to
 sockets. So a crashed process has never sent a client anything that the successor lacks. Relayed SDP and ICE candidates are nearly
@@ -19,13 +19,12 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.core import rendezvous
 from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.sharing import wire
+from palaver.sharing import placement, wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.signaling.message import RateLimiter
 
@@ -191,7 +190,7 @@ class ReplicaSender:
         self._is_sibling = is_sibling
         self.confirmations = PendingReplicationAcks(links, lambda: soon(self.send_changes))
         self._members: frozenset[NodeIncarnation] = frozenset()
-        self._weights: dict[str, int] = {}
+        self._candidates: placement.Candidates = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
         self._legacy_members: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
@@ -210,12 +209,15 @@ class ReplicaSender:
     # --- successors ---
 
     def set_members(
-        self, members: frozenset[NodeIncarnation], weights: dict[str, int], legacy_members: frozenset[NodeIncarnation]
+        self,
+        members: frozenset[NodeIncarnation],
+        candidates: placement.Candidates,
+        legacy_members: frozenset[NodeIncarnation],
     ) -> None:
-        """Choose each room's successor among the members that may own rooms. See `NodeRoster.legacy_members`."""
+        """Choose each room's successor among the `candidates`, which must be members. See `NodeRoster.legacy_members`."""
         self._members, self._legacy_members = members, legacy_members
         self._members_by_node = {member.node: member for member in members}
-        self._weights = {node: weight for node, weight in weights.items() if node in self._members_by_node}
+        self._candidates = candidates
         self.blocked &= members
         self._relays = {member: relays for member, relays in self._relays.items() if member in members}
         self.confirmations.set_members(members)
@@ -225,9 +227,9 @@ class ReplicaSender:
         if self._changed:  # not at the next tick, because a room without a replica is lost if this node fails
             self._soon(self.send_changes)
 
-    def begin(self, room: Room) -> None:
-        """Start to replicate a room. If its successor has changed, send a complete replica."""
-        successor = self.next_successor(room.id)
+    def begin(self, room: Room, successor: NodeIncarnation | None = None) -> None:
+        """Start to replicate a room, by default to its `next_successor`. If the successor has changed, send a complete replica."""
+        successor = successor or self.next_successor(room.id)
         state, transfer = self._states.get(room.id), self._transfers.get(room.id)
         if state is None:
             if successor is not None:
@@ -294,8 +296,13 @@ class ReplicaSender:
         return state.successor if state is not None and state.room else None
 
     def next_successor(self, room: str) -> NodeIncarnation | None:
-        """Return the member that rendezvous hashing now selects as the room's successor."""
-        return self._members_by_node[rendezvous(room, self._weights)[0]] if self._weights else None
+        """Return the member that should be the room's successor. A replica does not move while its holder is a candidate."""
+        state, transfer = self._states.get(room), self._transfers.get(room)
+        for member in (None if state is None else state.successor, None if transfer is None else transfer.target):
+            if member is not None and member in self._members and member.node in self._candidates:
+                return member
+        node = placement.choose(room, self._candidates)
+        return None if node is None else self._members_by_node[node]
 
     def opened(self, room: str) -> None:
         """Schedule the replication of a room that is about to be opened."""
@@ -340,11 +347,7 @@ class ReplicaSender:
             self._send_slice(room)
 
     def _needs_slices(self, room: Room, target: NodeIncarnation) -> bool:
-        participants = room.participants
-        is_large = len(participants) > LARGE_ROOM_RECORDS or (
-            sum(1 + len(participant.consumers) for participant in participants.values()) > LARGE_ROOM_RECORDS
-        )
-        return is_large and self._supports(target, wire.REPLICA_SLICES)
+        return is_large(room) and self._supports(target, wire.REPLICA_SLICES)
 
     def _lacks_replica(self, room: str) -> bool:
         """Return whether the room's successor cannot take over before the end of a transfer."""
@@ -536,6 +539,14 @@ class ReplicaSender:
         log.follow(relays, room.id)
         if is_new and state.former_successors:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
+
+
+def is_large(room: Room) -> bool:
+    """Return whether a complete replica of a room is too much work for one iteration of the event loop."""
+    participants = room.participants
+    return len(participants) > LARGE_ROOM_RECORDS or (
+        sum(1 + len(participant.consumers) for participant in participants.values()) > LARGE_ROOM_RECORDS
+    )
 
 
 def _encode_participant(room: Room, peer: str) -> bytes | None:

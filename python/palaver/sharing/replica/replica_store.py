@@ -37,6 +37,8 @@ class Replica:
         self.owner = owner
         self.is_owner_unreachable = False
         """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
+        self.region = ""
+        """Region of the owner, in which the room should continue. Only set once the owner is lost."""
         self.term = 0
         self.clock_offset = float("inf")
         """Offset of this node's clock from the owner's, in seconds: the minimum over all messages, because
@@ -186,10 +188,11 @@ class ReplicaStore(dict[str, Replica]):
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
 
-    def store(self, me: NodeIncarnation, snapshot: Snapshot, term: int) -> None:
+    def store(self, me: NodeIncarnation, snapshot: Snapshot, term: int, region: str) -> None:
         """Keep a replica of a room that this node has closed because it is on the smaller side of a partition."""
         replica = self[snapshot.room.id] = Replica(me, self._limits())
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
+        replica.region = region
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
         replica.messages = {number: wire.encode(message) for number, message in snapshot.messages.items()}
         replica.peer_connections = {connection.key: wire.encode(connection) for connection in snapshot.connections}
@@ -199,10 +202,12 @@ class ReplicaStore(dict[str, Replica]):
     def rooms_of(self, owner: NodeIncarnation) -> list[str]:
         return [room for room, replica in self.items() if replica.owner == owner]
 
-    def unlinked(self, owner: NodeIncarnation, has_ended: bool) -> None:
+    def unlinked(self, owner: NodeIncarnation, has_ended: bool, region: str) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
         self._slices.pop(owner, None)
+        for room in self.rooms_of(owner) if region else ():
+            self[room].region = region
         if not has_ended:
             self.mark_incomplete(owner)
 

@@ -38,13 +38,14 @@ from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
-from palaver.rooms.session_manager import JoinRequest, SessionManager
+from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
 from palaver.signaling.ports import (
+    ClientForwarder,
     JoinPolicy,
     MediaNode,
     QueryNeedsOwnerError,
@@ -99,6 +100,7 @@ class SessionHandler:
     node: str
     check_opening_hours: Callable[[str], PreparedRoomSettings | None]
     """Function that returns the prepared settings of a room, if any. Raises ProtocolError room_not_open or room_over."""
+    forwarding: ClientForwarder | None = None
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
 
@@ -206,7 +208,20 @@ class SessionHandler:
             if (lock := self._find_lock(claims, room)) is not None:
                 raise _locked(lock)
         check_attributes(claims.attributes)
-        self.sessions.check_capacity(claims, room)
+        try:
+            self.sessions.check_capacity(claims, room)
+        except NodeFullError:
+            if self.forwarding is None or not self.forwarding.can_relocate(room):
+                raise
+
+    def _check_place(self, request: JoinRequest) -> None:
+        """Raise the errors of `SessionManager.check_join`, or RoomOwnedByOtherNode if this node is full and gave the room up."""
+        try:
+            self.sessions.check_join(request)
+        except NodeFullError:
+            if self.forwarding is not None and self.forwarding.relocate(request.room):
+                raise RoomOwnedByOtherNode(request.room) from None
+            raise
 
     def _find_job(self, claims: Claims, name: str) -> tuple[Room, Job]:
         """Return the room and the job of an agent's token. Raise ProtocolError not_found if the job has ended."""
@@ -249,7 +264,7 @@ class SessionHandler:
                 traits=params.traits,
             )
             check_attributes(request.all_attributes)
-            self.sessions.check_join(request)
+            self._check_place(request)
             result = self._add_participant(message, request, params)
         else:
             room.clear_seat(previous)
@@ -274,7 +289,7 @@ class SessionHandler:
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request)
-        self.sessions.check_join(request)
+        self._check_place(request)
 
     def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
@@ -499,6 +514,8 @@ class SessionHandler:
         nodes = self.directory.nodes(caller.connection.host)
         if not caller.has_outdated_nodes(nodes):
             return None
+        if self.forwarding is not None:
+            nodes = self.forwarding.sort_by_distance(caller.connection, nodes)
         caller.nodes = frozenset(nodes[:MAX_NODES])
         return list(nodes[:MAX_NODES])
 
