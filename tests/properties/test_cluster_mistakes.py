@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from harness.nodes import Cluster
 from harness.settings import node_settings
 from palaver.links.indirect import IndirectLinks
 from palaver.rooms.room import DepartedPeers, Room
@@ -25,6 +26,7 @@ from properties.test_cluster_machine import Moving, history
 from unit.sharing import test_copies as copies
 from unit.sharing import test_one_life as life
 from unit.sharing import test_reunions as reunions
+from unit.sharing import test_rooms_across_nodes as across
 
 Patches = dict[tuple[type, str], Callable[..., Any]]
 
@@ -99,6 +101,10 @@ def three_sides_go_on_from_one_owner() -> None:
         talks.history(seed, talks.cut_twice)
 
 
+def a_link_is_cut() -> None:
+    across.test_a_cut_link_is_gone_around(Cluster("a", "b", "c"), one_way=False)
+
+
 def a_node_stands_still() -> None:
     talks.whoever_is_at_home_keeps_the_socket(0)
 
@@ -142,7 +148,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     "a node that has stood still decides at once": ({(NodeRoster, "recover"): never}, a_node_stands_still),
     "a member behind a cut link is given up": (
         {(IndirectLinks, "_search"): lambda indirect, node: indirect._report_unlinked(node, False)},
-        histories,
+        a_link_is_cut,
     ),
     "the copy of who gives a room up overrules that of its owner": (
         {(ReplicaSender, "send_complete"): never},

@@ -228,6 +228,8 @@ def test_a_join_that_waits_for_media_follows_its_room_when_the_owner_fills_up() 
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     (home,) = cluster.others(owner)
+    for node in cluster.nodes.values():
+        node.engine.seconds = 0.1
     bob = cluster.connect_at(home)
     offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
     request = bob.request("join", room="room", token=cluster.token("bob"), offer=offer)

@@ -243,7 +243,7 @@ class Slow(Cluster):
         return SlowMedia()
 
 
-def test_a_join_that_the_media_node_works_on_opens_no_second_room() -> None:
+def test_a_join_that_the_media_node_works_on_follows_its_room() -> None:
     takeover = Takeover("drained", Slow("a", "b", "c"))
     late = takeover.cluster.connect_at(takeover.owner)
     offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
@@ -255,9 +255,12 @@ def test_a_join_that_the_media_node_works_on_opens_no_second_room() -> None:
     with pytest.raises(StopIteration):
         work.send(None)
     takeover.cluster.advance(0.1)
-    with pytest.raises(Refusal, match="unavailable"):
-        late.result(request)
-    assert len(late.join(token=takeover.cluster.token("late"))["peers"]) == 3
+    _, at_new_owner = takeover.cluster.spawned
+    at_new_owner.send(None)
+    with pytest.raises(StopIteration):
+        at_new_owner.send(None)
+    takeover.cluster.advance(0.1)
+    assert len(late.result(request)["peers"]) == 3
 
 
 def test_a_connection_with_the_media_node_that_went_too_is_told_as_failed() -> None:
