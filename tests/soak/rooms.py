@@ -1,8 +1,8 @@
 """Soak test of rooms that span nodes: thousands of random histories with killed, frozen, drained and isolated nodes.
 
 Time is simulated. Each seed has four histories. In the first, clients send any request that the protocol allows. In the next two,
-clients exchange messages and must not miss one, without and with zones that fail. In the last, many rooms open at once in a cluster
-with regions and full nodes.
+clients exchange messages and must not miss one, without and with zones that fail. In the last, many rooms open at once in a
+cluster with regions and full nodes.
 
     make soak-rooms                          # ten thousand of them
     make soak-rooms SEEDS=100 FIRST=5000

@@ -1,4 +1,4 @@
-"""A large room in a cluster with a node of release 0.2, whose owner is killed while messages are on their way.
+"""Rooms in a cluster with a node of release 0.2: a large one, and many in several zones and regions. No message may be lost.
 
     pytest tests/soak/upgrade_rooms.py
 
@@ -8,13 +8,14 @@ The test is not part of `make test-all`, because building the earlier release ta
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from contextlib import AsyncExitStack
 from itertools import count
 from pathlib import Path
 
 import pytest
 
-from harness.cluster import ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
 from harness.earlier_release import earlier_python
 from harness.media import eventually
 from palaver.client import Client, connect
@@ -74,3 +75,99 @@ async def test_nobody_misses_a_message(tmp_path: Path, owner: str, successor: st
                 await asyncio.sleep(0.05)  # keeps the host below its rate limit
             await eventually(lambda: all(len(numbers) >= MESSAGES for numbers in received), "all messages arrive", 90)
             assert received == [[*range(MESSAGES)]] * PEOPLE
+
+
+class Calls:
+    """Clients in many rooms of a cluster, with the numbered messages that each has received."""
+
+    def __init__(self, stack: AsyncExitStack) -> None:
+        self._stack = stack
+        self.clients: dict[str, list[Client]] = {}
+        self._received: list[list[int]] = []
+
+    async def join(self, room: str, *homes: ClusterNode) -> None:
+        """Join a client at each node. The first client sends the room's messages."""
+        clients = self.clients[room] = []
+        for number, home in enumerate(homes):
+            node = home.running
+            client = await self._stack.enter_async_context(connect(node.url, node.token(f"{room}-{number}")))
+            await client.join(room)
+            if clients:
+                self._received.append(numbers := [])
+                client.on("message", lambda event, numbers=numbers: numbers.append(event["data"]))
+            clients.append(client)
+
+    async def say(self, number: int) -> None:
+        await asyncio.gather(*(sender.say(number, topic="chat") for sender, *_ in self.clients.values()))
+
+    async def check_received(self, count: int) -> None:
+        await eventually(lambda: all(len(numbers) >= count for numbers in self._received), "all messages arrive", 90)
+        assert self._received == [[*range(count)]] * len(self._received)
+
+
+def start_located(cluster: ProcessCluster, locations: dict[str, str], earlier: str) -> None:
+    """Start a node for each `region/zone`. The node named `earlier` has release 0.2."""
+    for name, location in locations.items():
+        region, zone = location.split("/")
+        flags = "--set", f"node.region={region}", "--set", f"cluster.zone={zone}"
+        cluster.start(name, *flags, more=SETTINGS, **{"python": earlier_python(RELEASE_0_2)} if name == earlier else {})
+
+
+def owner_names(cluster: ProcessCluster) -> dict[str, str]:
+    rooms = cluster.alive[0].get("/v1/rooms?cluster=true&limit=1000")["rooms"]
+    return {room["id"]: room["node"]["name"] for room in rooms if room["id"] != "lobby"}
+
+
+async def test_240_rooms_outlive_one_of_two_zones(tmp_path: Path) -> None:
+    """Release 0.2 ignores zones when it replicates its own rooms, so that node is in the zone that survives."""
+    with process_cluster(tmp_path) as cluster:
+        start_located(cluster, {"a": "eu/west", "b": "eu/west", "c": "eu/east", "d": "eu/east"}, earlier="d")
+        await wait_until_clients_know_all_nodes(cluster)
+        a, b, c, d = cluster.nodes.values()
+        async with AsyncExitStack() as stack:
+            calls = Calls(stack)
+            for number in range(240):
+                await calls.join(f"call-{number}", *((c, d) if number % 2 else (d, c)))
+            seats = {client.room.you.id for clients in calls.clients.values() for client in clients}
+            await calls.say(0)
+            saying = asyncio.create_task(calls.say(1))
+            await asyncio.sleep(0.01)
+            a.process.kill()
+            b.process.kill()
+            await saying
+            await calls.say(2)
+            await calls.check_received(3)
+            assert seats == {client.room.you.id for clients in calls.clients.values() for client in clients}
+
+
+async def test_80_calls_stay_in_their_region_unless_the_earlier_release_ranks_first(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        start_located(cluster, {"a": "eu/west", "b": "eu/east", "c": "us/west", "d": "us/east"}, earlier="d")
+        await wait_until_clients_know_all_nodes(cluster)
+        a, b, c, d = cluster.nodes.values()
+        async with AsyncExitStack() as stack:
+            calls = Calls(stack)
+            for number in range(40):
+                await calls.join(f"eu-{number}", a, b)
+                await calls.join(f"us-{number}", c, d)
+            owners = Counter((room[:2], owner) for room, owner in owner_names(cluster).items())
+            print(owners)
+            assert owners["eu", "c"] + owners["us", "a"] + owners["us", "b"] == 0
+            await calls.say(0)
+            await calls.check_received(1)
+
+
+async def test_600_joins_are_admitted_beside_a_node_with_20_places(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        new = cluster.start("a", more=SETTINGS)
+        small = cluster.start("b", "--set", "limits.sessions=20", more=SETTINGS)
+        earlier = cluster.start("c", more=SETTINGS, python=earlier_python(RELEASE_0_2))
+        await wait_until_clients_know_all_nodes(cluster)
+        async with AsyncExitStack() as stack:
+            calls = Calls(stack)
+            for start in range(0, 300, 30):
+                homes = (new, earlier) if start % 60 else (earlier, new)
+                await asyncio.gather(*(calls.join(f"call-{number}", *homes) for number in range(start, start + 30)))
+            await calls.say(0)
+            await calls.check_received(1)
+            assert 0 < len(small.rooms()) <= 20

@@ -40,7 +40,11 @@ Texts = tuple[str, ...]
 
 class NodeSettings(Struct, frozen=True, forbid_unknown_fields=True):
     name: Annotated[str, "Name of this node in replies, logs and metrics. Empty: the host's name."] = ""
-    region: Annotated[str, "Region of this node, used for placement. Free text."] = "local"
+    region: Annotated[
+        str,
+        "Region of this node, as free text. A room opens in the region of the node that its first client is connected to, and "
+        "stays there while a node of that region has space. Clients try the nodes of their own region first after a failure.",
+    ] = "local"
     state_dir: Annotated[
         str, "Directory for keys and durable state. Empty: $XDG_STATE_HOME/palaver, else ~/.local/state/palaver."
     ] = ""
@@ -589,7 +593,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     seed_seconds: Annotated[RefreshSeconds, "Interval at which names and files among the seeds are resolved again."] = (
         30.0
     )
-    zone: Annotated[str, "Availability zone within node.region. Nodes of one zone are expected to fail together."] = ""
+    zone: Annotated[
+        str,
+        "Availability zone within node.region. Nodes of one zone are expected to fail together, so the replicas of this node's "
+        "rooms go to another zone: to another region if this one has no other zone. Empty: replicas stay in the region.",
+    ] = ""
     admission: Annotated[
         Literal["open", "keys", "authorities"],
         "Which nodes may join. open: any node, on loopback only; keys: the nodes in cluster.keys; authorities: nodes with "

@@ -59,7 +59,7 @@ def successor_candidates(others: Statuses, owner: NodeStatus, same_machine: Coll
 
 
 def _zone_risk(owner: NodeStatus, node: NodeStatus) -> int:
-    """Return 2 if a node is in the owner's zone, 1 if the node's zone is unknown, and 0 if it is elsewhere or the owner has none."""
+    """Return 2 for a node in the owner's zone, 1 for one in an unknown zone, and otherwise 0, also if the owner has no zone."""
     if not owner.zone or (node.region and node.region != owner.region):
         return 0
     if not node.zone:

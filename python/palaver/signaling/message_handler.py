@@ -422,7 +422,7 @@ class SignalingMessageHandler:
                 self._complete(message, result, batch)
 
     def _forward_join(self, message: Message, error: RoomOwnedByOtherNode) -> bool:
-        """Forward a join whose room has moved while the join waited. Return False if other input of the client is waiting, too."""
+        """Forward a join whose room has moved while the join waited. Return False if the client has other input waiting."""
         caller = message.caller
         is_alone = [*caller.pending] == [message] and caller.backlog is None
         if not is_alone or message.id is UNSET or not caller.connection.is_open or caller.session.room is not None:

@@ -152,7 +152,7 @@ def test_rooms_stay_in_their_region_when_their_owner_ends(locations: dict[str, t
     if drains:
         router = cluster.nodes["a"].router
         router.roster.set_weight(0)
-        assert all([router.hand_over(room) for room in [*router.open_rooms]])
+        assert all(map(router.hand_over, [*router.open_rooms]))
     else:
         cluster.kill("a")
     cluster.advance(1.0)

@@ -6,14 +6,12 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, DelayedCluster, MediaCluster
+from harness.nodes import DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
-from harness.slow_media import SlowMedia
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.room import RoomLock
 from palaver.signaling.administration import OPERATOR, mute_as
-from palaver.signaling.ports import MediaEventListener
 
 TRACK = {"transport": "t", "kind": "audio", "source": "microphone"}
 
@@ -238,29 +236,18 @@ def test_nodes_that_drain_one_after_the_other_close_no_socket_of_others(millisec
     assert [each.closed for each in takeover.away if each.node.name != second] == [None, None]
 
 
-class Slow(Cluster):
-    def engine_at(self, name: str, events: MediaEventListener) -> Any:
-        return SlowMedia()
-
-
 def test_a_join_that_the_media_node_works_on_follows_its_room() -> None:
-    takeover = Takeover("drained", Slow("a", "b", "c"))
+    takeover = Takeover("drained", MediaCluster("a", "b", "c"))
+    for node in takeover.cluster.nodes.values():
+        node.engine.seconds = 0.5
     late = takeover.cluster.connect_at(takeover.owner)
     offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
     request = late.request("join", room="room", token=takeover.cluster.token("late"), offer=offer)
-    (work,) = takeover.cluster.spawned
-    work.send(None)
     takeover.cause_failure()
-    takeover.cluster.advance(0.1)
-    with pytest.raises(StopIteration):
-        work.send(None)
-    takeover.cluster.advance(0.1)
-    _, at_new_owner = takeover.cluster.spawned
-    at_new_owner.send(None)
-    with pytest.raises(StopIteration):
-        at_new_owner.send(None)
-    takeover.cluster.advance(0.1)
+    assert request not in late.replies
+    takeover.cluster.advance(2.0)
     assert len(late.result(request)["peers"]) == 3
+    assert takeover.cluster.owner() != takeover.owner
 
 
 def test_a_connection_with_the_media_node_that_went_too_is_told_as_failed() -> None:

@@ -228,7 +228,7 @@ class ReplicaSender:
             self._soon(self.send_changes)
 
     def begin(self, room: Room, successor: NodeIncarnation | None = None) -> None:
-        """Start to replicate a room, by default to its `next_successor`. If the successor has changed, send a complete replica."""
+        """Start to replicate a room, by default to its `next_successor`. A changed successor gets a complete replica."""
         successor = successor or self.next_successor(room.id)
         state, transfer = self._states.get(room.id), self._transfers.get(room.id)
         if state is None:

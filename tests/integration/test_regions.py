@@ -1,0 +1,56 @@
+"""Placement of rooms by region, zone and limits, with real processes and their settings."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from harness.cluster import poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.media import eventually
+from harness.video_measurements import NATIVE
+from harness.whip import ENCODER, ask, endpoint_url
+from palaver.client import connect
+
+LOCATIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}
+
+
+async def test_rooms_open_in_the_region_of_their_client_and_outlive_a_zone(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        for name, (region, zone) in LOCATIONS.items():
+            cluster.start(name, "--set", f"node.region={region}", "--set", f"cluster.zone=zone-{zone}")
+        await wait_until_clients_know_all_nodes(cluster)
+        near, other_zone, abroad = cluster.nodes.values()
+        rooms = [f"call-{number}" for number in range(8)]
+        for room in rooms:
+            abroad.post(f"/v1/rooms/us-{room}/open")
+        assert {f"us-{room}" for room in rooms} <= {*abroad.rooms()}
+        async with AsyncExitStack() as stack:
+            for room in rooms:
+                client = await stack.enter_async_context(connect(near.running.url, near.running.token(room)))
+                joined = await client.call("join", room=room, token=near.running.token(room))
+                assert joined["nodes"][-1] == abroad.running.url
+                view = poll_until(lambda room=room: "successor" in (view := near.get(f"/v1/rooms/{room}")) and view)
+                assert {view["node"]["name"], view["successor"]["name"]} == {"a", "b"}
+            other_zone.process.kill()
+            await eventually(lambda: {*rooms} <= {*near.rooms()}, "the other zone of the region owns all its rooms")
+            assert [near.get(f"/v1/rooms/{room}")["participants"] for room in rooms] == [1] * len(rooms)
+
+
+async def test_encoders_and_operators_are_not_refused_at_a_node_that_reaches_its_limits(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "", "--set", "doors.whip=true", *NATIVE) as cluster:
+        small = cluster.start("a", "--set", "node.region=eu", "--set", "limits.sessions=2", "--set", "limits.rooms=3")
+        cluster.start("b", "--set", "node.region=us")
+        await wait_until_clients_know_all_nodes(cluster)
+        node = small.running
+        replies = await asyncio.gather(
+            *(
+                ask(
+                    endpoint_url(node, f"/whip/studio-{number % 2}"), body=ENCODER, token=node.token(f"camera-{number}")
+                )
+                for number in range(8)
+            )
+        )
+        assert [reply.status for reply in replies] == [201] * 8
+        await asyncio.gather(*(asyncio.to_thread(small.post, f"/v1/rooms/hall-{number}/open") for number in range(8)))
+        assert len(small.rooms()) <= 3
