@@ -33,10 +33,12 @@ async def room_on_loopback(directory: Path) -> AsyncIterator[tuple[ProcessCluste
             yield cluster, owner, [node for node in cluster.nodes.values() if node is not owner]
 
 
-async def select_media_node(node: ClusterNode) -> None:
-    """Make a node the media node of the room, by publishing the room's first track there."""
+@asynccontextmanager
+async def select_media_node(node: ClusterNode) -> AsyncIterator[None]:
+    """Keep the room's first publisher at a node during the block, so that later participants use that media node, too."""
     async with joined_client(node, "first") as first:
         await first.publish(TestPicture())
+        yield
 
 
 @asynccontextmanager
@@ -101,7 +103,7 @@ async def room_on_hosts(directory: Path) -> AsyncIterator[RoomOnHosts]:
             room = RoomOnHosts(cluster, owner, *cluster.others(owner))
             async with room.join(room.media_node, "first") as first:
                 await first.publish(TestPicture())  # the first track selects the media node
-            yield room
+                yield room
 
 
 @asynccontextmanager

@@ -83,8 +83,7 @@ async def test_data_channels_continue_after_the_owner_was_killed(tmp_path: Path)
 @without_ice_timeout
 async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: Path) -> None:
     async with room_on_loopback(tmp_path) as (_, owner, (one, other)):
-        await select_media_node(one)
-        async with joined_client(other, "alice") as alice, joined_client(owner, "bob") as bob:
+        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(owner, "bob") as bob:
             sink = await send_video(alice, bob)
             assert await asyncio.to_thread(media_node_of, owner) == one.name
             one.process.kill()
@@ -94,8 +93,7 @@ async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: 
 
 async def test_a_killed_home_costs_no_picture_where_another_node_carries_the_media(tmp_path: Path) -> None:
     async with room_on_loopback(tmp_path) as (_, owner, (one, other)):
-        await select_media_node(one)
-        async with joined_client(other, "alice") as alice, joined_client(one, "bob") as bob:
+        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(one, "bob") as bob:
             sink = await send_numbered_video(alice, bob)
             peer, connection = alice.room.you.id, alice.media._send
             other.process.kill()
