@@ -60,22 +60,30 @@ async def kill_owner(program: Path) -> ReceivedVideo:
 
 async def kill_media_node() -> float:
     """Kill a media node without clients of its own, and return the longest time without a video frame, in seconds."""
-    async with three_nodes() as (owner, one, other):
-        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(owner, "bob") as bob:
-            sink = await send_video(alice, bob)
-            await check_media_node(one, owner)
-            one.process.kill()
-            return await longest_freeze(sink)
+    async with (
+        three_nodes() as (owner, one, other),
+        select_media_node(one),
+        joined_client(other, "alice") as alice,
+        joined_client(owner, "bob") as bob,
+    ):
+        sink = await send_video(alice, bob)
+        await check_media_node(one, owner)
+        one.process.kill()
+        return await longest_freeze(sink)
 
 
 async def kill_home() -> float:
     """Kill the sender's home while another node forwards the media. Return the longest time without a frame, in seconds."""
-    async with three_nodes() as (owner, one, other):
-        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(one, "bob") as bob:
-            sink = await send_video(alice, bob)
-            await check_media_node(one, owner)
-            other.process.kill()
-            return await longest_freeze(sink)
+    async with (
+        three_nodes() as (owner, one, other),
+        select_media_node(one),
+        joined_client(other, "alice") as alice,
+        joined_client(one, "bob") as bob,
+    ):
+        sink = await send_video(alice, bob)
+        await check_media_node(one, owner)
+        other.process.kill()
+        return await longest_freeze(sink)
 
 
 async def kill_media_server() -> float:

@@ -82,25 +82,33 @@ async def test_data_channels_continue_after_the_owner_was_killed(tmp_path: Path)
 
 @without_ice_timeout
 async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: Path) -> None:
-    async with room_on_loopback(tmp_path) as (_, owner, (one, other)):
-        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(owner, "bob") as bob:
-            sink = await send_video(alice, bob)
-            assert await asyncio.to_thread(media_node_of, owner) == one.name
-            one.process.kill()
-            await sink.wait_for_frames(60)
-            assert await asyncio.to_thread(media_node_of, owner) != one.name
+    async with (
+        room_on_loopback(tmp_path) as (_, owner, (one, other)),
+        select_media_node(one),
+        joined_client(other, "alice") as alice,
+        joined_client(owner, "bob") as bob,
+    ):
+        sink = await send_video(alice, bob)
+        assert await asyncio.to_thread(media_node_of, owner) == one.name
+        one.process.kill()
+        await sink.wait_for_frames(60)
+        assert await asyncio.to_thread(media_node_of, owner) != one.name
 
 
 async def test_a_killed_home_costs_no_picture_where_another_node_carries_the_media(tmp_path: Path) -> None:
-    async with room_on_loopback(tmp_path) as (_, owner, (one, other)):
-        async with select_media_node(one), joined_client(other, "alice") as alice, joined_client(one, "bob") as bob:
-            sink = await send_numbered_video(alice, bob)
-            peer, connection = alice.room.you.id, alice.media._send
-            other.process.kill()
-            assert await sink.missing_frames() == []
-            await eventually(lambda: alice.state == "joined" and alice.url != other.running.url, "she is back")
-            assert (alice.room.you.id, alice.media._send) == (peer, connection)
-            assert await asyncio.to_thread(media_node_of, owner) == one.name
+    async with (
+        room_on_loopback(tmp_path) as (_, owner, (one, other)),
+        select_media_node(one),
+        joined_client(other, "alice") as alice,
+        joined_client(one, "bob") as bob,
+    ):
+        sink = await send_numbered_video(alice, bob)
+        peer, connection = alice.room.you.id, alice.media._send
+        other.process.kill()
+        assert await sink.missing_frames() == []
+        await eventually(lambda: alice.state == "joined" and alice.url != other.running.url, "she is back")
+        assert (alice.room.you.id, alice.media._send) == (peer, connection)
+        assert await asyncio.to_thread(media_node_of, owner) == one.name
 
 
 @without_ice_timeout
