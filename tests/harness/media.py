@@ -87,6 +87,8 @@ class RecordedMediaEvents:
         self.channels: list[tuple[str, str, bool]] = []
         self.said: list[tuple[str, str, bytes, bool]] = []
         self.silent_pipes: list[tuple[str, int]] = []
+        self.lost_pipes: list[tuple[str, int]] = []
+        self.backpressure: list[tuple[SfuTransportId, int]] = []
 
     def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
         self.seen.append((f"{handle.peer}/{handle.transport}", state))
@@ -108,6 +110,12 @@ class RecordedMediaEvents:
 
     def pipe_silent(self, room: str, pipe: int) -> None:
         self.silent_pipes.append((room, pipe))
+
+    def pipe_lost(self, room: str, pipe: int) -> None:
+        self.lost_pipes.append((room, pipe))
+
+    def data_backpressure(self, room: str, sender: SfuTransportId, penalty: int) -> None:
+        self.backpressure.append((sender, penalty))
 
     def states_of(self, handle: SfuTransportId) -> list[TransportState]:
         return [state for name, state in self.seen if name == f"{handle.peer}/{handle.transport}"]

@@ -96,3 +96,40 @@ async def test_a_pipe_is_reported_when_its_sending_end_falls_silent() -> None:
         await eventually(lambda: nodes.origin.stats()["pipeBytesReceived"] > 0, "the pipe is established")
         await nodes.origin.close()
         await eventually(lambda: nodes.events.silent_pipes == [("r", 7)], "the silence is reported")
+
+
+async def test_pipes_are_reported_as_lost_after_a_crash_of_the_engine_and_can_be_replaced() -> None:
+    async with two_nodes() as nodes:
+        await nodes.alice.publish(camera=TestPicture())
+        nodes.open_pipe(7, "camera", "video")
+        nodes.edge._engine.engine.fail("a test")
+        await eventually(lambda: nodes.events.lost_pipes == [("r", 7)], "the loss is reported")
+        nodes.open_pipe(8, "camera", "video")
+        picture = await nodes.bob.subscribe("video", "camera", "c1")
+        await picture.wait_for_frames()
+        nodes.edge.close_transport(nodes.bob.recv)
+        assert (nodes.edge.stats()["pipes"], nodes.edge._producers) == (0, {})
+
+
+async def test_a_backlog_at_one_node_can_throttle_the_sender_at_another() -> None:
+    async with two_nodes() as nodes:
+        origin, alice, bob = nodes.origin, nodes.alice, nodes.bob
+        sent, received = alice.sending.createDataChannel("file"), []
+        bob.receiving.createDataChannel("file").on("message", received.append)
+        await alice.publish(microphone=TestTone())
+        sound = await bob.subscribe("audio", "microphone", "c1")
+        nodes.open_pipe(1, "microphone", "audio")
+        await eventually(lambda: nodes.events.channels and sent.readyState == "open", "both channels are open")
+        chunks = [number.to_bytes(2) * 30_000 for number in range(10)]
+        for chunk in chunks:
+            nodes.edge.send_data("r", [bob.recv], "file", chunk, False, alice.send)
+        await eventually(lambda: received == chunks, "the file has arrived")
+        assert {sender for sender, _ in nodes.events.backpressure} == {alice.send}
+
+        sent.send(b"before")
+        await eventually(lambda: len(origin._events.said) == 1, "the first message has arrived")
+        origin.throttle_data("r", alice.send, 1 << 32)
+        await sound.wait_for_frames()
+        sent.send(b"held back")
+        await sound.wait_for_frames(20)
+        assert len(origin._events.said) == 1

@@ -138,7 +138,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
 
 def _media_node_views(room: Room) -> list[MediaNodeView]:
     media = room.media
-    pipes = Counter(() if media.router is None else (receiver for _, receiver in media.router.pipes.values()))
+    pipes = Counter(() if media.router is None else (pipe.receiver for pipe in media.router.pipes.values()))
     views = [MediaNodeView(node, media.name_of(node), count, pipes[node]) for node, count in media.nodes().items()]
     return sorted(views, key=lambda view: (-view.participants, view.name))
 

@@ -32,6 +32,7 @@ _Event = (
     # peer, label of a reliable data channel that the engine closes, and why it cannot deliver all messages
     | tuple[Literal["too_large"], int, str, int]
     # receiver, label, and size in bytes of a message that was dropped because it exceeds the receiver's max-message-size
+    | tuple[Literal["backpressure"], bytes, int]  # `remote_sender` of a message, and the penalty for `throttle`
     | tuple[Literal["data"], int, str, bytes, bool]  # peer, label, message, and whether the message is text
 )
 
@@ -149,11 +150,23 @@ class Engine:
     def pad(self, peer: int, mid: str, codec: str) -> None:
         """Announce a subscriber's section that has no media by some padding packets in the payload type of a codec."""
 
-    def send(self, to: Sequence[int], label: str, data: bytes, is_text: bool, sender: int | None = None) -> None:
+    def send(
+        self,
+        to: Sequence[int],
+        label: str,
+        data: bytes,
+        is_text: bool,
+        sender: int | None = None,
+        remote_sender: bytes | None = None,
+    ) -> None:
         """Send a message to each of these peers that has an open data channel with this label.
 
-        The peer that the message comes from (`sender`) is slowed down while others read too slowly.
+        The peer that the message comes from (`sender`) is slowed down while others read too slowly. For a client of another
+        node, the event "backpressure" returns `remote_sender` instead.
         """
+
+    def throttle(self, peer: int, penalty: int) -> None:
+        """Slow down a peer's data channels, as if the peer had sent `penalty` more bytes."""
 
     def fail(self, why: str) -> None:
         """Make the thread panic, for tests of the recovery."""

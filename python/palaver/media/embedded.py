@@ -95,6 +95,9 @@ class EmbeddedMediaNode(ABC):
     ) -> None:
         """Send a data channel message. Does nothing for an engine without data channels."""
 
+    def throttle_data(self, room: str, sender: SfuTransportId, penalty: int) -> None:  # noqa: B027
+        """Slow down the sender of data channel messages. Does nothing for an engine without data channels."""
+
     def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:  # noqa: B027
         """Open the sending end of a pipe. Does nothing for an engine without pipes."""
 
@@ -266,6 +269,9 @@ class EmbeddedMediaNode(ABC):
             self.close_consumer(handle.room, consumer)
         for producer in list(transport.producers):
             self.close_producer(handle.room, producer)
+        if handle.room not in self._rooms:  # a room whose owner is gone ends by closing its transports
+            for producer in [*self._piped.get(handle.room, ())]:
+                self.close_producer(handle.room, producer)
         if transport.connection is not None:
             self._close_later(transport.connection)
             transport.connection = None

@@ -85,6 +85,8 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
         sfu = listen_on(0)
         what = f"media.port {DEFAULT_PORT} is taken, so media use port {sfu.port}"
         _add_limitation(sfu, what, "allow that port in the firewall, or set another media.port")
+    if not settings.pipes:
+        sfu.pipe_addresses = ()
     log.info("media use the native engine", extra={"port": sfu.port})
     return sfu
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, cast
 
+import msgspec
 from msgspec import Struct
 
 from palaver.media._engine import Engine
@@ -164,7 +165,12 @@ class NativeMediaNode(EmbeddedMediaNode):
     ) -> None:
         peers = [peer for handle in to if (peer := self._peer(handle)) is not None]
         source = None if sender is None else self._peer(sender)
-        self._engine.engine.send(peers, label, data, is_text, source)
+        remote_sender = None if sender is None or sender in self._transports else msgspec.msgpack.encode(sender)
+        self._engine.engine.send(peers, label, data, is_text, source, remote_sender)
+
+    def throttle_data(self, room: str, sender: SfuTransportId, penalty: int) -> None:
+        if (peer := self._peer(sender)) is not None:
+            self._engine.engine.throttle(peer, penalty)
 
     def _peer(self, handle: SfuTransportId) -> int | None:
         """Return the engine's id for the client of a transport, or None if the transport has no connection."""
@@ -303,8 +309,9 @@ class AsyncEngineWrapper:
                 self._events.speakers(room, speakers, [10 ** (dbov / 20) for dbov in levels])
             case "pipe_silent", pipe if (pipe_room := self.pipes.room_of(pipe)) is not None:
                 self._events.pipe_silent(pipe_room, pipe)
-            case "pipe_closed", pipe:
+            case "pipe_closed", pipe if (pipe_room := self.pipes.room_of(pipe)) is not None:
                 self.pipes.close(pipe)
+                self._events.pipe_lost(pipe_room, pipe)
             case "channel", peer, label, is_open if peer in self._peers:
                 self._peers[peer].report_data_channel(label, is_open)
                 self._events.data_channel(self._peers[peer].handle, label, is_open)
@@ -324,6 +331,9 @@ class AsyncEngineWrapper:
                     size,
                     extra=_log_fields(self._peers[peer].handle) | {"label": label},
                 )
+            case "backpressure", encoded, penalty:
+                sender = msgspec.msgpack.decode(encoded, type=SfuTransportId)
+                self._events.data_backpressure(sender.room, sender, penalty)
             case "data", peer, label, data, is_text if peer in self._peers:
                 self._events.data(self._peers[peer].handle, label, data, is_text)
             case "done", request, text:

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 from palaver.protocol.types import Kind
-from palaver.rooms.participant import Consumer, Producer, SfuCommands
+from palaver.rooms.participant import Consumer, Producer, SfuCommands, SfuTransportId
 
 PIPE_KEY_BYTES: Final = 16
 PIPE_ID_BYTES: Final = 4
@@ -54,6 +54,19 @@ class RoutedSfu(SfuCommands, Protocol):
     def close_pipe(self, room: str, pipe: int) -> None:
         """Close this node's end of a pipe. Consumers stay, but get no media from the pipe."""
 
+    def throttle_data(self, room: str, sender: SfuTransportId, penalty: int) -> None:
+        """Slow down a client's data channels for the sake of another node's receivers, as if it had sent `penalty` more bytes."""
+
+
+class Pipe(Struct, frozen=True):
+    """Open pipe, with the ids of the nodes at its ends."""
+
+    producer: Producer
+    source: str
+    """One of the producer's `source_ids`."""
+    sender: str
+    receiver: str
+
 
 class _Destination(Struct):
     """Consumers of one producer at one media node, and the pipes that bring the producer there."""
@@ -73,8 +86,8 @@ class RoomMediaRouter:
     def __init__(self, room: str, entropy: Callable[[int], bytes]) -> None:
         self.nodes: dict[str, RoutedSfu] = {}
         """Media nodes by node id. The caller must add a node before registering anything there."""
-        self.pipes: dict[int, tuple[str, str]] = {}
-        """Ids of the sending and the receiving node, by pipe id."""
+        self.pipes: dict[int, Pipe] = {}
+        """Open pipes by id."""
         self._room = room
         self._entropy = entropy
         self._origins: dict[Producer, str] = {}
@@ -137,6 +150,13 @@ class RoomMediaRouter:
                 while destination.pipes:
                     self.pipes.pop(destination.pipes.popitem()[1], None)
 
+    def reopen_pipe(self, id: int) -> None:
+        """Replace a pipe by one with a new key. Do nothing for an unknown id."""
+        if (pipe := self.pipes.pop(id, None)) is not None:
+            destination = self._destinations[pipe.producer][pipe.receiver]
+            del destination.pipes[pipe.source]
+            self._open_pipes(pipe.producer, pipe.receiver, destination)
+
     def remove_node(self, node: str) -> None:
         """Stop using a media node, and close the pipes to it.
 
@@ -157,7 +177,7 @@ class RoomMediaRouter:
             if source in destination.pipes:
                 continue
             id, key = int.from_bytes(self._entropy(PIPE_ID_BYTES)), self._entropy(PIPE_KEY_BYTES)
-            destination.pipes[source], self.pipes[id] = id, (sender, receiver)
+            destination.pipes[source], self.pipes[id] = id, Pipe(producer, source, sender, receiver)
             paused = producer.paused and source == producer.media_id  # a backup codec follows the producer's own source
             incoming = PipeEnd(id, key, sender, sending.pipe_addresses)
             receiving.receive_track(self._room, source, producer.kind, paused, speaker, incoming)

@@ -441,6 +441,11 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "IP addresses that the native engine announces to clients in place of the media.addresses of the same IP version. "
         "Behind NAT and in containers: the addresses at which media.port is reachable from outside.",
     ] = ()
+    pipes: Annotated[
+        bool,
+        "Let the native engine share rooms with the engines of other nodes, which requires UDP between their media ports. "
+        "false: a room that uses this node has all its media here.",
+    ] = True
     max_bits_per_second: Annotated[
         BitRate,
         "Outgoing bandwidth that the native engine may use. From 80 % of it, new calls go to other nodes of the cluster; "

@@ -244,7 +244,7 @@ class StreamRouter:
         router = room.media.router
         if self.sessions.rooms.get(room.id) is not room or router is None or pipe not in router.pipes:
             return
-        sender, receiver = router.pipes[pipe]
+        sender, receiver = router.pipes[pipe].sender, router.pipes[pipe].receiver
         if sender not in self.nodes or receiver not in self.nodes:
             return
         self._unreachable[frozenset((sender, receiver))] = self.sessions.now() + UNREACHABLE_SECONDS
@@ -631,6 +631,19 @@ class MediaEventHandler:
         if (open_room := self.sessions.rooms.get(room)) is not None:
             when = self.sessions.now() + PIPE_DOUBT_SECONDS
             self.sessions.timers.call_at(when, partial(self.streams.pipe_failed, open_room, pipe))
+
+    def pipe_lost(self, room: str, pipe: int) -> None:
+        """Open a pipe again if the room still needs it."""
+        open_room = self.sessions.rooms.get(room)
+        if open_room is not None and open_room.media.router is not None:
+            open_room.media.router.reopen_pipe(pipe)
+
+    def data_backpressure(self, room: str, sender: SfuTransportId, penalty: int) -> None:
+        """Pass the backpressure of one media node's receivers on to the sender's media node."""
+        if (found := self._find_participant(sender)) is not None:
+            open_room, participant = found
+            if (commands := open_room.media.commands_for(participant)) is not None:
+                commands.throttle_data(room, sender, penalty)
 
     def _find_participant(self, handle: SfuTransportId) -> tuple[Room, Participant] | None:
         """Return the room and participant of a transport, or None if the participant has left or uses another media node."""

@@ -165,6 +165,12 @@ class MediaEventListener(Protocol):
     def pipe_silent(self, room: str, pipe: int) -> None:
         """Report that the receiving end of a pipe gets no datagrams from the sending end, not even keepalives."""
 
+    def pipe_lost(self, room: str, pipe: int) -> None:
+        """Report that the node has closed its end of a pipe: the pipe was replaced or abandoned, or the engine has crashed."""
+
+    def data_backpressure(self, room: str, sender: SfuTransportId, penalty: int) -> None:
+        """Report that the receivers of a message from a client of another node are slow or many. See `throttle_data`."""
+
 
 class DataChannelHandler(Protocol):
     """Handler of the data channels with a certain label, for clients that use a protocol of their own on these channels.

@@ -195,7 +195,7 @@ impl Engine {
         self.submit(move |reactor| reactor.sfu.pad(subscriber, &codec))
     }
 
-    #[pyo3(signature = (to, label, data, is_text, sender = None))]
+    #[pyo3(signature = (to, label, data, is_text, sender = None, remote_sender = None))]
     fn send(
         &self,
         to: Vec<PeerId>,
@@ -203,9 +203,19 @@ impl Engine {
         data: Vec<u8>,
         is_text: bool,
         sender: Option<PeerId>,
+        remote_sender: Option<Vec<u8>>,
     ) -> PyResult<()> {
         let data = DataMessage { is_text, bytes: data };
-        self.submit(move |reactor| reactor.sfu.send(sender, &to, &label, data, Instant::now()))
+        self.submit(move |reactor| {
+            let penalty = reactor.sfu.send(sender, &to, &label, data, Instant::now());
+            if let Some(sender) = remote_sender.filter(|_| penalty > 0) {
+                reactor.event_queue.push(EngineEvent::Backpressure(sender, penalty));
+            }
+        })
+    }
+
+    fn throttle(&self, peer: PeerId, penalty: u64) -> PyResult<()> {
+        self.submit(move |reactor| reactor.sfu.throttle(peer, penalty, Instant::now()))
     }
 
     #[pyo3(signature = (peer, notify = true))]
@@ -275,6 +285,9 @@ fn event_to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny>> {
         EngineEvent::Done(request, text) => ("done", request, text).into_py_any(py),
         EngineEvent::Refused(request, reason) => ("refused", request, reason).into_py_any(py),
         EngineEvent::Fault(reason) => ("fault", reason).into_py_any(py),
+        EngineEvent::Backpressure(sender, penalty) => {
+            ("backpressure", PyBytes::new(py, &sender), penalty).into_py_any(py)
+        }
         EngineEvent::Sfu(event) => sfu_event_to_python(py, event),
     }
 }

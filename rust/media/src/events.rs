@@ -13,6 +13,8 @@ pub(crate) enum EngineEvent {
     Refused(u64, String),
     Sfu(Event),
     Fault(String),
+    /// Sender at another node, as Python has encoded it, and the bytes by which that node is to throttle the sender.
+    Backpressure(Vec<u8>, u64),
 }
 
 #[derive(Default)]

@@ -217,17 +217,16 @@ impl DataChannels {
         Some(Event::Data(peer, label, DataMessage { is_text: !data.binary, bytes: data.data }))
     }
 
-    /// Send a message to each peer in `to` that has an open channel with this label. Throttle the sender `from` if receivers read too
-    /// slowly, or are many. Return events about messages that could not be sent.
+    /// Send a message to each peer in `to` that has an open channel with this label. Return events about messages that could not be sent,
+    /// and the bytes by which to `throttle` the sender because receivers read too slowly, or are many.
     pub(crate) fn send(
         &mut self,
-        from: Option<PeerId>,
         to: &[PeerId],
         label: &str,
         data: &Arc<DataMessage>,
         peers: &mut Peers,
         now: Instant,
-    ) -> Vec<Event> {
+    ) -> (Vec<Event>, u64) {
         let mut events = Vec::new();
         let mut longest_queue = 0;
         for &id in to {
@@ -245,13 +244,17 @@ impl DataChannels {
                 peers.mark_for_poll(id);
             }
         }
-        if let Some(sender) = from.and_then(|from| self.by_peer.get_mut(&from)) {
-            let (size, further_receivers) =
-                (data.bytes.len() as u64, (to.len() as u64).saturating_sub(FULL_RATE_RECEIVERS));
-            let fan_out = (size + MESSAGE_COST) * further_receivers / FULL_RATE_RECEIVERS;
-            sender.charge(size * (longest_queue / QUEUE_STEP) as u64 + fan_out, now);
+        let (size, further_receivers) =
+            (data.bytes.len() as u64, (to.len() as u64).saturating_sub(FULL_RATE_RECEIVERS));
+        let fan_out = (size + MESSAGE_COST) * further_receivers / FULL_RATE_RECEIVERS;
+        (events, size * (longest_queue / QUEUE_STEP) as u64 + fan_out)
+    }
+
+    /// Charge bytes to a sender's rate limit, in addition to the messages that it has sent.
+    pub(crate) fn throttle(&mut self, peer: PeerId, bytes: u64, now: Instant) {
+        if let Some(sender) = self.by_peer.get_mut(&peer) {
+            sender.charge(bytes, now);
         }
-        events
     }
 
     /// Return the event for a message that could not be sent, or None if the channel is unknown.

@@ -239,9 +239,21 @@ impl Sfu {
 
     /// Send a message to each of these peers that has an open data channel with this label. If the message comes from a peer (`from`), that
     /// peer is slowed down while others read too slowly.
-    pub fn send(&mut self, from: Option<PeerId>, to: &[PeerId], label: &str, data: DataMessage, now: Instant) {
-        self.events.extend(self.channels.send(from, to, label, &Arc::new(data), &mut self.peers, now));
+    ///
+    /// Return the bytes by which `from` was throttled. The node of a sender that is no peer of this SFU must pass them to `throttle`.
+    pub fn send(&mut self, from: Option<PeerId>, to: &[PeerId], label: &str, data: DataMessage, now: Instant) -> u64 {
+        let (events, penalty) = self.channels.send(to, label, &Arc::new(data), &mut self.peers, now);
+        self.events.extend(events);
+        if let Some(sender) = from {
+            self.throttle(sender, penalty, now);
+        }
         self.flush(now);
+        penalty
+    }
+
+    /// Slow down a peer's data channels, as if the peer had sent this many more bytes.
+    pub fn throttle(&mut self, peer: PeerId, bytes: u64, now: Instant) {
+        self.channels.throttle(peer, bytes, now);
     }
 
     /// Record that the application has handled a peer's message of `size` bytes. While many messages are not acknowledged, the SFU

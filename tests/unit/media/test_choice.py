@@ -36,6 +36,13 @@ async def test_it_is_the_native_one() -> None:
     await node.close()
 
 
+@pytest.mark.parametrize("pipes", [True, False])
+async def test_a_node_offers_pipes_unless_they_are_switched_off(pipes: bool) -> None:
+    node = media_node(settings(pipes=pipes), "n1", RecordedMediaEvents())
+    assert node.pipe_addresses == ((f"127.0.0.1:{node.port}",) if pipes else ())
+    await node.close()
+
+
 async def test_the_usual_port_gives_way_to_that_of_another_node(
     taken: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -245,3 +245,22 @@ def test_joins_with_offers_at_two_regions_at_once_both_keep_their_node() -> None
     for node, (client, request) in requests.items():
         assert client.result(request)["answer"]["sdp"].endswith(f"s={node}\r\n")
     assert [*meeting.room.media.nodes().values()] == [1, 1]
+
+
+def test_backpressure_of_receivers_reaches_the_media_node_of_the_sender(meeting: Meeting) -> None:
+    throttled, sender = [], SfuTransportId("us", "room", meeting.carol.peer, "send")
+    meeting.engine("us").throttle_data = lambda *arguments: throttled.append(arguments)
+    meeting.engine("eu")._events.data_backpressure("room", sender, 4096)
+    meeting.run(0.1)
+    assert throttled == [("room", sender, 4096)]
+
+
+def test_pipes_that_an_engine_has_lost_are_opened_again(meeting: Meeting) -> None:
+    engine = meeting.engine("us")
+    lost, engine.pipes = engine.pipes, {}
+    for pipe in lost:
+        engine._events.pipe_lost("room", pipe)
+    meeting.run(0.1)
+    assert meeting.video_pairs == meeting.all_pairs
+    meeting.run(10.0)
+    assert meeting.cuts == 0
