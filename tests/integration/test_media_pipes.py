@@ -7,8 +7,11 @@ import contextlib
 import os
 from collections.abc import AsyncIterator
 
+from aiortc import RTCRtpSender, RTCRtpTransceiver
+
 from harness.media import LOOPBACK, Peer, RecordedMediaEvents, eventually, send_video
 from palaver.media.native import NativeMediaNode
+from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.signaling.ports import Kind, PipeEnd
 
@@ -88,6 +91,24 @@ async def test_a_consumer_continues_when_its_source_changes_between_a_local_publ
         nodes.origin.close_producer("r", "camera")
         assert nodes.pipe_counts() == (0, 0)
         await picture.wait_for_frames(10)
+
+
+async def test_a_consumer_without_the_main_codec_gets_the_backup_codec_through_its_own_pipe() -> None:
+    def restrict_to_pcmu(transceiver: RTCRtpTransceiver) -> None:
+        codecs = RTCRtpSender.getCapabilities("audio").codecs
+        transceiver.setCodecPreferences([codec for codec in codecs if codec.mimeType == "audio/PCMU"])
+
+    async with two_nodes() as nodes:
+        alice, bob, backup = nodes.alice, nodes.bob, "sound" + BACKUP_SUFFIX
+        restrict_to_pcmu(alice.sending.addTransceiver(TestTone(), "sendonly"))
+        await alice.publish(sound=TestTone())
+        nodes.origin.produce(alice.send, backup, "audio", "0", False)
+        nodes.open_pipe(1, "sound", "audio")
+        nodes.open_pipe(2, backup, "audio")
+        restrict_to_pcmu(bob.receiving.addTransceiver("audio", "recvonly"))
+        await bob.offer(bob.recv)
+        await (await bob.subscribe("audio", "sound", "c1")).wait_for_frames()
+        assert ("c1", -1, 0, "codec") in nodes.events.layers
 
 
 async def test_a_pipe_is_reported_when_its_sending_end_falls_silent() -> None:
