@@ -81,6 +81,8 @@ class NodeRoster:
         timed out."""
         self.client_urls: tuple[str, ...] = ()
         """WebSocket URLs at which nodes accept clients, including this one's."""
+        self.spans_regions = False
+        """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
         self.last_unlinked_at = -math.inf
@@ -280,6 +282,7 @@ class NodeRoster:
 
     def _update_client_urls(self) -> None:
         statuses = (*self._statuses.values(), self._own_status)
+        self.spans_regions = len({status.region for status in statuses}) > 1
         self.client_urls = tuple(
             dict.fromkeys(status.client_url for status in statuses if status.weight and status.client_url)
         )

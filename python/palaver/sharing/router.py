@@ -482,9 +482,11 @@ class RoomRouter:
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Move the URLs of nodes outside a client's region to the end."""
+        if not self.roster.spans_regions:
+            return urls
         home = client.home if isinstance(client, RemoteClient) else self.links.me
         distant = {url.replace("{host}", client.host) for url in self.roster.distant_urls(home)}
-        return sorted(urls, key=distant.__contains__) if distant else urls
+        return sorted(urls, key=distant.__contains__)
 
     def _answer_client(self, question: bytes) -> bytes:
         return self._plane.room_queries.answer(question, self._clock())
