@@ -47,6 +47,11 @@ SENT_CAMERA = """async (id) => {
     const isChosen = ({ track }) => track?.readyState === "live" && track.getSettings().deviceId === id;
     while (!call.connections.flatMap((pc) => pc.getSenders()).some(isChosen)) await new Promise(requestAnimationFrame);
 }"""
+OTHER_CAMERA = """async () => {
+    const { id } = document.querySelector("palaver-call").view.options.camera.find(({ isChosen }) => !isChosen);
+    return (await navigator.mediaDevices.getUserMedia({ video: { deviceId: { exact: id } } })).getVideoTracks()[0];
+}"""
+CANVAS = """() => document.createElement("canvas").getContext("2d").canvas.captureStream().getVideoTracks()[0]"""
 OFF = {"microphone": "off", "camera": "off"}
 
 
@@ -129,6 +134,19 @@ async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(m
         await page.reload()
         await page.evaluate(PUT_ELEMENT, attributes)
         await expect_choice()
+
+        for replacement in OTHER_CAMERA, CANVAS:
+            track = await page.evaluate_handle(replacement)
+            device = await track.evaluate("(track) => track.getSettings().deviceId")
+            assert device != chosen["Camera"]
+            await track.evaluate("(track) => document.querySelector('palaver-call').call.replace('camera', track)")
+            await page.get_by_role("button", name="Camera", exact=True).click()
+            await expect(page.get_by_role("button", name="Camera off")).to_be_visible()
+            state = await track.evaluate("({ readyState, enabled }) => [readyState, enabled]")
+            assert state == ["live" if replacement == CANVAS else "ended", False]
+            await page.get_by_role("button", name="Camera off").click()
+            await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
+            await asyncio.wait_for(page.evaluate(SENT_CAMERA, device), DEADLINE)
 
 
 async def test_a_keyboard_is_enough(meeting: Meeting) -> None:

@@ -32,7 +32,7 @@ async def test_nobody_sends_or_receives_more_than_they_may(browser: Browser, mee
     assert await eve.received() == 0
     for name in ("eve", "vic"):
         await alice.wait_for_tile(name, camera="off", microphone="off")
-        tracks = "(video) => video.srcObject.getTracks().length"
+        tracks = "(video) => video.srcObject?.getTracks().length ?? 0"
         assert await alice.tile(name).locator("video").evaluate(tracks) == 0
     assert alice.problems == []
 

@@ -11,6 +11,8 @@ from aiohttp import web
 from playwright.async_api import Page, expect
 
 from harness.browser import WebSocketProxy
+from harness.large_meeting import join_with_camera, received_cameras
+from harness.media import eventually
 from harness.meeting_page import ROOM, Meeting
 from harness.npm import CLIENT, installed, needs_npm
 from harness.web_app import serve_application
@@ -101,3 +103,12 @@ async def test_a_conference_goes_on_with_a_newer_token_for_the_same_person(meeti
     await expect(log).to_have_text(f"joined {ROOM}")
     await page.get_by_role("button", name="Leave").click()
     await expect(log).to_have_text(f"joined {ROOM}\nleft")
+
+
+async def test_the_hook_receives_all_cameras_except_those_of_hidden_tiles(meeting: Meeting, bundle: str) -> None:
+    node = await meeting.node(media={"engine": "native"})
+    for number in range(12):
+        await join_with_camera(meeting, number, sends_frames=False)
+    page = await app(meeting, bundle, "paged", token=node.token("anna", room=ROOM))
+    await expect(page.get_by_role("status")).to_have_text("2")
+    await eventually(lambda: received_cameras(node, "anna") == {"p0", "p10", "p11"}, "hidden tiles have no consumer")

@@ -27,15 +27,17 @@ _SOUND = """async (count) => {
         before = now;
     }
 }"""
-_IS_WIDE = """async ([selector, width]) => {
+# Resolves once the videos of a selector have these widths.
+_ARE_WIDE = """async ([selector, widths]) => {
     const root = document.querySelector("palaver-call")?.shadowRoot ?? document;
-    while (root.querySelector(selector)?.videoWidth !== width) await new Promise((done) => requestAnimationFrame(done));
+    const shown = () => [...root.querySelectorAll(selector)].map(({ videoWidth }) => videoWidth);
+    while (shown().join() !== widths.join()) await new Promise((done) => requestAnimationFrame(done));
 }"""
 TILES = {
     "the meeting page": (".tile[data-identity=bot] video", ".tile[data-identity=bot][data-camera=off]"),
     "<palaver-call>": ("palaver-tile:not([part~=you]) video", "palaver-tile:not([part~=you], [part~=camera])"),
 }
-"""Selectors of the bot's video, and of its tile once there is no camera."""
+"""Selectors of the bot's videos, and of its tile once there is no camera."""
 
 
 def width(frame: object) -> int:
@@ -54,7 +56,7 @@ async def test_the_page_sees_and_hears_what_the_python_client_publishes(meeting:
 
 
 @pytest.mark.parametrize("place", TILES)
-async def test_two_microphones_are_heard_and_of_two_cameras_the_newest_is_seen(meeting: Meeting, place: str) -> None:
+async def test_two_microphones_are_heard_and_each_camera_has_a_tile(meeting: Meeting, place: str) -> None:
     node = await meeting.node()
     video, without_camera = TILES[place]
     if place == "<palaver-call>":
@@ -66,17 +68,17 @@ async def test_two_microphones_are_heard_and_of_two_cameras_the_newest_is_seen(m
     first_tone, first_camera = await bot.publish(TestTone()), await bot.publish(TestPicture())
     second_tone = await bot.publish(TestTone())
     async with asyncio.timeout(DEADLINE):
-        await page.evaluate(_IS_WIDE, [video, 320])
+        await page.evaluate(_ARE_WIDE, [video, [320]])
         second_camera = await bot.publish(TestPicture(width=160, height=120))
-        await page.evaluate(_IS_WIDE, [video, 160])
+        await page.evaluate(_ARE_WIDE, [video, [320, 160]])
         await page.evaluate(_SOUND, 2)
-        await second_camera.close()
+        await first_camera.close()
         await second_tone.close()
-        await page.evaluate(_IS_WIDE, [video, 320])
+        await page.evaluate(_ARE_WIDE, [video, [160]])
         await page.evaluate(_SOUND, 1)
         await first_tone.close()
         await page.evaluate(_SOUND, 0)
-        await first_camera.close()
+        await second_camera.close()
     await expect(page.locator(without_camera)).to_have_count(1)
 
 

@@ -36,6 +36,16 @@ function Ready({ url, token, newer = token }: Given) {
   </>;
 }
 
+/** A call with tiles for "p0" to "p9", of which only that of "p0" is visible. The other cameras are counted, as by a recorder. */
+function Paged({ url, token }: Given) {
+  const { tiles } = useCall({ url, token, microphone: false, camera: false });
+  const hasTile = ({ identity }: { identity: string }) => identity.length === 2;
+  return <main>
+    <p role="status">{tiles.filter((who) => !hasTile(who) && who.tracks.camera).length}</p>
+    {tiles.filter(hasTile).map((who) => <Tile key={who.id} who={who} hidden={who.identity !== "p0"} />)}
+  </main>;
+}
+
 const Plain = ({ url, token }: Given) => <palaver-call url={url} token={token} preview="off" className="plain" onClick={(event) => event.currentTarget.join()} />;
 
 /** What the types refuse. */
@@ -47,5 +57,5 @@ export const wrong = [
 ];
 
 const given = Object.fromEntries(new URLSearchParams(location.search)) as unknown as Given;
-const App = { "/own": Own, "/ready": Ready, "/plain": Plain }[location.pathname] ?? Own;
+const App = { "/own": Own, "/ready": Ready, "/paged": Paged, "/plain": Plain }[location.pathname] ?? Own;
 createRoot(document.getElementById("root") as HTMLElement).render(<StrictMode><App {...given} /></StrictMode>);

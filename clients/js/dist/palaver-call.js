@@ -36,7 +36,7 @@ connection,"change"]])s?.addEventListener?.(i,t),this.#e.push(()=>s?.removeEvent
 ()=>this.#r(),M);this.#e.push(()=>clearInterval(e))}get isSilent(){return this.#t.newest>0&&this.#t.idleChecks>=b}#r(){const{
 newest:e,idleChecks:t,probedAt:s}=this.#t,c=this.connections.flatMap(o=>o.getReceivers()).flatMap(o=>o.getSynchronizationSources?.()??
 []).map(({timestamp:o})=>o),n=Math.max(0,...c);this.#t={newest:n,idleChecks:n===e?t+1:0,probedAt:s},!(!this.isSilent||Date.
-now()-s<P)&&(this.#t.probedAt=Date.now(),this.client.checkSocket())}async restoreMedia(){}get connections(){return[]}take(e){
+now()-s<P)&&(this.#t.probedAt=Date.now(),this.client.checkSocket())}async restoreMedia(){}get connections(){return[]}demandOf(e){}take(e){
 for(const t of l){const s=e[t];!s||s===this.local.get(t)?.track||(this.unpublish(t),this.local.set(t,{source:t,kind:s.kind===
 "audio"?"audio":"video",track:s,muted:!s.enabled,held:!1,producer:""}))}this.state.changed()}publish(e){return Promise.resolve()}async replace(e,t){
 const s=this.local.get(e);if(!s)return this.publish({[e]:t});const i=s.track;s.track=t,t.enabled=!s.muted,this.state.changed();

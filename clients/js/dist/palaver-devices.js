@@ -1,25 +1,27 @@
-import{Emitter as p}from"./palaver-emitter.js";import{PalaverError as d}from"./palaver-errors.js";import{canChooseSpeaker as l,
-chooseSpeaker as c}from"./palaver-playback.js";import{allowUpgrade as f,CAMERA_CONSTRAINTS as u}from"./palaver-simulcast.js";
-import{store as v,load as g}from"./palaver-storage.js";export const DEVICES=["microphone","camera"],DEVICE_KINDS=[...DEVICES,
-"speaker"];const k={microphone:"audioinput",camera:"videoinput",speaker:"audiooutput"},h="palaver.devices";export class Devices extends p{tracks={};chosen=w();options={
-microphone:[],camera:[],speaker:[]};wanted=new Set(DEVICES);nameOf=(e,s)=>`${e} ${s}`;#t=Promise.resolve();#e=()=>{this.
-list()};watch(){this.chosen.speaker&&c(this.chosen.speaker),globalThis.navigator?.mediaDevices?.addEventListener?.("devi\
-cechange",this.#e);const e=this.on("change",this.#e);return this.#e(),()=>{navigator.mediaDevices?.removeEventListener?.(
-"devicechange",this.#e),e()}}async list(){const e=await globalThis.navigator?.mediaDevices?.enumerateDevices?.().catch(()=>[])??
-[],s=o=>{const t=o!=="speaker"&&this.tracks[o]?.getSettings().deviceId||this.chosen[o];return e.filter(r=>r.kind===k[o]&&
-r.deviceId).map(({deviceId:r,label:m},n)=>({id:r,label:m||this.nameOf(o,n+1),isChosen:t?r===t:n===0}))},i=l()?s("speaker"):
-[];return this.options={microphone:s("microphone"),camera:s("camera"),speaker:i},this.emit("options",this.options),this.
-options}choose(e,s){this.chosen[e]=s,v(h,JSON.stringify(this.chosen)),e==="speaker"?c(s):this.emit("chosen",{source:e}),
-this.#e()}open(e){for(const s of e)this.wanted.add(s);return this.#t=this.#t.then(()=>this.#o(e.filter(s=>!this.tracks[s])))}close(e=DEVICES){
-for(const s of e)this.wanted.delete(s),this.tracks[s]?.stop(),delete this.tracks[s];this.emit("change",{})}async#o(e){if(e.
-length===0)return;const s=t=>this.#s(t).then(()=>[],a=>t.map(r=>({source:r,error:a})));let i=await s(e);i.length>1&&(i=[
-...await s(["microphone"]),...await s(["camera"])]);const o=i.map(({source:t})=>t);for(const t of o)this.wanted.delete(t);
-this.emit("change",{}),i[0]&&this.emit("problem",{error:i[0].error,missing:o})}async#s(e){const s=t=>{const a=r=>t[r]&&{
-deviceId:{exact:t[r]}};return mediaDevices().getUserMedia({audio:e.includes("microphone")&&{...a("microphone")},video:e.
-includes("camera")&&{...a("camera"),...u}})},i={...this.chosen},o=await s(i).catch(t=>t.name==="OverconstrainedError"?s(
-{}):Promise.reject(t));if(e.some(t=>i[t]!==this.chosen[t])){for(const t of o.getTracks())t.stop();return this.#s(e)}o.getVideoTracks().
-forEach(f);for(const t of o.getTracks()){const a=t.kind==="audio"?"microphone":"camera";this.wanted.has(a)?this.tracks[a]=
-t:t.stop(),t.onended=()=>this.#i(a,t)}}#i(e,s){this.tracks[e]===s&&(delete this.tracks[e],this.emit("change",{}),this.emit(
-"lost",{source:e}))}}function w(){try{return{...JSON.parse(g(h))}}catch{return{}}}export function mediaDevices(){if(navigator.
-mediaDevices)return navigator.mediaDevices;throw new d("browsers give a camera only to pages from https:// or localhost",
-"unsupported")}
+import{Emitter as m}from"./palaver-emitter.js";import{PalaverError as d}from"./palaver-errors.js";import{canChooseSpeaker as f,
+chooseSpeaker as c}from"./palaver-playback.js";import{allowUpgrade as l,CAMERA_CONSTRAINTS as v}from"./palaver-simulcast.js";
+import{store as g,load as u}from"./palaver-storage.js";export const DEVICES=["microphone","camera"],DEVICE_KINDS=[...DEVICES,
+"speaker"];const k={microphone:"audioinput",camera:"videoinput",speaker:"audiooutput"},h="palaver.devices";export class Devices extends m{tracks={};chosen=w();options={
+microphone:[],camera:[],speaker:[]};wanted=new Set(DEVICES);nameOf=(e,t)=>`${e} ${t}`;#s=Promise.resolve();#t={microphone:new Set,
+camera:new Set};#e=()=>{this.list()};watch(){this.chosen.speaker&&c(this.chosen.speaker),globalThis.navigator?.mediaDevices?.
+addEventListener?.("devicechange",this.#e);const e=this.on("change",this.#e);return this.#e(),()=>{navigator.mediaDevices?.
+removeEventListener?.("devicechange",this.#e),e()}}async list(){const e=await globalThis.navigator?.mediaDevices?.enumerateDevices?.().
+catch(()=>[])??[],t=o=>{const s=o!=="speaker"&&this.tracks[o]?.getSettings().deviceId||this.chosen[o];return e.filter(a=>a.
+kind===k[o]&&a.deviceId).map(({deviceId:a,label:p},n)=>({id:a,label:p||this.nameOf(o,n+1),isChosen:s?a===s:n===0}))},i=f()?
+t("speaker"):[];return this.options={microphone:t("microphone"),camera:t("camera"),speaker:i},this.emit("options",this.options),
+this.options}choose(e,t){this.chosen[e]=t,g(h,JSON.stringify(this.chosen)),e==="speaker"?c(t):this.emit("chosen",{source:e}),
+this.#e()}open(e){for(const t of e)this.wanted.add(t);return this.#s=this.#s.then(()=>this.#a(e.filter(t=>!this.tracks[t])))}adopt(e,t){
+const{deviceId:i,groupId:o}=t.getSettings();return!i||!(o||this.options[e].some(({id:s})=>s===i))?!1:(this.tracks[e]&&this.#t[e].
+add(this.tracks[e]),this.tracks[e]=t,this.chosen[e]=i,this.wanted.add(e),t.addEventListener("ended",()=>this.#o(e,t)),this.
+emit("change",{}),!0)}close(e=DEVICES){for(const t of e){this.wanted.delete(t);for(const i of[this.tracks[t],...this.#t[t]])
+i?.stop();this.#t[t].clear(),delete this.tracks[t]}this.emit("change",{})}async#a(e){if(e.length===0)return;const t=s=>this.#i(
+s).then(()=>[],r=>s.map(a=>({source:a,error:r})));let i=await t(e);i.length>1&&(i=[...await t(["microphone"]),...await t(
+["camera"])]);const o=i.map(({source:s})=>s);for(const s of o)this.wanted.delete(s);this.emit("change",{}),i[0]&&this.emit(
+"problem",{error:i[0].error,missing:o})}async#i(e){const t=s=>{const r=a=>s[a]&&{deviceId:{exact:s[a]}};return mediaDevices().
+getUserMedia({audio:e.includes("microphone")&&{...r("microphone")},video:e.includes("camera")&&{...r("camera"),...v}})},
+i={...this.chosen},o=await t(i).catch(s=>s.name==="OverconstrainedError"?t({}):Promise.reject(s));if(e.some(s=>i[s]!==this.
+chosen[s])){for(const s of o.getTracks())s.stop();return this.#i(e)}o.getVideoTracks().forEach(l);for(const s of o.getTracks()){
+const r=s.kind==="audio"?"microphone":"camera";this.wanted.has(r)?this.tracks[r]=s:s.stop(),s.onended=()=>this.#o(r,s)}}#o(e,t){
+this.tracks[e]===t&&(delete this.tracks[e],this.emit("change",{}),this.emit("lost",{source:e}))}}function w(){try{return{
+...JSON.parse(u(h))}}catch{return{}}}export function mediaDevices(){if(navigator.mediaDevices)return navigator.mediaDevices;
+throw new d("browsers give a camera only to pages from https:// or localhost","unsupported")}

@@ -8,11 +8,11 @@ adoptedStyleSheets?.includes(t)&&(r.adoptedStyleSheets=[...r.adoptedStyleSheets?
  2 2v8a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2v-8a2 2 0 0 1 2-2zM9 20h6M12 13.5v-6M9.3 10 12 7.3l2.7 2.7",chat:"M4 5h16v11H10l-4 4\
 v-4H4z",devices:"M4 7h8.3M17.7 7H20M4 17h2.3M11.7 17H20M17.7 7a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0zM11.7 17a2.7 2.7 \
 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0z",leave:"M3.5 14.5c5-4.5 12-4.5 17 0L18 17l-3.2-1.6v-2.2c-1.9-.6-3.7-.6-5.6 0v2.2L6 17z",
-slash:"M4 4l16 16"};function i(e){const t="http://www.w3.org/2000/svg",r=document.createElementNS(t,"svg");for(const[o,a]of[
-["viewBox","0 0 24 24"],["aria-hidden","true"],["part","icon"]])r.setAttribute(o,a);const n=e==="microphone"||e==="camer\
-a"?[e,"slash"]:[e];for(const o of n){const a=document.createElementNS(t,"path");a.setAttribute("d",l[o]),a.setAttribute(
-"class",o),r.append(a)}return r}export function make(e,t,r="",...n){const o=document.createElement(e);return o.setAttribute(
-"part",t),o.append(r,...n),o}export const CONTROL_STYLES=styleSheet(`
+slash:"M4 4l16 16"};function s(e){const t="http://www.w3.org/2000/svg",r=document.createElementNS(t,"svg");for(const[n,o]of[
+["viewBox","0 0 24 24"],["aria-hidden","true"],["part","icon"]])r.setAttribute(n,o);const a=e==="microphone"||e==="camer\
+a"?[e,"slash"]:[e];for(const n of a){const o=document.createElementNS(t,"path");o.setAttribute("d",l[n]),o.setAttribute(
+"class",n),r.append(o)}return r}export function make(e,t,r="",...a){const n=document.createElement(e);return n.setAttribute(
+"part",t),n.append(r,...a),n}export const CONTROL_STYLES=styleSheet(`
 :where(.palaver-control) { display: grid; justify-items: center; align-content: start; gap: 0.3rem; position: relative; \
 min-width: 5.5rem;
   margin: 0; padding: 0.2rem; border: 0; border-radius: 1rem; background: none; color: inherit; font: inherit; font-size\
@@ -32,6 +32,8 @@ nsparent);
 :where(.palaver-control[part~=leave] .leave) { fill: currentColor }
 :where(.palaver-control:is([part~=screen][aria-pressed=true], [aria-expanded=true]) > svg) {
   background: var(--palaver-accent, #1f7a52); color: #fff }
-`);export function makeControl(e,t){const r=make("button",`button ${e}`,"",i(e),make("span","caption",t));return Object.
+`);export function makeControl(e,t){const r=make("button",`button ${e}`,"",s(e),make("span","caption",t));return Object.
 assign(r,{type:"button",className:"palaver-control",title:t}),r}export function setCaption(e,t){e.title!==t&&(e.title=t,
-e.querySelector("[part=caption]").textContent=t)}export const fill=(e="",t)=>e.replace(/\{(\w+)\}/g,(r,n)=>t[n]??"");
+e.querySelector("[part=caption]").textContent=t)}export const fill=(e="",t)=>e.replace(/\{(\w+)\}/g,(r,a)=>t[a]??"");export function reconcile(e,t,r,a){
+const n=new Map([...e.children].map(o=>[o.id,o]));for(const o of t){const i=n.get(o.id)??Object.assign(r(o),{id:o.id});n.
+delete(o.id),a?.(i,o),i.isConnected||e.append(i)}for(const o of n.values())o.remove()}

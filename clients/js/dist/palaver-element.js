@@ -1,10 +1,10 @@
-import{INITIAL_VIEW as v,CallController as O}from"./palaver-call-controller.js";import{LINK as T}from"./palaver-chat.js";
-import{isInvitation as _}from"./palaver-credentials.js";import{canShareScreen as L}from"./palaver-device-publisher.js";import{
-DEVICES as x,Devices as $}from"./palaver-devices.js";import{adopt as R,CONTROL_STYLES as N,defineElement as P,ElementBase as I,
-fill as m,make as l,makeControl as y,setCaption as k,styleSheet as D,upgradeProperty as M}from"./palaver-dom.js";import{
-PalaverError as Y}from"./palaver-errors.js";import{DeviceSelectors as q,explainDeviceError as z,PalaverPreview as w,PREVIEW_STYLES as U}from"./palaver-preview.js";
-import{store as W,load as J}from"./palaver-storage.js";import{PalaverTile as S}from"./palaver-tile.js";export{w as PalaverPreview,
-S as PalaverTile};const V=D(`
+import{INITIAL_VIEW as b,CallController as A}from"./palaver-call-controller.js";import{LINK as E}from"./palaver-chat.js";
+import{isInvitation as T}from"./palaver-credentials.js";import{canShareScreen as _}from"./palaver-device-publisher.js";import{
+DEVICES as x,Devices as O}from"./palaver-devices.js";import{adopt as L,CONTROL_STYLES as R,defineElement as $,ElementBase as N,
+fill as m,make as l,makeControl as y,reconcile as I,setCaption as k,styleSheet as P,upgradeProperty as D}from"./palaver-dom.js";
+import{PalaverError as Y}from"./palaver-errors.js";import{DeviceSelectors as q,explainDeviceError as z,PalaverPreview as w,
+PREVIEW_STYLES as U}from"./palaver-preview.js";import{store as W,load as J}from"./palaver-storage.js";import{TileGrid as M}from"./palaver-tile-grid.js";
+import{PalaverTile as V}from"./palaver-tile.js";export{w as PalaverPreview,V as PalaverTile};const B=P(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; paddi\
 ng: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 syst\
@@ -52,7 +52,7 @@ m }
 .beside { grid-template-columns: minmax(0, 1fr) 19rem !important; grid-template-rows: minmax(min(20rem, 60vh), 1fr) }
 [part=tiles] { display: flex; flex-wrap: wrap; justify-content: center; align-content: safe center; gap: 0.5rem; min-hei\
 ght: 0; padding: 3px;
-  overflow: auto }
+  overflow: auto; overflow-anchor: none } /* the grid must not scroll after a tile that makes way for a speaker */
 palaver-tile { flex: none; width: calc((100% - (var(--columns, 1) - 1) * 0.5rem) / var(--columns, 1));
   max-height: max(7rem, calc((100vh - 12rem) / var(--rows, 1))) }
 palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
@@ -92,9 +92,9 @@ height: 1px;
 [part=unread] { position: absolute; top: 0; right: calc(50% - 1.7rem); min-width: 1.2rem; padding: 0.05rem 0.25rem; box-\
 sizing: border-box;
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
-`),B=640,F=4,C="palaver.name",H={...w.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
-are screen",sharing:"Sharing screen",chat:"Chat",unread:"{name}, {count} unread",message:"Message",send:"Send",devices:"\
-Devices",participants:"Participants",controls:"Call controls",guest:"{name} would like to come in.",admit:"Let in",dismiss:"\
+`),G=640,S="palaver.name",H={...w.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Share \
+screen",sharing:"Sharing screen",chat:"Chat",unread:"{name}, {count} unread",message:"Message",send:"Send",devices:"Devi\
+ces",participants:"Participants",controls:"Call controls",guest:"{name} would like to come in.",admit:"Let in",dismiss:"\
 Not now",recall:"Show who waits outside",connecting:"Connecting\u2026",reconnecting:"Reconnecting\u2026",knocking:"Someb\
 ody inside has to let you in.",waiting:"Waiting for the server. {reason}",room_not_open:"The call opens at {time}. You j\
 oin by yourself then.",alone:"Nobody else is here yet.",recorded:"This call is recorded.",audience:"Audience: {count}",banned:"\
@@ -102,88 +102,83 @@ You may not come into this room.",invitation_over:"This invitation lets nobody i
  lets neither sound nor pictures through. Try another one, such as that of your phone.",kicked:"A moderator removed you \
 from the call.",replaced:"You joined again in another window.",room_closed:"The call is over.",room_full:"The room is fu\
 ll. Try again when somebody has left.",room_locked:"The room is locked.",token_expired:"Your time in this call is over."},
-b=[...x,"screen"],f=["chat","devices"];export class PalaverCall extends I{static words=H;static observedAttributes=[...x,
-"token"];view=v;devices=new $;#i=null;#e=null;#n=!1;#r=null;#c="";#s;#u;#h;#m;#o;#d;#a;#l;constructor(){super(),this.devices.
-on("problem",({error:e,missing:i})=>this.#c=z(this.#p,e,i))}get token(){return this.#i}set token(e){this.#i=e,this.#g(e)}get client(){
-return this.#e?.client??null}get call(){return this.#e?.call??null}get#p(){return this.constructor.words}connectedCallback(){
-M(this,"token"),this.#s||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){queueMicrotask(
-()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(e,i,n){if(e==="token")return this.#g(
-n);if(!this.call){if(n==="off")return this.devices.close([e]);this.devices.wanted.add(e),this.devices.emit("change",{})}}async join(){
-if(this.#e)return;const[e,i,n]=["url","room","name"].map(o=>this.getAttribute(o)||void 0),s=n??this.#a.value.trim(),r=this.#i??
-this.getAttribute("token")??(()=>this.#x(s));if(!e)return this.#w({...v,state:"closed",error:new Error("<palaver-call> n\
-eeds a url")});this.#n=!1,this.#e=new O({url:e,room:i,token:r,name:s},this.devices),this.#e.on("view",o=>this.#w(o)),await this.#e.
-join()}async leave(){await this.#e?.leave()}async toggle(e){await this.#e?.toggle(e)}#g(e){e&&this.#e?.setToken(e),this.#f()}async#x(e){
-const i=this.getAttribute("token-url");if(i===null)throw new Error("<palaver-call> has neither a token nor a token-url");
-const n=new URL(i,document.baseURI);return n.searchParams.set("name",e),Q(n)}#w(e){const[i,{client:n,call:s}]=[this.view,
-this];this.#n||=e.state==="joined",this.view=e.error?.reason==="token_expired"&&!this.#n?{...e,error:this.#y(e.error)}:e;
-const{state:r,error:o,problem:a}=this.view;r==="closed"&&([this.#e,this.#r]=[null,null]),this.#f();const t=(c,h)=>this.dispatchEvent(
-new CustomEvent(c,{detail:h}));r==="joined"&&!["joined","reconnecting"].includes(i.state)&&t("joined",{client:n,call:s}),
-a&&a!==i.problem&&t("problem",{error:a}),r==="closed"&&i.state!=="closed"&&t("left",{error:o}),t("view",this.view)}#y({message:e}){
-const i=this.#i===null&&!this.hasAttribute("token")&&this.getAttribute("token-url"),n=i?`${E(new URL(i,document.baseURI))}\
- gave an old token`:"<palaver-call> has an old token";return new Y(`${n}: ${e}`,"token_expired")}#k(){const e=this.#p;this.#d=
-Object.assign(new w,{devices:this.devices,words:e}),this.#d.setAttribute("part","preview"),this.#d.toggleAttribute("auto",
-this.hasAttribute("preview")),this.#a=l("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:J(
-C)});const i=l("form","door","",l("p","title",e.ready),l("label","label",e.name,this.#a),g("join",e.join,!0));i.onsubmit=
-t=>{t.preventDefault(),this.#a.disabled||W(C,this.#a.value.trim()),this.join()},this.#u=new K(e,{admit:t=>{this.#e?.guests.
-admit(t).catch(c=>this.call?.problem(c))},dismiss:t=>this.#e?.guests.dismiss(t),recall:()=>this.#e?.guests.recall()}),this.#h=
-new G(e,async t=>{await this.#e?.chat.say(t).catch(c=>{throw this.call?.problem(c),c})}),this.#m=new q(e,(t,c)=>this.devices.
-choose(t,c)),this.#o=l("div","tiles"),Object.assign(this.#o,{role:"group",ariaLabel:e.participants,tabIndex:0});const n=l(
-"section","panel","",this.#h.element,l("div","devices-panel","",this.#m.element));n.onkeydown=({key:t})=>{t==="Escape"&&
-this.#r&&this.#b(this.#r)};const s=[...b,...f].map(t=>[t,y(t,e[t]??"")]);this.#l=Object.fromEntries(s);for(const t of b)
-this.#l[t].onclick=()=>{this.toggle(t)};for(const t of f)this.#l[t].onclick=()=>this.#b(t);const r=y("leave",e.leave??"");
-r.onclick=()=>{this.leave()};const o=l("div","controls","",...s.map(([,t])=>t),r);Object.assign(o,{role:"group",ariaLabel:e.
-controls,tabIndex:-1});const a=l("p","status");a.setAttribute("role","status"),this.#s=l("div","frame","",this.#u.element,
-l("p","recorded",e.recorded),l("p","audience"),l("div","stage","",this.#o,n),l("div","lobby","",i),a,o),this.#s.className=
-"frame",this.attachShadow({mode:"open"}).append(this.#s);for(const t of[N,U,V])R(this.#s,t);new ResizeObserver(([t])=>this.#s?.
-classList.toggle("narrow",(t?.contentRect.width??0)<B)).observe(this)}#b(e){this.#r=e===this.#r?null:e,this.#f(),this.#r===
-"chat"?this.#h.focus():this.#r||this.#l[e].focus()}#t(e){return this.#s?.querySelector(`[part=${e}]`)}#f(){if(!this.#s)return;
-const{state:e,recorded:i,audience:n,guests:s,messages:r,options:o}=this.view,[a,t]=[["idle","closed"].includes(e),["join\
-ed","reconnecting"].includes(e)],c=this.#i??this.getAttribute("token")??"",h=!this.hasAttribute("name")&&(!c||typeof c==
-"string"&&_(c));this.#a.parentElement.hidden=this.#a.disabled=!h;const p=!t&&this.getAttribute("preview")!=="off"&&!(this.
-hasAttribute("auto")&&e==="connecting");p?this.#d.isConnected||this.#t("lobby").prepend(this.#d):this.#d.remove(),this.#t(
-"recorded").hidden=!i,this.#t("audience").hidden=!n,this.#t("audience").textContent=m(this.#p.audience??"{count}",{count:n.
-toLocaleString()}),this.#u.draw(s),this.#u.element.hidden||=!t,this.#j(),this.#h.draw(r,this.#r==="chat"),this.#m.draw(o);
-const u=this.#S();this.#t("status").textContent!==u&&(this.#t("status").textContent=u),this.#C(),this.#t("stage").hidden=
-!t,this.#v(this.#t("door"),!a),this.#t("lobby").hidden=!p&&!a,this.#v(this.#t("controls"),a)}#v(e,i){const n=i&&!e.hidden&&
-e.contains(this.shadowRoot?.activeElement??null);if(e.hidden=i,!n)return;const s=e===this.#t("door")?this.#t("controls"):
-this.#t("door").querySelector("button");queueMicrotask(()=>s?.focus())}#S(){const{state:e,error:i,problem:n,participants:s,
-you:r}=this.view,o=n?.reason==="no_device"&&!r,[a,t]=[this.#p,i??(o?null:n)];if(!t)return m(a[e]??(s.length===1&&!this.view.
-audience?a.alone:""),{});if(t.reason==="no_device"&&this.#c)return this.#c;if(t.reason==="token_expired"&&!this.#n)return t.
-message;if(e!=="waiting")return a[t.reason??""]??t.message;const c=a[t.reason==="room_not_open"?"room_not_open":"waiting"];
-return m(c,{reason:t.message,time:A(Number(t.data?.opensAt)*1e3)})}#C(){const{you:e}=this.view,i=this.#p;for(const c of b){
-const[h,p,u=""]=[this.#l[c],e?.on[c]??!1,i[c]];h.hidden=!this.#e?.maySend(c)||c==="screen"&&!L(),h.setAttribute("aria-pr\
-essed",String(p)),c==="screen"?k(h,p&&i.sharing||u):k(h,p?u:m(i.off,{name:u}))}const{unread:n}=this.#h,{chat:s,devices:r}=this.#l;
-s.hidden=!e||this.getAttribute("chat")==="off",r.hidden=!e||this.#m.element.hidden;const{chat:o=""}=i;s.setAttribute("ar\
-ia-label",n?m(i.unread,{name:o,count:String(n)}):o);const a=s.querySelector("[part=unread]")??s.appendChild(l("span","un\
-read"));Object.assign(a,{hidden:!n,textContent:n>99?"99+":String(n)});for(const c of f){const h=this.#r===c&&!this.#l[c].
-hidden;this.#l[c].setAttribute("aria-expanded",String(h)),this.#t(`${c}-panel`).hidden=!h}const t=f.some(c=>!this.#t(`${c}\
--panel`).hidden);this.#t("panel").hidden=!t,this.#t("stage").classList.toggle("beside",t)}#j(){const{participants:e,screens:i}=this.
-view,n=(o,a)=>o.map(t=>({who:t,isScreen:a,id:`${a?"screen":"camera"} ${t.peer}`})),s=[...n(i,!0),...n(e,!1)];j(this.#o,s,
-()=>new S,(o,{who:a,isScreen:t})=>{o.toggleAttribute("screen",t),o.who=a});const r=Math.ceil(Math.sqrt(e.length))||1;this.#o.
-style.setProperty("--columns",String(r)),this.#o.style.setProperty("--rows",String(Math.ceil(e.length/r))),this.#o.classList.
-toggle("many",e.length>=F),this.#o.classList.toggle("presenting",i.length>0)}}class K{words;actions;element;#i=l("ul","w\
-aiting");#e;constructor(e,i){this.words=e,this.actions=i,this.#e=g("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=
-()=>{this.#e.hidden=!0,i.recall()},this.element=l("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","p\
-olite")}draw(e){const{words:i,actions:n}=this,s=(r,{identity:o})=>{const a=g(r,i[r],r==="admit");return a.onclick=()=>{r===
-"dismiss"&&(this.#e.hidden=!1),n[r](o)},a};j(this.#i,e.map(r=>({...r,id:r.identity})),r=>l("li","guest","",l("span","who",
-m(i.guest,{name:r.name})),s("admit",r),s("dismiss",r))),this.element.hidden=e.length===0&&this.#e.hidden}}class G{element;unread=0;#i=l(
-"ol","list");#e=l("div","messages","",this.#i);#n=l("input","input");#r=[];#c="";constructor(e,i){Object.assign(this.#n,
-{required:!0,autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const n=l("form","say","",this.#n,g("send",e.
-send,!0));n.onsubmit=async s=>{s.preventDefault();const r=this.#n.value.trim();r&&(this.#n.value="",await i(r).catch(()=>this.#n.
-value||=r))},this.element=l("div","chat-panel","",this.#e,n),Object.assign(this.#e,{role:"log",ariaLabel:e.chat,tabIndex:0})}focus(){
-this.#n.focus()}draw(e,i){i&&(this.#c=e.at(-1)?.id??this.#c);const n=e.findIndex(({id:o})=>o===this.#c);if(this.unread=e.
-slice(n+1).filter(({isYou:o})=>!o).length,e===this.#r)return;const s=e.slice(e.indexOf(this.#r.at(-1))+1);let r=e[e.length-
-s.length-1];for(const o of s)this.#i.append(X(o,o.identity===r?.identity)),r=o;for(;this.#i.children.length>e.length;)this.#i.
-firstChild?.remove();this.#r=e,s.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function X({name:d,text:e,at:i,isYou:n},s){const r=e.
-split(T).map((a,t)=>t%2===0?new Text(a):Object.assign(l("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),
-o=l("span","author",`${n?"":`${d} \xB7 `}${A(i)}`);return o.hidden=s,l("li",n?"message own":"message","",o,l("p","text",
-"",...r))}const g=(d,e="",i=!1)=>Object.assign(l("button",`button ${d}`,e),{className:i?"plain strong":"plain"});function j(d,e,i,n){
-const s=new Map([...d.children].map(r=>[r.id,r]));for(const r of e){const o=s.get(r.id)??Object.assign(i(r),{id:r.id});s.
-delete(r.id),n?.(o,r),o.isConnected||d.append(o)}for(const r of s.values())r.remove()}function A(d){const e=new Date(d);
-if(Number.isNaN(e.valueOf()))return"";const i=e.toDateString()===new Date().toDateString();return e.toLocaleString([],i?
-{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const E=({origin:d,pathname:e})=>d+e;async function Q(d){const e=E(
-d),i=await fetch(d).catch(async()=>{const s=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(
-s?`${e} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`:`nobod\
-y answers at ${e}, which should give a token`)});if(!i.ok)throw new Error(`${e} gave no token, but HTTP ${i.status}`);const n=(await i.
-text()).trim();if(/^[\w.~-]+$/.test(n))return n;throw new Error(`${e} has to answer with a token as plain text, and noth\
-ing else; it sent ${JSON.stringify(n.slice(0,40))}`)}P("palaver-call",PalaverCall);
+v=[...x,"screen"],f=["chat","devices"];export class PalaverCall extends N{static words=H;static observedAttributes=[...x,
+"token"];view=b;devices=new O;#i=null;#e=null;#n=!1;#r=null;#l="";#s;#p;#d;#u;#m;#c;#o;#a;constructor(){super(),this.devices.
+on("problem",({error:e,missing:i})=>this.#l=z(this.#h,e,i))}get token(){return this.#i}set token(e){this.#i=e,this.#g(e)}get client(){
+return this.#e?.client??null}get call(){return this.#e?.call??null}get#h(){return this.constructor.words}connectedCallback(){
+D(this,"token"),this.#s||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){queueMicrotask(
+()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(e,i,r){if(e==="token")return this.#g(
+r);if(!this.call){if(r==="off")return this.devices.close([e]);this.devices.wanted.add(e),this.devices.emit("change",{})}}async join(){
+if(this.#e)return;const[e,i,r]=["url","room","name"].map(o=>this.getAttribute(o)||void 0),s=r??this.#o.value.trim(),n=this.#i??
+this.getAttribute("token")??(()=>this.#x(s));if(!e)return this.#w({...b,state:"closed",error:new Error("<palaver-call> n\
+eeds a url")});this.#n=!1;const c=this.getAttribute("videos")==="all"?"all":"shown";this.#e=new A({url:e,room:i,token:n,
+name:s,videos:c},this.devices),this.#e.on("view",o=>this.#w(o)),await this.#e.join()}async leave(){await this.#e?.leave()}async toggle(e){
+await this.#e?.toggle(e)}#g(e){e&&this.#e?.setToken(e),this.#f()}async#x(e){const i=this.getAttribute("token-url");if(i===
+null)throw new Error("<palaver-call> has neither a token nor a token-url");const r=new URL(i,document.baseURI);return r.
+searchParams.set("name",e),Q(r)}#w(e){const[i,{client:r,call:s}]=[this.view,this];this.#n||=e.state==="joined",this.view=
+e.error?.reason==="token_expired"&&!this.#n?{...e,error:this.#y(e.error)}:e;const{state:n,error:c,problem:o}=this.view;n===
+"closed"&&([this.#e,this.#r]=[null,null]),this.#f();const t=(a,h)=>this.dispatchEvent(new CustomEvent(a,{detail:h}));n===
+"joined"&&!["joined","reconnecting"].includes(i.state)&&t("joined",{client:r,call:s}),o&&o!==i.problem&&t("problem",{error:o}),
+n==="closed"&&i.state!=="closed"&&t("left",{error:c}),t("view",this.view)}#y({message:e}){const i=this.#i===null&&!this.
+hasAttribute("token")&&this.getAttribute("token-url"),r=i?`${j(new URL(i,document.baseURI))} gave an old token`:"<palave\
+r-call> has an old token";return new Y(`${r}: ${e}`,"token_expired")}#k(){const e=this.#h;this.#c=Object.assign(new w,{devices:this.
+devices,words:e}),this.#c.setAttribute("part","preview"),this.#c.toggleAttribute("auto",this.hasAttribute("preview")),this.#o=
+l("input","input"),Object.assign(this.#o,{required:!0,autocomplete:"name",value:J(S)});const i=l("form","door","",l("p",
+"title",e.ready),l("label","label",e.name,this.#o),g("join",e.join,!0));i.onsubmit=t=>{t.preventDefault(),this.#o.disabled||
+W(S,this.#o.value.trim()),this.join()},this.#p=new K(e,{admit:t=>{this.#e?.guests.admit(t).catch(a=>this.call?.problem(a))},
+dismiss:t=>this.#e?.guests.dismiss(t),recall:()=>this.#e?.guests.recall()}),this.#d=new F(e,async t=>{await this.#e?.chat.
+say(t).catch(a=>{throw this.call?.problem(a),a})}),this.#u=new q(e,(t,a)=>this.devices.choose(t,a)),this.#m=new M,Object.
+assign(this.#m.element,{role:"group",ariaLabel:e.participants,tabIndex:0});const r=l("section","panel","",this.#d.element,
+l("div","devices-panel","",this.#u.element));r.onkeydown=({key:t})=>{t==="Escape"&&this.#r&&this.#v(this.#r)};const s=[...v,
+...f].map(t=>[t,y(t,e[t]??"")]);this.#a=Object.fromEntries(s);for(const t of v)this.#a[t].onclick=()=>{this.toggle(t)};for(const t of f)
+this.#a[t].onclick=()=>this.#v(t);const n=y("leave",e.leave??"");n.onclick=()=>{this.leave()};const c=l("div","controls",
+"",...s.map(([,t])=>t),n);Object.assign(c,{role:"group",ariaLabel:e.controls,tabIndex:-1});const o=l("p","status");o.setAttribute(
+"role","status"),this.#s=l("div","frame","",this.#p.element,l("p","recorded",e.recorded),l("p","audience"),l("div","stag\
+e","",this.#m.element,r),l("div","lobby","",i),o,c),this.#s.className="frame",this.attachShadow({mode:"open"}).append(this.#s);
+for(const t of[R,U,B])L(this.#s,t);new ResizeObserver(([t])=>this.#s?.classList.toggle("narrow",(t?.contentRect.width??0)<
+G)).observe(this)}#v(e){this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#a[e].focus()}#t(e){
+return this.#s?.querySelector(`[part=${e}]`)}#f(){if(!this.#s)return;const{state:e,recorded:i,audience:r,guests:s,messages:n,
+options:c}=this.view,[o,t]=[["idle","closed"].includes(e),["joined","reconnecting"].includes(e)],a=this.#i??this.getAttribute(
+"token")??"",h=!this.hasAttribute("name")&&(!a||typeof a=="string"&&T(a));this.#o.parentElement.hidden=this.#o.disabled=
+!h;const p=!t&&this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&e==="connecting");p?this.#c.isConnected||
+this.#t("lobby").prepend(this.#c):this.#c.remove(),this.#t("recorded").hidden=!i,this.#t("audience").hidden=!r,this.#t("\
+audience").textContent=m(this.#h.audience??"{count}",{count:r.toLocaleString()}),this.#p.draw(s),this.#p.element.hidden||=
+!t,this.#d.draw(n,this.#r==="chat"),this.#u.draw(c);const u=this.#S();this.#t("status").textContent!==u&&(this.#t("statu\
+s").textContent=u),this.#C(),this.#t("stage").hidden=!t,this.#m.draw(this.view.tiles,this.view.screens),this.#b(this.#t(
+"door"),!o),this.#t("lobby").hidden=!p&&!o,this.#b(this.#t("controls"),o)}#b(e,i){const r=i&&!e.hidden&&e.contains(this.
+shadowRoot?.activeElement??null);if(e.hidden=i,!r)return;const s=e===this.#t("door")?this.#t("controls"):this.#t("door").
+querySelector("button");queueMicrotask(()=>s?.focus())}#S(){const{state:e,error:i,problem:r,participants:s,you:n}=this.view,
+c=r?.reason==="no_device"&&!n,[o,t]=[this.#h,i??(c?null:r)];if(!t)return m(o[e]??(s.length===1&&!this.view.audience?o.alone:
+""),{});if(t.reason==="no_device"&&this.#l)return this.#l;if(t.reason==="token_expired"&&!this.#n)return t.message;if(e!==
+"waiting")return o[t.reason??""]??t.message;const a=o[t.reason==="room_not_open"?"room_not_open":"waiting"];return m(a,{
+reason:t.message,time:C(Number(t.data?.opensAt)*1e3)})}#C(){const{you:e}=this.view,i=this.#h;for(const a of v){const[h,p,
+u=""]=[this.#a[a],e?.on[a]??!1,i[a]];h.hidden=!this.#e?.maySend(a)||a==="screen"&&!_(),h.setAttribute("aria-pressed",String(
+p)),a==="screen"?k(h,p&&i.sharing||u):k(h,p?u:m(i.off,{name:u}))}const{unread:r}=this.#d,{chat:s,devices:n}=this.#a;s.hidden=
+!e||this.getAttribute("chat")==="off",n.hidden=!e||this.#u.element.hidden;const{chat:c=""}=i;s.setAttribute("aria-label",
+r?m(i.unread,{name:c,count:String(r)}):c);const o=s.querySelector("[part=unread]")??s.appendChild(l("span","unread"));Object.
+assign(o,{hidden:!r,textContent:r>99?"99+":String(r)});for(const a of f){const h=this.#r===a&&!this.#a[a].hidden;this.#a[a].
+setAttribute("aria-expanded",String(h)),this.#t(`${a}-panel`).hidden=!h}const t=f.some(a=>!this.#t(`${a}-panel`).hidden);
+this.#t("panel").hidden=!t,this.#t("stage").classList.toggle("beside",t)}}class K{words;actions;element;#i=l("ul","waiti\
+ng");#e;constructor(e,i){this.words=e,this.actions=i,this.#e=g("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=()=>{
+this.#e.hidden=!0,i.recall()},this.element=l("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","polite")}draw(e){
+const{words:i,actions:r}=this,s=(n,{identity:c})=>{const o=g(n,i[n],n==="admit");return o.onclick=()=>{n==="dismiss"&&(this.#e.
+hidden=!1),r[n](c)},o};I(this.#i,e.map(n=>({...n,id:n.identity})),n=>l("li","guest","",l("span","who",m(i.guest,{name:n.
+name})),s("admit",n),s("dismiss",n))),this.element.hidden=e.length===0&&this.#e.hidden}}class F{element;unread=0;#i=l("o\
+l","list");#e=l("div","messages","",this.#i);#n=l("input","input");#r=[];#l="";constructor(e,i){Object.assign(this.#n,{required:!0,
+autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const r=l("form","say","",this.#n,g("send",e.send,!0));r.
+onsubmit=async s=>{s.preventDefault();const n=this.#n.value.trim();n&&(this.#n.value="",await i(n).catch(()=>this.#n.value||=
+n))},this.element=l("div","chat-panel","",this.#e,r),Object.assign(this.#e,{role:"log",ariaLabel:e.chat,tabIndex:0})}focus(){
+this.#n.focus()}draw(e,i){i&&(this.#l=e.at(-1)?.id??this.#l);const r=e.findIndex(({id:c})=>c===this.#l);if(this.unread=e.
+slice(r+1).filter(({isYou:c})=>!c).length,e===this.#r)return;const s=e.slice(e.indexOf(this.#r.at(-1))+1);let n=e[e.length-
+s.length-1];for(const c of s)this.#i.append(X(c,c.identity===n?.identity)),n=c;for(;this.#i.children.length>e.length;)this.#i.
+firstChild?.remove();this.#r=e,s.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function X({name:d,text:e,at:i,isYou:r},s){const n=e.
+split(E).map((o,t)=>t%2===0?new Text(o):Object.assign(l("a","link",o),{href:o,target:"_blank",rel:"noopener noreferrer"})),
+c=l("span","author",`${r?"":`${d} \xB7 `}${C(i)}`);return c.hidden=s,l("li",r?"message own":"message","",c,l("p","text",
+"",...n))}const g=(d,e="",i=!1)=>Object.assign(l("button",`button ${d}`,e),{className:i?"plain strong":"plain"});function C(d){
+const e=new Date(d);if(Number.isNaN(e.valueOf()))return"";const i=e.toDateString()===new Date().toDateString();return e.
+toLocaleString([],i?{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const j=({origin:d,pathname:e})=>d+e;async function Q(d){
+const e=j(d),i=await fetch(d).catch(async()=>{const s=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);
+throw new Error(s?`${e} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allo\
+w-Origin`:`nobody answers at ${e}, which should give a token`)});if(!i.ok)throw new Error(`${e} gave no token, but HTTP ${i.
+status}`);const r=(await i.text()).trim();if(/^[\w.~-]+$/.test(r))return r;throw new Error(`${e} has to answer with a to\
+ken as plain text, and nothing else; it sent ${JSON.stringify(r.slice(0,40))}`)}$("palaver-call",PalaverCall);

@@ -1,7 +1,8 @@
-var n;import{initials as m,tracksOf as l}from"./palaver-call-state.js";import{adopt as v,defineElement as f,ElementBase as w,
-make as a,styleSheet as y,upgradeProperty as b}from"./palaver-dom.js";import{onGesture as g,playThroughSpeaker as k}from"./palaver-playback.js";
-import{Viewer as x}from"./palaver-viewer.js";const C={muted:"muted",small:"weak line",none:"no picture: weak line",codec:"\
-your browser cannot play this video",encrypted:"end-to-end encrypted: cannot be played here"},S=y(`
+var c;import{initials as v,tracksOf as d}from"./palaver-call-state.js";import{adopt as f,defineElement as w,ElementBase as y,
+make as a,styleSheet as b,upgradeProperty as g}from"./palaver-dom.js";import{EarlyAudio as k}from"./palaver-early-audio.js";
+import{onGesture as x,playThroughSpeaker as C}from"./palaver-playback.js";import{Viewer as S}from"./palaver-viewer.js";const j={
+muted:"muted",small:"weak line",none:"no picture: weak line",codec:"your browser cannot play this video",encrypted:"end-\
+to-end encrypted: cannot be played here"},A=b(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-\
 text, #fff);
   border-radius: var(--palaver-radius, 0.5rem); font: 1rem system-ui, sans-serif;
@@ -24,18 +25,19 @@ rent) }
   box-sizing: border-box }
 :where(palaver-tile [part=name]) { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
-:where(palaver-tile [hidden]) { display: none }
-`);export class PalaverTile extends w{static words=C;#e=null;#t;#i;#r=!1;#s;#o;get who(){return this.#e}set who(e){this.#e=
-e,this.#l()}connectedCallback(){v(this,S),b(this,"who"),this.#l(),this.#n()}disconnectedCallback(){this.#c(),this.#i?.end(),
-this.#o?.(),this.#i=this.#o=void 0}#l(){const e=this.#e;if(!e||!this.isConnected)return;const{words:r}=this.constructor,
-t=this.hasAttribute("screen"),i=this.#t??=this.#p();this.#a("face").textContent=t?"":m(e.name),Object.assign(this.#a("na\
-me"),{textContent:e.name,title:e.name}),this.#a("muted").hidden=t||e.on.microphone;const s=e.encrypted?"encrypted":e.reduced?.[t?
-"screen":"camera"];Object.assign(this.#a("line"),{hidden:!s,textContent:s?r[s]:""});const{camera:o,screen:c}=e.tracks;i.
-muted=e.isYou||this.#r;const d={tile:!0,screen:t,you:e.isYou&&!t,speaking:e.speaks&&!t,muted:!e.on.microphone,camera:e.on.
-camera&&o!==void 0,away:e.suspended};for(const[h,u]of Object.entries(d))this.part.toggle(h,u);const p=t?[c,...l(e,"scree\
-nAudio")]:[o,...l(e,"microphone")];this.#o??=k(i),(this.#i??=new x(i)).put(p)&&this.#n()}#a(e){return this.querySelector(
-`[part=${e}]`)}#p(){const e=a("video","video");Object.assign(e,{autoplay:!0,playsInline:!0});const r=a("span","name");return r.
-dir="auto",this.prepend(a("span","face"),e,a("span","plate","",r,a("span","muted",n.words.muted),a("span","line"))),e}async#n(){
-const e=this.#t;try{await e?.play(),this.#r||this.#c()}catch(r){if(r.name!=="NotAllowedError"||this.#r||!this.isConnected)
-return;this.#d(!0),this.#s??=g(()=>{this.#d(!1),this.#n()}),await e?.play().catch(()=>{})}}#c(){this.#s?.(),this.#s=void 0}#d(e){
-this.#r=e,this.#t&&(this.#t.muted=e||this.#e?.isYou===!0)}}n=PalaverTile,f("palaver-tile",PalaverTile);
+:where(palaver-tile[hidden], palaver-tile [hidden]) { display: none }
+`);export class PalaverTile extends y{static words=j;#t=null;#e;#i;#c;#r=!1;#s;#o;get who(){return this.#t}set who(e){this.#t=
+e,this.#d()}connectedCallback(){f(this,A),g(this,"who"),this.#d(),this.#e?.srcObject&&this.#n()}disconnectedCallback(){this.#l(),
+this.#i?.end(),this.#c?.end(),this.#o?.(),this.#i=this.#o=void 0}#d(){const e=this.#t;if(!e||!this.isConnected)return;const{
+words:r}=this.constructor,t=this.hasAttribute("screen"),i=this.#e??=this.#h();this.#a("face").textContent=t?"":v(e.name),
+Object.assign(this.#a("name"),{textContent:e.name,title:e.name}),this.#a("muted").hidden=t||e.on.microphone;const s=e.encrypted?
+"encrypted":e.reduced?.[t?"screen":"camera"];Object.assign(this.#a("line"),{hidden:!s,textContent:s?r[s]:""});const o=t?
+void 0:e.cameras?.at(-1),[n,l]=[o?o.track:e.tracks.camera,e.tracks.screen];i.muted=e.isYou||this.#r;const p={tile:!0,screen:t,
+you:e.isYou&&!t,speaking:e.speaks&&!t,muted:!e.on.microphone,camera:e.on.camera&&n!==void 0,away:e.suspended};for(const[
+u,m]of Object.entries(p))this.part.toggle(u,m);const h=t?[l,...d(e,"screenAudio")]:[n,...d(e,"microphone")];this.#o??=C(
+i),(this.#i??=new S(i)).put(h,o)&&this.#n(),(this.#c??=new k(i)).update()}#a(e){return this.querySelector(`[part=${e}]`)}#h(){
+const e=a("video","video");Object.assign(e,{autoplay:!0,playsInline:!0});const r=a("span","name");return r.dir="auto",this.
+prepend(a("span","face"),e,a("span","plate","",r,a("span","muted",c.words.muted),a("span","line"))),e}async#n(){const e=this.#e;
+try{await e?.play(),this.#r||this.#l()}catch(r){if(r.name!=="NotAllowedError"||this.#r||!this.isConnected)return;this.#p(
+!0),this.#s??=x(()=>{this.#p(!1),this.#n()}),await e?.play().catch(()=>{})}}#l(){this.#s?.(),this.#s=void 0}#p(e){this.#r=
+e,this.#e&&(this.#e.muted=e||this.#t?.isYou===!0)}}c=PalaverTile,w("palaver-tile",PalaverTile);

@@ -1,7 +1,7 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 
 import type { CallState, Participant } from "./palaver-call-state.js";
-import { prepareConnections, type Call, type Source } from "./palaver-call.js";
+import { prepareConnections, type Call, type ReceiveOptions, type Source } from "./palaver-call.js";
 import { Chat, type ChatMessage } from "./palaver-chat.js";
 import { DevicePublisher } from "./palaver-device-publisher.js";
 import { DEVICES, Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
@@ -12,7 +12,7 @@ import { callOf } from "./palaver-media.js";
 import { Palaver, type State, type JoinRequest } from "./palaver.js";
 
 /** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
-export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call"> {
+export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call">, ReceiveOptions {
   /** Address of the gateway, `wss://…/v1`. */
   url: string;
   /** Display name for the other participants, if the token has none. */
@@ -32,6 +32,8 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
   problem: (Error & { reason?: string }) | null;
   /** The local participant; null before the join. */
   you: Participant | null;
+  /** Entries to render as tiles: `participants`, with one entry for each camera of a participant who has several. */
+  tiles: Participant[];
   /** Other participants who share their screen. */
   screens: Participant[];
   /** Chat messages, the oldest first. */
@@ -44,8 +46,8 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
 
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW: View = {
-  state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
-  messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+  state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
+  audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 
 interface CallControllerEvents {
@@ -139,7 +141,7 @@ export class CallController extends Emitter<CallControllerEvents> {
       this.#update({ ...groupParticipants(participants), recorded, audience });
     });
     this.emit("call", this.#media);
-    call.start();
+    call.start({ videos: this.#options.videos ?? "auto" });
     call.state.changed();
     void publisher.open(wanted.filter((device) => this.maySend(device)));
   }
@@ -214,8 +216,25 @@ export class CallController extends Emitter<CallControllerEvents> {
 const noDeviceError = (missing: Device[], { message, name }: Error): PalaverError =>
   new PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
 
+/**
+ * Return one entry for each camera of a participant who has several, and any other participant unchanged. Only the first entry has the
+ * participant's `id` and audio.
+ */
+export function splitByCamera(who: Participant): Participant[] {
+  if (!who.cameras || who.cameras.length < 2) return [who];
+  return who.cameras.map((camera, index) => {
+    const video = camera.track && { camera: camera.track };
+    const entry = { ...who, cameras: [camera], reduced: { ...(camera.reduced && { camera: camera.reduced }) } };
+    const { camera: _newest, ...others } = who.tracks;
+    if (index === 0) return { ...entry, tracks: { ...others, ...video } };
+    const name = `${who.name} (${camera.label || index + 1})`;
+    return { ...entry, id: `${who.id} ${camera.id}`, name, speaks: false, tracks: { ...video }, more: [] };
+  });
+}
+
 const groupParticipants = (participants: Participant[]): Partial<View> => ({
   participants,
   you: participants.find(({ isYou }) => isYou) ?? null,
+  tiles: participants.flatMap(splitByCamera),
   screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),
 });

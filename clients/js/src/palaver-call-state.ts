@@ -1,7 +1,8 @@
 /** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
 
 import type { Call, Local, Source } from "./palaver-call.js";
-import type { Peer } from "./palaver-room.js";
+import type { Peer, Producer } from "./palaver-room.js";
+import type { VideoDemand } from "./palaver-subscriptions.js";
 import type { OwnPeerInfo } from "./protocol.js";
 
 export const SOURCES = ["microphone", "camera", "screen", "screenAudio"] as const;
@@ -28,10 +29,24 @@ interface ReducedVideo {
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
 
+/** One camera of another participant in a call over the media node. */
+export interface Camera {
+  /** Id of the producer. */
+  id: string;
+  /** Label that the publisher has given the camera, or an empty string. */
+  label: string;
+  /** Video of the camera; undefined while the call does not receive it. */
+  track: MediaStreamTrack | undefined;
+  /** Why the video is not received in full, as in `Participant.reduced`. */
+  reduced: ReducedVideo["level"] | undefined;
+  /** Object to which a `Viewer` reports whether the camera is visible. */
+  demand: VideoDemand | undefined;
+}
+
 /** A participant of a call with the tracks and flags needed to render a tile. */
 export interface Participant {
   id: string;
-  /** Alias of `id`. */
+  /** Id of the participant in the room. Equal to `id`, except in the tile of a further camera. */
   peer: string;
   identity: string;
   /** Display name, or the identity of a participant without a name. */
@@ -49,6 +64,8 @@ export interface Participant {
   tracks: Partial<Record<Source, MediaStreamTrack>>;
   /** Additional tracks of a source that has several, such as music beside a microphone, or a second camera. */
   more?: { source: Source; track: MediaStreamTrack }[];
+  /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you and in a peer-to-peer call. */
+  cameras?: Camera[];
   /** Whether the participant sends or has announced any media. */
   sends: boolean;
   /** Kind of call that the participant uses, `node` or `p2p`. Participants with different kinds exchange no media. */
@@ -164,8 +181,11 @@ export class CallStateTracker implements CallState {
   }
 
   get participants(): Participant[] {
-    const { you, peers } = this.#call.client;
-    return you ? [this.#localParticipant(you), ...Array.from(peers.values(), (peer) => this.#remoteParticipant(peer))] : [];
+    const { you, peers, producers } = this.#call.client;
+    if (!you) return [];
+    const byPeer = new Map([...peers.keys()].map((peer) => [peer, [] as Producer[]]));
+    for (const producer of producers.values()) byPeer.get(producer.peer)?.push(producer);
+    return [this.#localParticipant(you), ...Array.from(peers, ([id, peer]) => this.#remoteParticipant(peer, byPeer.get(id) ?? []))];
   }
 
   #reduce(producer: string, video: ReducedVideo): void {
@@ -196,9 +216,17 @@ export class CallStateTracker implements CallState {
     };
   }
 
-  #remoteParticipant({ peer, identity, name, role, attributes, suspended }: Peer): Participant {
-    const { client, kind } = this.#call;
-    const producers = [...client.producers.values()].filter((producer) => producer.peer === peer);
+  #camerasOf(producers: Producer[]): Camera[] {
+    const all = producers.filter(({ source, kind }) => source === "camera" && kind === "video");
+    const live = all.filter(({ paused }) => !paused);
+    return (live.length > 0 ? live : all.slice(-1)).map(({ id, peer, label }) => {
+      const [track, reduced] = [this.#tracks.get(peer)?.get(id)?.track, this.#reduced.get(id)];
+      return { id, label: label ?? "", track, reduced: reduced?.isReported ? reduced.level : undefined, demand: this.#call.demandOf(id) };
+    });
+  }
+
+  #remoteParticipant({ peer, identity, name, role, attributes, suspended }: Peer, producers: Producer[]): Participant {
+    const { kind } = this.#call;
     const received = [...(this.#tracks.get(peer)?.values() ?? [])];
     const main = this.#mainTracks(received);
     const tracks: Participant["tracks"] = Object.fromEntries([...main].map(([source, { track }]) => [source, track]));
@@ -215,6 +243,7 @@ export class CallStateTracker implements CallState {
       sends: producers.length > 0 || Object.values(on).includes(true),
       call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
       connection: this.#connections.get(kind === "p2p" ? peer : null),
+      ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
       ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
       reduced: Object.fromEntries(SOURCES.flatMap((source) => {
         const producer = main.get(source)?.producer;

@@ -9,12 +9,19 @@ import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
 import { StatsMeter, type CallStats } from "./palaver-stats.js";
+import type { VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 
 export { newId };
 export type Source = "microphone" | "camera" | "screen" | "screenAudio";
 export type Tracks = { [Name in Source]?: MediaStreamTrack | undefined };
+
+/** Options of `call.start`. */
+export interface ReceiveOptions {
+  /** Cameras to receive from the media node. A peer-to-peer call always receives all. */
+  videos?: VideoPolicy | undefined;
+}
 
 /** A track that you send in a call. `producer` is the id of the track in the room, and empty until the track is announced to the node. */
 export interface Local {
@@ -317,6 +324,11 @@ export class Call extends Emitter<CallEvents> {
 
   get connections(): RTCPeerConnection[] {
     return [];
+  }
+
+  /** Return the object to which tiles report the visibility of a camera, or undefined if the call receives all cameras. */
+  demandOf(_producer: string): VideoDemand | undefined {
+    return undefined;
   }
 
   /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */

@@ -49,6 +49,8 @@ export class Devices extends Emitter<DeviceEvents> {
   /** Return the label for the nth device of a kind while the browser hides the real name. */
   nameOf = (kind: DeviceKind, n: number): string => `${kind} ${n}`;
   #queue: Promise<void> = Promise.resolve();
+  /** Tracks that `adopt` has displaced. The application may still use them, so they stay open until their source is closed. */
+  readonly #displaced = { microphone: new Set<MediaStreamTrack>(), camera: new Set<MediaStreamTrack>() };
   readonly #updateOptions = () => void this.list();
 
   /** Keep `options` up to date. Return a function that stops the updates. */
@@ -95,11 +97,29 @@ export class Devices extends Emitter<DeviceEvents> {
     return (this.#queue = this.#queue.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
   }
 
+  /**
+   * Take over a track that the application has opened, so that `close` stops the track and `open` opens the same device again. Return
+   * false, and change nothing, for a track that does not come from a device, such as that of a canvas.
+   */
+  adopt(source: Device, track: MediaStreamTrack): boolean {
+    const { deviceId, groupId } = track.getSettings();
+    // Chromium gives synthetic tracks a `deviceId`, too, but no `groupId`.
+    if (!deviceId || !(groupId || this.options[source].some(({ id }) => id === deviceId))) return false;
+    if (this.tracks[source]) this.#displaced[source].add(this.tracks[source]);
+    this.tracks[source] = track;
+    this.chosen[source] = deviceId;
+    this.wanted.add(source);
+    track.addEventListener("ended", () => this.#onUnplugged(source, track));
+    this.emit("change", {});
+    return true;
+  }
+
   /** Stop the tracks of devices, which also turns off the light of a camera. */
   close(sources: readonly Device[] = DEVICES): void {
     for (const source of sources) {
       this.wanted.delete(source);
-      this.tracks[source]?.stop();
+      for (const track of [this.tracks[source], ...this.#displaced[source]]) track?.stop();
+      this.#displaced[source].clear();
       delete this.tracks[source];
     }
     this.emit("change", {});

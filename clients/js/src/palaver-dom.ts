@@ -99,3 +99,17 @@ export function setCaption(control: HTMLButtonElement, text: string): void {
 
 /** Replace each `{name}` placeholder in a text with its value. */
 export const fill = (text = "", values: Record<string, string>): string => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
+
+/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
+export function reconcile<Item extends { id: string }, Child extends HTMLElement>(
+  list: HTMLElement, items: readonly Item[], make: (item: Item) => Child, update?: (element: Child, item: Item) => void,
+): void {
+  const old = new Map([...list.children].map((element) => [element.id, element as Child]));
+  for (const item of items) {
+    const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
+    old.delete(item.id);
+    update?.(element, item);
+    if (!element.isConnected) list.append(element);
+  }
+  for (const element of old.values()) element.remove();
+}

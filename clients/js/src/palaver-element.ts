@@ -8,18 +8,18 @@
  */
 
 import { INITIAL_VIEW, CallController, type View } from "./palaver-call-controller.js";
-import type { Participant } from "./palaver-call-state.js";
 import { LINK, type ChatMessage } from "./palaver-chat.js";
 import { isInvitation, type Token } from "./palaver-credentials.js";
 import { canShareScreen } from "./palaver-device-publisher.js";
 import { DEVICES, Devices, type Device } from "./palaver-devices.js";
 import {
-  adopt, CONTROL_STYLES, defineElement, ElementBase, fill, make, makeControl, setCaption, styleSheet, upgradeProperty,
+  adopt, CONTROL_STYLES, defineElement, ElementBase, fill, make, makeControl, reconcile, setCaption, styleSheet, upgradeProperty,
 } from "./palaver-dom.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { Guest } from "./palaver-guests.js";
 import { DeviceSelectors, explainDeviceError, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
 import { store, load } from "./palaver-storage.js";
+import { TileGrid } from "./palaver-tile-grid.js";
 import { PalaverTile } from "./palaver-tile.js";
 
 export { PalaverPreview, PalaverTile };
@@ -64,7 +64,7 @@ input, .plain { font: inherit; padding: 0.5rem 1rem; border: 1px solid color-mix
 .frame > [part=stage] { flex: 0 1 auto; display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-height: 0 }
 .beside { grid-template-columns: minmax(0, 1fr) 19rem !important; grid-template-rows: minmax(min(20rem, 60vh), 1fr) }
 [part=tiles] { display: flex; flex-wrap: wrap; justify-content: center; align-content: safe center; gap: 0.5rem; min-height: 0; padding: 3px;
-  overflow: auto }
+  overflow: auto; overflow-anchor: none } /* the grid must not scroll after a tile that makes way for a speaker */
 palaver-tile { flex: none; width: calc((100% - (var(--columns, 1) - 1) * 0.5rem) / var(--columns, 1));
   max-height: max(7rem, calc((100vh - 12rem) / var(--rows, 1))) }
 palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
@@ -104,8 +104,6 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 
 /** Width of the element below which the chat or device panel moves under the tiles and the buttons lose their captions, in pixels. */
 const NARROW_PX = 640;
-/** Minimum number of participants for two columns of tiles in the narrow layout. */
-const TWO_COLUMNS_FROM = 4;
 /** Storage key of the user's name, shared with the meeting page. */
 const NAME_KEY = "palaver.name";
 
@@ -174,7 +172,7 @@ export class PalaverCall extends ElementBase {
   #guests!: GuestList;
   #chat!: ChatPanel;
   #selectors!: DeviceSelectors;
-  #tiles!: HTMLElement;
+  #tiles!: TileGrid;
   #preview!: PalaverPreview;
   #name!: HTMLInputElement;
   #controls!: Record<Source | Panel, HTMLButtonElement>;
@@ -243,7 +241,8 @@ export class PalaverCall extends ElementBase {
     const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
     if (!url) return this.#onView({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
     this.#hasJoined = false;
-    this.#controller = new CallController({ url, room, token, name: displayName }, this.devices);
+    const videos = this.getAttribute("videos") === "all" ? "all" : "shown";
+    this.#controller = new CallController({ url, room, token, name: displayName, videos }, this.devices);
     this.#controller.on("view", (view) => this.#onView(view));
     await this.#controller.join();
   }
@@ -317,8 +316,8 @@ export class PalaverCall extends ElementBase {
       });
     });
     this.#selectors = new DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
-    this.#tiles = make("div", "tiles");
-    Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 }); // allows keyboard users to scroll
+    this.#tiles = new TileGrid();
+    Object.assign(this.#tiles.element, { role: "group", ariaLabel: words["participants"], tabIndex: 0 }); // allows keyboard users to scroll
     const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#selectors.element));
     panel.onkeydown = ({ key }) => {
       if (key === "Escape" && this.#panel) this.#togglePanel(this.#panel);
@@ -334,7 +333,7 @@ export class PalaverCall extends ElementBase {
     const status = make("p", "status");
     status.setAttribute("role", "status");
     this.#frame = make("div", "frame", "", this.#guests.element, make("p", "recorded", words["recorded"]), make("p", "audience"),
-      make("div", "stage", "", this.#tiles, panel), make("div", "lobby", "", form), status, bar);
+      make("div", "stage", "", this.#tiles.element, panel), make("div", "lobby", "", form), status, bar);
     this.#frame.className = "frame";
     this.attachShadow({ mode: "open" }).append(this.#frame);
     for (const styles of [CONTROL_STYLES, PREVIEW_STYLES, STYLES]) adopt(this.#frame, styles);
@@ -368,13 +367,13 @@ export class PalaverCall extends ElementBase {
     this.#part("audience").textContent = fill(this.#words["audience"] ?? "{count}", { count: audience.toLocaleString() });
     this.#guests.draw(guests);
     this.#guests.element.hidden ||= !isJoined;
-    this.#drawTiles();
     this.#chat.draw(messages, this.#panel === "chat");
     this.#selectors.draw(options);
     const text = this.#statusText();
     if (this.#part("status").textContent !== text) this.#part("status").textContent = text;
     this.#drawControls();
     this.#part("stage").hidden = !isJoined;
+    this.#tiles.draw(this.view.tiles, this.view.screens);
     this.#setHidden(this.#part("door"), !isIdle);
     this.#part("lobby").hidden = !isPreviewed && !isIdle;
     this.#setHidden(this.#part("controls"), isIdle);
@@ -428,23 +427,6 @@ export class PalaverCall extends ElementBase {
     const isBeside = PANELS.some((name) => !this.#part(`${name}-panel`).hidden);
     this.#part("panel").hidden = !isBeside;
     this.#part("stage").classList.toggle("beside", isBeside);
-  }
-
-  /** Render the tiles in a roughly square grid, with shared screens at full width above the participants. */
-  #drawTiles(): void {
-    const { participants, screens } = this.view;
-    const tilesOf = (people: Participant[], isScreen: boolean) =>
-      people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
-    const tiles = [...tilesOf(screens, true), ...tilesOf(participants, false)];
-    reconcile(this.#tiles, tiles, () => new PalaverTile(), (tile, { who, isScreen }) => {
-      tile.toggleAttribute("screen", isScreen);
-      tile.who = who;
-    });
-    const columns = Math.ceil(Math.sqrt(participants.length)) || 1;
-    this.#tiles.style.setProperty("--columns", String(columns));
-    this.#tiles.style.setProperty("--rows", String(Math.ceil(participants.length / columns)));
-    this.#tiles.classList.toggle("many", participants.length >= TWO_COLUMNS_FROM);
-    this.#tiles.classList.toggle("presenting", screens.length > 0);
   }
 }
 
@@ -543,20 +525,6 @@ function messageElement({ name, text, at, isYou }: ChatMessage, isSameAuthor: bo
 const textButton = (part: string, text = "", isPrimary = false): HTMLButtonElement =>
   Object.assign(make("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
 
-/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
-function reconcile<Item extends { id: string }, Child extends HTMLElement>(
-  list: HTMLElement, items: readonly Item[], make: (item: Item) => Child, update?: (element: Child, item: Item) => void,
-): void {
-  const old = new Map([...list.children].map((element) => [element.id, element as Child]));
-  for (const item of items) {
-    const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
-    old.delete(item.id);
-    update?.(element, item);
-    if (!element.isConnected) list.append(element);
-  }
-  for (const element of old.values()) element.remove();
-}
-
 /** Format a Unix time in ms in the user's locale, with the date unless the time is today. */
 function formatTime(at: number): string {
   const time = new Date(at);
@@ -592,6 +560,7 @@ export interface CallAttributes {
   microphone?: "off" | undefined;
   camera?: "off" | undefined;
   chat?: "off" | undefined;
+  videos?: "all" | undefined;
   preview?: "" | "off" | undefined;
   auto?: "" | undefined;
 }

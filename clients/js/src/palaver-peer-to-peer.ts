@@ -1,7 +1,7 @@
 /** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
 
 import { preferRedundancy } from "./palaver-audio.js";
-import { Call, assignTrack, P2P, retryMs, Transport, type Source, type Tracks } from "./palaver-call.js";
+import { Call, assignTrack, P2P, retryMs, Transport, type Source, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
 import type { Palaver } from "./palaver.js";
 import type { TransportOffer } from "./protocol.js";
@@ -108,7 +108,7 @@ export class PeerToPeerCall extends Call {
   }
 
   /** Connect to all other participants, current and future. */
-  start(): void {
+  start(_options?: ReceiveOptions): void {
     this.watchMedia();
     this.listen({
       snapshot: ({ fresh }) => this.#connectAll(fresh),

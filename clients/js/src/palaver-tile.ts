@@ -2,6 +2,7 @@
 
 import { initials, tracksOf, type Participant } from "./palaver-call-state.js";
 import { adopt, defineElement, ElementBase, make, styleSheet, upgradeProperty } from "./palaver-dom.js";
+import { EarlyAudio } from "./palaver-early-audio.js";
 import { onGesture, playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 
@@ -28,7 +29,7 @@ const STYLES = styleSheet(`
   box-sizing: border-box }
 :where(palaver-tile [part=name]) { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
-:where(palaver-tile [hidden]) { display: none }
+:where(palaver-tile[hidden], palaver-tile [hidden]) { display: none }
 `);
 
 /**
@@ -41,6 +42,7 @@ export class PalaverTile extends ElementBase {
   #who: Participant | null = null;
   #video: HTMLVideoElement | undefined;
   #viewer: Viewer | undefined;
+  #earlyAudio: EarlyAudio | undefined;
   /** Whether the browser blocks audio until the next tap, click or key press. */
   #isAudioBlocked = false;
   #stopWaiting: (() => void) | undefined;
@@ -59,12 +61,13 @@ export class PalaverTile extends ElementBase {
     adopt(this, STYLES);
     upgradeProperty(this, "who");
     this.#draw();
-    void this.#play(); // moving an element within the page pauses its video
+    if (this.#video?.srcObject) void this.#play(); // moving an element within the page pauses its video
   }
 
   disconnectedCallback(): void {
     this.#endWait();
     this.#viewer?.end();
+    this.#earlyAudio?.end();
     this.#unregisterSpeaker?.();
     this.#viewer = this.#unregisterSpeaker = undefined;
   }
@@ -80,7 +83,8 @@ export class PalaverTile extends ElementBase {
     this.#part("muted").hidden = isScreen || who.on.microphone;
     const reduced = who.encrypted ? "encrypted" : who.reduced?.[isScreen ? "screen" : "camera"];
     Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
-    const { camera, screen } = who.tracks;
+    const shown = isScreen ? undefined : who.cameras?.at(-1);
+    const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
     video.muted = who.isYou || this.#isAudioBlocked;
     const parts = {
       tile: true, screen: isScreen, you: who.isYou && !isScreen, speaking: who.speaks && !isScreen, muted: !who.on.microphone,
@@ -89,8 +93,9 @@ export class PalaverTile extends ElementBase {
     for (const [part, isPresent] of Object.entries(parts)) this.part.toggle(part, isPresent);
     const tracks = isScreen ? [screen, ...tracksOf(who, "screenAudio")] : [camera, ...tracksOf(who, "microphone")];
     this.#unregisterSpeaker ??= playThroughSpeaker(video);
-    const hasNewTrack = (this.#viewer ??= new Viewer(video)).put(tracks);
+    const hasNewTrack = (this.#viewer ??= new Viewer(video)).put(tracks, shown);
     if (hasNewTrack) void this.#play();
+    (this.#earlyAudio ??= new EarlyAudio(video)).update();
   }
 
   #part(name: string): HTMLElement {

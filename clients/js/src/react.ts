@@ -6,8 +6,8 @@
  *
  * Calls with your own layout use the hooks `useDevices` and `useCall`, and the components `Preview` and `Tile`:
  *
- *     const { participants, you, toggle } = useCall({ url: "wss://call.example/v1", room: "garden", token });
- *     return participants.map((who) => <Tile key={who.peer} who={who} />);
+ *     const { tiles, you, toggle } = useCall({ url: "wss://call.example/v1", room: "garden", token });
+ *     return tiles.map((who) => <Tile key={who.id} who={who} />);
  */
 
 import { createElement, memo, useEffect, useLayoutEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
@@ -157,12 +157,14 @@ export interface TileProps extends HTMLAttributes<HTMLElement> {
 }
 
 /** Tile of a participant with video, audio, name and mute state. Renders again only when `who` has changed. */
-export const Tile: ComponentType<TileProps> = memo(({ who, screen = false, className, ...rest }: TileProps) => {
+export const Tile: ComponentType<TileProps> = memo(({ who, screen = false, className, hidden, ...rest }: TileProps) => {
   const tile = useRef<PalaverTile>(null);
   useIsomorphicLayoutEffect(() => {
     if (tile.current) tile.current.who = who;
   }, [who, screen]);
-  return createElement("palaver-tile", { ...rest, ref: tile, class: className, screen: screen ? "" : undefined });
+  // React 18 would write `hidden="false"` to a custom element, which hides it.
+  const flags = { screen: screen ? "" : undefined, hidden: hidden || undefined };
+  return createElement("palaver-tile", { ...rest, ...flags, ref: tile, class: className });
 });
 
 export interface PreviewProps extends HTMLAttributes<HTMLElement> {
@@ -204,6 +206,8 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
   camera?: boolean;
   /** Whether the call has a chat. */
   chat?: boolean;
+  /** `"all"` receives a track for every camera, also for those that are scrolled out of view. */
+  videos?: "all" | undefined;
   /** `true` opens the devices at once, and `false` hides the preview. */
   preview?: boolean | undefined;
   /** Join without a click. */
@@ -221,7 +225,7 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
  */
 export const Conference: ComponentType<ConferenceProps> = (props: ConferenceProps) => {
   const {
-    url, room, token = null, tokenUrl, name, microphone = true, camera = true, chat = true, preview, auto = false, className,
+    url, room, token = null, tokenUrl, name, microphone = true, camera = true, chat = true, videos, preview, auto = false, className,
     onJoined, onLeft, onProblem, onView, ...rest
   } = props;
   const element = useRef<PalaverCall>(null);
@@ -250,6 +254,6 @@ export const Conference: ComponentType<ConferenceProps> = (props: ConferenceProp
   const off = (isOn: boolean) => (isOn ? undefined : "off");
   return createElement("palaver-call", {
     ...rest, key, ref: element, class: className, url, room, "token-url": tokenUrl, name, microphone: off(microphone), camera: off(camera),
-    chat: off(chat), preview: preview === undefined ? undefined : preview ? "" : "off",
+    chat: off(chat), videos, preview: preview === undefined ? undefined : preview ? "" : "off",
   });
 };

@@ -1,6 +1,6 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 import type { CallState, Participant } from "./palaver-call-state.js";
-import { type Call, type Source } from "./palaver-call.js";
+import { type Call, type ReceiveOptions, type Source } from "./palaver-call.js";
 import { Chat, type ChatMessage } from "./palaver-chat.js";
 import { DevicePublisher } from "./palaver-device-publisher.js";
 import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
@@ -9,7 +9,7 @@ import { WaitingGuests, type Guest } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
 import { Palaver, type State, type JoinRequest } from "./palaver.js";
 /** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
-export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call"> {
+export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call">, ReceiveOptions {
     /** Address of the gateway, `wss://…/v1`. */
     url: string;
     /** Display name for the other participants, if the token has none. */
@@ -32,6 +32,8 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
     }) | null;
     /** The local participant; null before the join. */
     you: Participant | null;
+    /** Entries to render as tiles: `participants`, with one entry for each camera of a participant who has several. */
+    tiles: Participant[];
     /** Other participants who share their screen. */
     screens: Participant[];
     /** Chat messages, the oldest first. */
@@ -78,4 +80,9 @@ export declare class CallController extends Emitter<CallControllerEvents> {
     /** Turn your devices off and leave the room. */
     leave(): Promise<void>;
 }
+/**
+ * Return one entry for each camera of a participant who has several, and any other participant unchanged. Only the first entry has the
+ * participant's `id` and audio.
+ */
+export declare function splitByCamera(who: Participant): Participant[];
 export {};

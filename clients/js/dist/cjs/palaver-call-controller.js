@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.CallController = exports.INITIAL_VIEW = void 0;
+exports.splitByCamera = splitByCamera;
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_chat_js_1 = require("./palaver-chat.js");
 const palaver_device_publisher_js_1 = require("./palaver-device-publisher.js");
@@ -11,8 +12,8 @@ const palaver_guests_js_1 = require("./palaver-guests.js");
 const palaver_media_js_1 = require("./palaver-media.js");
 const palaver_js_1 = require("./palaver.js");
 exports.INITIAL_VIEW = {
-    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
-    messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+    state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
+    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 class CallController extends palaver_emitter_js_1.Emitter {
     devices;
@@ -93,7 +94,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
             this.#update({ ...groupParticipants(participants), recorded, audience });
         });
         this.emit("call", this.#media);
-        call.start();
+        call.start({ videos: this.#options.videos ?? "auto" });
         call.state.changed();
         void publisher.open(wanted.filter((device) => this.maySend(device)));
     }
@@ -154,8 +155,22 @@ class CallController extends palaver_emitter_js_1.Emitter {
 }
 exports.CallController = CallController;
 const noDeviceError = (missing, { message, name }) => new palaver_errors_js_1.PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
+function splitByCamera(who) {
+    if (!who.cameras || who.cameras.length < 2)
+        return [who];
+    return who.cameras.map((camera, index) => {
+        const video = camera.track && { camera: camera.track };
+        const entry = { ...who, cameras: [camera], reduced: { ...(camera.reduced && { camera: camera.reduced }) } };
+        const { camera: _newest, ...others } = who.tracks;
+        if (index === 0)
+            return { ...entry, tracks: { ...others, ...video } };
+        const name = `${who.name} (${camera.label || index + 1})`;
+        return { ...entry, id: `${who.id} ${camera.id}`, name, speaks: false, tracks: { ...video }, more: [] };
+    });
+}
 const groupParticipants = (participants) => ({
     participants,
     you: participants.find(({ isYou }) => isYou) ?? null,
+    tiles: participants.flatMap(splitByCamera),
     screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),
 });

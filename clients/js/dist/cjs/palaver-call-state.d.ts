@@ -1,12 +1,33 @@
 /** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
 import type { Call, Source } from "./palaver-call.js";
+import type { VideoDemand } from "./palaver-subscriptions.js";
 export declare const SOURCES: readonly ["microphone", "camera", "screen", "screenAudio"];
+/** A video that the SFU sends in a lower resolution or not at all. `isReported` becomes true after `REDUCED_DELAY_MS`. */
+interface ReducedVideo {
+    peer: string;
+    source: string;
+    level: "small" | "none" | "codec";
+    isReported: boolean;
+}
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
+/** One camera of another participant in a call over the media node. */
+export interface Camera {
+    /** Id of the producer. */
+    id: string;
+    /** Label that the publisher has given the camera, or an empty string. */
+    label: string;
+    /** Video of the camera; undefined while the call does not receive it. */
+    track: MediaStreamTrack | undefined;
+    /** Why the video is not received in full, as in `Participant.reduced`. */
+    reduced: ReducedVideo["level"] | undefined;
+    /** Object to which a `Viewer` reports whether the camera is visible. */
+    demand: VideoDemand | undefined;
+}
 /** A participant of a call with the tracks and flags needed to render a tile. */
 export interface Participant {
     id: string;
-    /** Alias of `id`. */
+    /** Id of the participant in the room. Equal to `id`, except in the tile of a further camera. */
     peer: string;
     identity: string;
     /** Display name, or the identity of a participant without a name. */
@@ -27,6 +48,8 @@ export interface Participant {
         source: Source;
         track: MediaStreamTrack;
     }[];
+    /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you and in a peer-to-peer call. */
+    cameras?: Camera[];
     /** Whether the participant sends or has announced any media. */
     sends: boolean;
     /** Kind of call that the participant uses, `node` or `p2p`. Participants with different kinds exchange no media. */
@@ -70,3 +93,4 @@ export declare class CallStateTracker implements CallState {
     get audience(): number;
     get participants(): Participant[];
 }
+export {};

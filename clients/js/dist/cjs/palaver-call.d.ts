@@ -6,6 +6,7 @@ import { type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
 import { type CallStats } from "./palaver-stats.js";
+import type { VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 export { newId };
@@ -13,6 +14,11 @@ export type Source = "microphone" | "camera" | "screen" | "screenAudio";
 export type Tracks = {
     [Name in Source]?: MediaStreamTrack | undefined;
 };
+/** Options of `call.start`. */
+export interface ReceiveOptions {
+    /** Cameras to receive from the media node. A peer-to-peer call always receives all. */
+    videos?: VideoPolicy | undefined;
+}
 /** A track that you send in a call. `producer` is the id of the track in the room, and empty until the track is announced to the node. */
 export interface Local {
     source: Source;
@@ -133,6 +139,8 @@ export declare class Call extends Emitter<CallEvents> {
     /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
     restoreMedia(): Promise<void>;
     get connections(): RTCPeerConnection[];
+    /** Return the object to which tiles report the visibility of a camera, or undefined if the call receives all cameras. */
+    demandOf(_producer: string): VideoDemand | undefined;
     /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks: Tracks): void;
     publish(_tracks: Tracks): Promise<void>;

@@ -225,6 +225,9 @@ class Call extends palaver_emitter_js_1.Emitter {
     get connections() {
         return [];
     }
+    demandOf(_producer) {
+        return undefined;
+    }
     take(tracks) {
         for (const source of palaver_call_state_js_1.SOURCES) {
             const track = tracks[source];

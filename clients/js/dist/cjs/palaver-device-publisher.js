@@ -28,6 +28,7 @@ class DevicePublisher {
                 }
             }),
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
+            call.on("state", () => this.#adoptReplacements()),
         ];
     }
     async open(sources) {
@@ -95,6 +96,17 @@ class DevicePublisher {
         this.#queues.set(source, done);
         return done;
     }
+    #adoptReplacements() {
+        for (const source of palaver_devices_js_1.DEVICES) {
+            const track = this.#foreignTrack(source);
+            if (track && this.devices.adopt(source, track) && source === "microphone")
+                this.#reportSpeech();
+        }
+    }
+    #foreignTrack(source) {
+        const track = this.call.local.get(source)?.track;
+        return track?.readyState === "live" && track !== this.devices.tracks[source] ? track : undefined;
+    }
     #stopTrack(source) {
         if (source === "microphone" || source === "camera")
             this.devices.close([source]);
@@ -103,12 +115,14 @@ class DevicePublisher {
     }
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
-        if (source === "camera")
+        if (source === "camera" && !this.#foreignTrack(source))
             this.devices.close([source]);
         await muted;
     }
     async #unmute(source) {
-        if (!this.devices.tracks[source] && !(await this.#reopen(source)))
+        if (this.devices.tracks[source]?.readyState === "ended")
+            this.devices.close([source]);
+        if (this.call.local.get(source)?.track.readyState !== "live" && !(await this.#reopen(source)))
             return;
         if (await this.call.setMuted(source, false))
             return;

@@ -52,6 +52,11 @@ export declare class Devices extends Emitter<DeviceEvents> {
      * Open devices with one `getUserMedia` request, or separately if that request fails. Never rejects: failures are emitted as `problem`.
      */
     open(sources: Device[]): Promise<void>;
+    /**
+     * Take over a track that the application has opened, so that `close` stops the track and `open` opens the same device again. Return
+     * false, and change nothing, for a track that does not come from a device, such as that of a canvas.
+     */
+    adopt(source: Device, track: MediaStreamTrack): boolean;
     /** Stop the tracks of devices, which also turns off the light of a camera. */
     close(sources?: readonly Device[]): void;
 }

@@ -18,6 +18,7 @@ class Devices extends palaver_emitter_js_1.Emitter {
     wanted = new Set(exports.DEVICES);
     nameOf = (kind, n) => `${kind} ${n}`;
     #queue = Promise.resolve();
+    #displaced = { microphone: new Set(), camera: new Set() };
     #updateOptions = () => void this.list();
     watch() {
         if (this.chosen.speaker)
@@ -56,10 +57,25 @@ class Devices extends palaver_emitter_js_1.Emitter {
             this.wanted.add(source);
         return (this.#queue = this.#queue.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
     }
+    adopt(source, track) {
+        const { deviceId, groupId } = track.getSettings();
+        if (!deviceId || !(groupId || this.options[source].some(({ id }) => id === deviceId)))
+            return false;
+        if (this.tracks[source])
+            this.#displaced[source].add(this.tracks[source]);
+        this.tracks[source] = track;
+        this.chosen[source] = deviceId;
+        this.wanted.add(source);
+        track.addEventListener("ended", () => this.#onUnplugged(source, track));
+        this.emit("change", {});
+        return true;
+    }
     close(sources = exports.DEVICES) {
         for (const source of sources) {
             this.wanted.delete(source);
-            this.tracks[source]?.stop();
+            for (const track of [this.tracks[source], ...this.#displaced[source]])
+                track?.stop();
+            this.#displaced[source].clear();
             delete this.tracks[source];
         }
         this.emit("change", {});

@@ -34,4 +34,8 @@ export declare function makeControl(name: Icon, text: string): HTMLButtonElement
 export declare function setCaption(control: HTMLButtonElement, text: string): void;
 /** Replace each `{name}` placeholder in a text with its value. */
 export declare const fill: (text: string | undefined, values: Record<string, string>) => string;
+/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
+export declare function reconcile<Item extends {
+    id: string;
+}, Child extends HTMLElement>(list: HTMLElement, items: readonly Item[], make: (item: Item) => Child, update?: (element: Child, item: Item) => void): void;
 export {};

@@ -8,6 +8,7 @@ exports.adopt = adopt;
 exports.make = make;
 exports.makeControl = makeControl;
 exports.setCaption = setCaption;
+exports.reconcile = reconcile;
 exports.ElementBase = globalThis.HTMLElement ?? class {
 };
 function upgradeProperty(element, name) {
@@ -89,3 +90,15 @@ function setCaption(control, text) {
 }
 const fill = (text = "", values) => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
 exports.fill = fill;
+function reconcile(list, items, make, update) {
+    const old = new Map([...list.children].map((element) => [element.id, element]));
+    for (const item of items) {
+        const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
+        old.delete(item.id);
+        update?.(element, item);
+        if (!element.isConnected)
+            list.append(element);
+    }
+    for (const element of old.values())
+        element.remove();
+}

@@ -52,6 +52,7 @@ export interface CallAttributes {
     microphone?: "off" | undefined;
     camera?: "off" | undefined;
     chat?: "off" | undefined;
+    videos?: "all" | undefined;
     preview?: "" | "off" | undefined;
     auto?: "" | undefined;
 }

@@ -11,6 +11,7 @@ const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_preview_js_1 = require("./palaver-preview.js");
 Object.defineProperty(exports, "PalaverPreview", { enumerable: true, get: function () { return palaver_preview_js_1.PalaverPreview; } });
 const palaver_storage_js_1 = require("./palaver-storage.js");
+const palaver_tile_grid_js_1 = require("./palaver-tile-grid.js");
 const palaver_tile_js_1 = require("./palaver-tile.js");
 Object.defineProperty(exports, "PalaverTile", { enumerable: true, get: function () { return palaver_tile_js_1.PalaverTile; } });
 const STYLES = (0, palaver_dom_js_1.styleSheet)(`
@@ -53,7 +54,7 @@ input, .plain { font: inherit; padding: 0.5rem 1rem; border: 1px solid color-mix
 .frame > [part=stage] { flex: 0 1 auto; display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-height: 0 }
 .beside { grid-template-columns: minmax(0, 1fr) 19rem !important; grid-template-rows: minmax(min(20rem, 60vh), 1fr) }
 [part=tiles] { display: flex; flex-wrap: wrap; justify-content: center; align-content: safe center; gap: 0.5rem; min-height: 0; padding: 3px;
-  overflow: auto }
+  overflow: auto; overflow-anchor: none } /* the grid must not scroll after a tile that makes way for a speaker */
 palaver-tile { flex: none; width: calc((100% - (var(--columns, 1) - 1) * 0.5rem) / var(--columns, 1));
   max-height: max(7rem, calc((100vh - 12rem) / var(--rows, 1))) }
 palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
@@ -91,7 +92,6 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
 `);
 const NARROW_PX = 640;
-const TWO_COLUMNS_FROM = 4;
 const NAME_KEY = "palaver.name";
 const WORDS = {
     ...palaver_preview_js_1.PalaverPreview.words,
@@ -206,7 +206,8 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         if (!url)
             return this.#onView({ ...palaver_call_controller_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        this.#controller = new palaver_call_controller_js_1.CallController({ url, room, token, name: displayName }, this.devices);
+        const videos = this.getAttribute("videos") === "all" ? "all" : "shown";
+        this.#controller = new palaver_call_controller_js_1.CallController({ url, room, token, name: displayName, videos }, this.devices);
         this.#controller.on("view", (view) => this.#onView(view));
         await this.#controller.join();
     }
@@ -277,8 +278,8 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
             });
         });
         this.#selectors = new palaver_preview_js_1.DeviceSelectors(words, (kind, id) => this.devices.choose(kind, id));
-        this.#tiles = (0, palaver_dom_js_1.make)("div", "tiles");
-        Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 });
+        this.#tiles = new palaver_tile_grid_js_1.TileGrid();
+        Object.assign(this.#tiles.element, { role: "group", ariaLabel: words["participants"], tabIndex: 0 });
         const panel = (0, palaver_dom_js_1.make)("section", "panel", "", this.#chat.element, (0, palaver_dom_js_1.make)("div", "devices-panel", "", this.#selectors.element));
         panel.onkeydown = ({ key }) => {
             if (key === "Escape" && this.#panel)
@@ -296,7 +297,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
         const status = (0, palaver_dom_js_1.make)("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("p", "audience"), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
+        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("p", "audience"), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles.element, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
         for (const styles of [palaver_dom_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
@@ -332,7 +333,6 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         this.#part("audience").textContent = (0, palaver_dom_js_1.fill)(this.#words["audience"] ?? "{count}", { count: audience.toLocaleString() });
         this.#guests.draw(guests);
         this.#guests.element.hidden ||= !isJoined;
-        this.#drawTiles();
         this.#chat.draw(messages, this.#panel === "chat");
         this.#selectors.draw(options);
         const text = this.#statusText();
@@ -340,6 +340,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
             this.#part("status").textContent = text;
         this.#drawControls();
         this.#part("stage").hidden = !isJoined;
+        this.#tiles.draw(this.view.tiles, this.view.screens);
         this.#setHidden(this.#part("door"), !isIdle);
         this.#part("lobby").hidden = !isPreviewed && !isIdle;
         this.#setHidden(this.#part("controls"), isIdle);
@@ -396,20 +397,6 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         this.#part("panel").hidden = !isBeside;
         this.#part("stage").classList.toggle("beside", isBeside);
     }
-    #drawTiles() {
-        const { participants, screens } = this.view;
-        const tilesOf = (people, isScreen) => people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
-        const tiles = [...tilesOf(screens, true), ...tilesOf(participants, false)];
-        reconcile(this.#tiles, tiles, () => new palaver_tile_js_1.PalaverTile(), (tile, { who, isScreen }) => {
-            tile.toggleAttribute("screen", isScreen);
-            tile.who = who;
-        });
-        const columns = Math.ceil(Math.sqrt(participants.length)) || 1;
-        this.#tiles.style.setProperty("--columns", String(columns));
-        this.#tiles.style.setProperty("--rows", String(Math.ceil(participants.length / columns)));
-        this.#tiles.classList.toggle("many", participants.length >= TWO_COLUMNS_FROM);
-        this.#tiles.classList.toggle("presenting", screens.length > 0);
-    }
 }
 exports.PalaverCall = PalaverCall;
 class GuestList {
@@ -441,7 +428,7 @@ class GuestList {
             };
             return button;
         };
-        reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_dom_js_1.make)("li", "guest", "", (0, palaver_dom_js_1.make)("span", "who", (0, palaver_dom_js_1.fill)(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
+        (0, palaver_dom_js_1.reconcile)(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_dom_js_1.make)("li", "guest", "", (0, palaver_dom_js_1.make)("span", "who", (0, palaver_dom_js_1.fill)(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
         this.element.hidden = guests.length === 0 && this.#recall.hidden;
     }
 }
@@ -501,18 +488,6 @@ function messageElement({ name, text, at, isYou }, isSameAuthor) {
     return (0, palaver_dom_js_1.make)("li", isYou ? "message own" : "message", "", author, (0, palaver_dom_js_1.make)("p", "text", "", ...content));
 }
 const textButton = (part, text = "", isPrimary = false) => Object.assign((0, palaver_dom_js_1.make)("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
-function reconcile(list, items, make, update) {
-    const old = new Map([...list.children].map((element) => [element.id, element]));
-    for (const item of items) {
-        const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
-        old.delete(item.id);
-        update?.(element, item);
-        if (!element.isConnected)
-            list.append(element);
-    }
-    for (const element of old.values())
-        element.remove();
-}
 function formatTime(at) {
     const time = new Date(at);
     if (Number.isNaN(time.valueOf()))

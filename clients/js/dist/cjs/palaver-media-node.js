@@ -5,15 +5,16 @@ const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
+const palaver_subscriptions_js_1 = require("./palaver-subscriptions.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const callCounts = new WeakMap();
-const MAX_RECEIVED = 32;
 const BLOCKED_MS = 12_000;
 const SHARPNESS = { screen: 1.5 };
 const SETTLE_MS = 200;
 const HIDDEN_MS = 2000;
 const SIZE_STEP = 64;
 const originOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
+const kindsOf = (items) => items.map(({ kind }) => kind);
 function subtract(items, removed) {
     const rest = [...items];
     for (const item of removed)
@@ -49,6 +50,8 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #consumers = new Map();
     #excluded = new Set();
     #isConsuming = false;
+    #selector = new palaver_subscriptions_js_1.SubscriptionSelector(() => this.#consumeSoon());
+    #consumeTimer;
     #publishing = Promise.resolve();
     #simulcast = new palaver_simulcast_js_1.SimulcastState(this.client);
     #blockedTimer;
@@ -65,13 +68,28 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     get #transports() {
         return [...(this.#send ? [this.#send] : []), ...this.#recv];
     }
-    start() {
+    demandOf(producer) {
+        return this.#selector.policy === "all" ? undefined : this.#selector.demandOf(producer);
+    }
+    start({ videos = "all" } = {}) {
+        this.#selector.policy = videos;
+        this.state.changed();
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
             producerAdded: () => this.#consume(),
+            producerResumed: () => this.#consume(),
+            activeSpeakers: ({ peers }) => (this.#selector.recordSpeakers(peers), this.#consume()),
+            peerLeft: ({ peer }) => this.#selector.forgetPeer(peer),
+            state: () => this.#consumeSoon(),
             youSubscriptions: ({ subscribe = [], unsubscribe = [] }) => this.#changeSubscriptions(subscribe, unsubscribe),
-            producerClosed: ({ id }) => (this.#excluded.delete(id), this.#dropConsumer(id), this.closedByOther(id)),
+            producerClosed: ({ id }) => {
+                this.#excluded.delete(id);
+                this.#selector.forgetProducer(id);
+                this.#dropConsumer(id);
+                this.closedByOther(id);
+                this.#consumeSoon();
+            },
             consumerClosed: ({ producer }) => this.#dropConsumer(producer),
             producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
             producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
@@ -188,7 +206,9 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"));
         this.#carryLossy(transport);
         transport.pc.onconnectionstatechange = () => {
-            const states = this.connections.map((pc) => pc.connectionState);
+            const states = this.#transports
+                .filter((other) => this.#recv.indexOf(other) < 1 || !["new", "connecting"].includes(other.pc.connectionState))
+                .map(({ pc }) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
                 this.#onConnected();
@@ -263,14 +283,22 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #reset(fresh) {
         this.#epoch++;
         this.#isConsuming = false;
-        for (const [producer, { id, recv }] of [...this.#consumers]) {
-            this.#dropConsumer(producer);
-            if (recv && !fresh)
-                this.client.call("closeConsumer", { id }).catch(() => { });
+        for (const producer of [...this.#consumers.keys()]) {
+            if (fresh)
+                this.#dropConsumer(producer);
+            else
+                this.#closeConsumer(producer);
         }
         for (const transport of this.#transports)
             transport.close();
         [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
+    }
+    #consumeSoon() {
+        this.#consumeTimer ??= setTimeout(() => {
+            this.#consumeTimer = undefined;
+            if (this.client.state === "joined")
+                void this.#consume();
+        });
     }
     async #consume() {
         if (this.#isConsuming || this.closed)
@@ -280,7 +308,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         try {
             for (;;) {
                 const broken = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#unsubscribed();
+                const wanted = this.#applySelection();
                 if (broken)
                     await this.#offerToReceive(broken, epoch);
                 else if (wanted.length > 0)
@@ -297,41 +325,40 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (epoch === this.#epoch)
             this.#isConsuming = false;
     }
-    #unsubscribed() {
-        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== palaver_call_js_1.P2P && !this.#consumers.has(id) && !this.#excluded.has(id));
+    get #available() {
+        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== palaver_call_js_1.P2P && !this.#excluded.has(id));
+    }
+    #applySelection() {
+        const wasOverLimit = this.#selector.isOverLimit;
+        const selected = this.#selector.select(this.#available, this.#consumers);
+        const ids = new Set(selected.map(({ id }) => id));
+        for (const producer of [...this.#consumers.keys()])
+            if (!ids.has(producer))
+                this.#closeConsumer(producer);
+        if (this.#selector.isOverLimit && !wasOverLimit)
+            this.problem(new palaver_errors_js_1.PalaverError(`only ${palaver_subscriptions_js_1.MAX_PER_KIND} videos are received at once: show fewer`, "too_many_videos"));
+        return selected.filter(({ id }) => !this.#consumers.has(id));
     }
     #changeSubscriptions(subscribe, unsubscribe) {
         for (const producer of subscribe)
             this.#excluded.delete(producer);
         for (const producer of unsubscribe.filter((id) => this.client.producers.has(id))) {
-            const consumer = this.#consumers.get(producer);
             this.#excluded.add(producer);
-            this.#dropConsumer(producer);
-            if (consumer?.recv)
-                this.client.call("closeConsumer", { id: consumer.id }).catch(() => { });
+            this.#closeConsumer(producer);
         }
         void this.#consume();
     }
-    #subscriptionCount(recv) {
-        return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
-    }
-    #freeSections({ pc }) {
-        const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
-        const sections = pc.getTransceivers().filter(({ direction }) => direction === "recvonly").map(({ receiver }) => receiver.track.kind);
-        return subtract(sections, used);
-    }
-    #receivingTransport() {
-        const free = this.#recv.find((recv) => this.#subscriptionCount(recv) < MAX_RECEIVED);
-        if (free)
-            return free;
-        const next = this.#createTransport(this.#uniqueName(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
-        this.#recv.push(next);
-        return next;
+    #loadOf(recv) {
+        return {
+            producers: [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).map(({ producer }) => producer),
+            sections: recv.pc.getTransceivers().map(({ receiver }) => receiver.track),
+        };
     }
     async #subscribe(wanted, epoch) {
-        const recv = this.#receivingTransport();
-        const producers = wanted.slice(0, MAX_RECEIVED - this.#subscriptionCount(recv));
-        const missing = subtract(producers.map(({ kind }) => kind), this.#freeSections(recv));
+        const { index, batch: producers } = (0, palaver_subscriptions_js_1.nextBatch)(wanted, this.#recv.map((recv) => this.#loadOf(recv)), this.#available);
+        const recv = (this.#recv[index] ??= this.#createTransport(this.#uniqueName(index ? `recv+${index}` : "recv")));
+        const load = this.#loadOf(recv);
+        const missing = subtract(kindsOf([...load.producers, ...producers]), kindsOf(load.sections));
         const items = producers.map((producer) => {
             const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
@@ -399,6 +426,12 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (error.data?.reason !== "not_found")
             this.problem(new palaver_errors_js_1.RequestRefused("createConsumer", error));
     }
+    #closeConsumer(producer) {
+        const consumer = this.#consumers.get(producer);
+        this.#dropConsumer(producer);
+        if (consumer?.recv)
+            this.client.call("closeConsumer", { id: consumer.id }).catch(() => { });
+    }
     #dropConsumer(id) {
         const consumer = this.#consumers.get(id);
         this.#consumers.delete(id);
@@ -415,6 +448,7 @@ class LayerRequester {
     sharpness;
     #requested = null;
     #isPaused = false;
+    #isHidden = false;
     #timer;
     constructor(client, id, sharpness = 1) {
         this.client = client;
@@ -422,6 +456,9 @@ class LayerRequester {
         this.sharpness = sharpness;
     }
     setSize(size) {
+        if (!size && this.#isHidden)
+            return;
+        this.#isHidden = !size;
         clearTimeout(this.#timer);
         const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
         this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);

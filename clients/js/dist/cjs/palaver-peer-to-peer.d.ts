@@ -1,12 +1,12 @@
 /** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
-import { Call, type Tracks } from "./palaver-call.js";
+import { Call, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 /** A call without a media node. Uploads each local track once per participant, and so suits small rooms. */
 export declare class PeerToPeerCall extends Call {
     #private;
     readonly kind = "p2p";
     get connections(): RTCPeerConnection[];
     /** Connect to all other participants, current and future. */
-    start(): void;
+    start(_options?: ReceiveOptions): void;
     /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     publish(tracks: Tracks): Promise<void>;
     close(): void;

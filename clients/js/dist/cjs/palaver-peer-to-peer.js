@@ -68,7 +68,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     get connections() {
         return [...this.#connections.values()].map(({ pc }) => pc);
     }
-    start() {
+    start(_options) {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => this.#connectAll(fresh),

@@ -4,6 +4,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.PalaverTile = void 0;
 const palaver_call_state_js_1 = require("./palaver-call-state.js");
 const palaver_dom_js_1 = require("./palaver-dom.js");
+const palaver_early_audio_js_1 = require("./palaver-early-audio.js");
 const palaver_playback_js_1 = require("./palaver-playback.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const WORDS = {
@@ -28,13 +29,14 @@ const STYLES = (0, palaver_dom_js_1.styleSheet)(`
   box-sizing: border-box }
 :where(palaver-tile [part=name]) { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
-:where(palaver-tile [hidden]) { display: none }
+:where(palaver-tile[hidden], palaver-tile [hidden]) { display: none }
 `);
 class PalaverTile extends palaver_dom_js_1.ElementBase {
     static words = WORDS;
     #who = null;
     #video;
     #viewer;
+    #earlyAudio;
     #isAudioBlocked = false;
     #stopWaiting;
     #unregisterSpeaker;
@@ -49,11 +51,13 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
         (0, palaver_dom_js_1.adopt)(this, STYLES);
         (0, palaver_dom_js_1.upgradeProperty)(this, "who");
         this.#draw();
-        void this.#play();
+        if (this.#video?.srcObject)
+            void this.#play();
     }
     disconnectedCallback() {
         this.#endWait();
         this.#viewer?.end();
+        this.#earlyAudio?.end();
         this.#unregisterSpeaker?.();
         this.#viewer = this.#unregisterSpeaker = undefined;
     }
@@ -69,7 +73,8 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const reduced = who.encrypted ? "encrypted" : who.reduced?.[isScreen ? "screen" : "camera"];
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
-        const { camera, screen } = who.tracks;
+        const shown = isScreen ? undefined : who.cameras?.at(-1);
+        const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
         video.muted = who.isYou || this.#isAudioBlocked;
         const parts = {
             tile: true, screen: isScreen, you: who.isYou && !isScreen, speaking: who.speaks && !isScreen, muted: !who.on.microphone,
@@ -79,9 +84,10 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
             this.part.toggle(part, isPresent);
         const tracks = isScreen ? [screen, ...(0, palaver_call_state_js_1.tracksOf)(who, "screenAudio")] : [camera, ...(0, palaver_call_state_js_1.tracksOf)(who, "microphone")];
         this.#unregisterSpeaker ??= (0, palaver_playback_js_1.playThroughSpeaker)(video);
-        const hasNewTrack = (this.#viewer ??= new palaver_viewer_js_1.Viewer(video)).put(tracks);
+        const hasNewTrack = (this.#viewer ??= new palaver_viewer_js_1.Viewer(video)).put(tracks, shown);
         if (hasNewTrack)
             void this.#play();
+        (this.#earlyAudio ??= new palaver_early_audio_js_1.EarlyAudio(video)).update();
     }
     #part(name) {
         return this.querySelector(`[part=${name}]`);

@@ -23,21 +23,23 @@ function unwatchSize(track) {
 class Viewer {
     #video;
     #track;
-    #isOnScreen = true;
-    #resizeObserver = new ResizeObserver(() => this.look());
-    #intersectionObserver = new IntersectionObserver((entries) => {
-        this.#isOnScreen = entries.at(-1)?.isIntersecting ?? true;
-        this.look();
-    });
+    #demand;
+    #isOnScreen;
+    #window;
+    #observers = [];
     constructor(video) {
         this.#video = video;
-        this.#resizeObserver.observe(video);
-        this.#intersectionObserver.observe(video);
+        this.#observe();
         for (const type of ["enterpictureinpicture", "leavepictureinpicture"])
             video.addEventListener(type, () => this.look());
     }
-    put(tracks) {
-        const stream = (this.#video.srcObject ??= new MediaStream());
+    put(tracks, camera) {
+        if (camera?.demand !== this.#demand)
+            this.#demand?.report(this, false);
+        this.#demand = camera?.demand;
+        const stream = (this.#video.srcObject ?? new MediaStream());
+        if (tracks.some(Boolean))
+            this.#video.srcObject ??= stream;
         const old = stream.getTracks();
         for (const track of old)
             if (!tracks.includes(track))
@@ -55,25 +57,46 @@ class Viewer {
         return added.length > 0;
     }
     look() {
-        const { srcObject, clientWidth, clientHeight, ownerDocument } = this.#video;
-        const track = srcObject instanceof MediaStream ? srcObject.getVideoTracks()[0] : undefined;
+        this.#observe();
+        const video = this.#video;
+        const track = video.srcObject instanceof MediaStream ? video.srcObject.getVideoTracks()[0] : undefined;
         if (track !== this.#track)
             this.#detach();
         this.#track = track;
+        const isVisible = ((this.#isOnScreen ?? track !== undefined) && video.clientWidth > 0)
+            || video.ownerDocument.pictureInPictureElement === video;
+        this.#demand?.report(this, isVisible);
         if (!track)
             return;
-        const density = ownerDocument.defaultView?.devicePixelRatio ?? 1;
-        const isInOtherWindow = ownerDocument !== document;
-        const isVisible = (clientWidth > 0 && (this.#isOnScreen || isInOtherWindow)) || ownerDocument.pictureInPictureElement === this.#video;
+        const density = this.#window?.devicePixelRatio ?? 1;
         if (!sizes.has(track))
             sizes.set(track, new Map());
-        sizes.get(track)?.set(this, isVisible ? { width: clientWidth * density, height: clientHeight * density } : null);
+        sizes.get(track)?.set(this, isVisible ? { width: video.clientWidth * density, height: video.clientHeight * density } : null);
         notify(track);
     }
     end() {
-        this.#resizeObserver.disconnect();
-        this.#intersectionObserver.disconnect();
+        for (const observer of this.#observers)
+            observer.disconnect();
+        this.#demand?.report(this, false);
+        this.#demand = undefined;
         this.#detach();
+    }
+    #observe() {
+        const window = this.#video.ownerDocument.defaultView ?? globalThis;
+        if (window === this.#window)
+            return;
+        [this.#window, this.#isOnScreen] = [window, undefined];
+        for (const observer of this.#observers)
+            observer.disconnect();
+        this.#observers = [
+            new window.ResizeObserver(() => this.look()),
+            new window.IntersectionObserver((entries) => {
+                this.#isOnScreen = entries.at(-1)?.isIntersecting;
+                this.look();
+            }),
+        ];
+        for (const observer of this.#observers)
+            observer.observe(this.#video);
     }
     #detach() {
         if (this.#track)

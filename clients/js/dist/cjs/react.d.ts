@@ -85,6 +85,8 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
     camera?: boolean;
     /** Whether the call has a chat. */
     chat?: boolean;
+    /** `"all"` receives a track for every camera, also for those that are scrolled out of view. */
+    videos?: "all" | undefined;
     /** `true` opens the devices at once, and `false` hides the preview. */
     preview?: boolean | undefined;
     /** Join without a click. */

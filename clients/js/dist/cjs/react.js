@@ -85,13 +85,14 @@ function useCall(options) {
     return { ...view, ...actions, client: controller?.client ?? null, call: controller?.call ?? null };
 }
 const useIsomorphicLayoutEffect = globalThis.document ? react_1.useLayoutEffect : react_1.useEffect;
-exports.Tile = (0, react_1.memo)(({ who, screen = false, className, ...rest }) => {
+exports.Tile = (0, react_1.memo)(({ who, screen = false, className, hidden, ...rest }) => {
     const tile = (0, react_1.useRef)(null);
     useIsomorphicLayoutEffect(() => {
         if (tile.current)
             tile.current.who = who;
     }, [who, screen]);
-    return (0, react_1.createElement)("palaver-tile", { ...rest, ref: tile, class: className, screen: screen ? "" : undefined });
+    const flags = { screen: screen ? "" : undefined, hidden: hidden || undefined };
+    return (0, react_1.createElement)("palaver-tile", { ...rest, ...flags, ref: tile, class: className });
 });
 const Preview = ({ devices, auto = false, className, ...rest }) => {
     const preview = (0, react_1.useRef)(null);
@@ -109,7 +110,7 @@ const Preview = ({ devices, auto = false, className, ...rest }) => {
 exports.Preview = Preview;
 const neverChanges = () => () => { };
 const Conference = (props) => {
-    const { url, room, token = null, tokenUrl, name, microphone = true, camera = true, chat = true, preview, auto = false, className, onJoined, onLeft, onProblem, onView, ...rest } = props;
+    const { url, room, token = null, tokenUrl, name, microphone = true, camera = true, chat = true, videos, preview, auto = false, className, onJoined, onLeft, onProblem, onView, ...rest } = props;
     const element = (0, react_1.useRef)(null);
     const latest = (0, react_1.useRef)(props);
     const key = JSON.stringify([url, room, typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : typeof token]);
@@ -137,7 +138,7 @@ const Conference = (props) => {
     const off = (isOn) => (isOn ? undefined : "off");
     return (0, react_1.createElement)("palaver-call", {
         ...rest, key, ref: element, class: className, url, room, "token-url": tokenUrl, name, microphone: off(microphone), camera: off(camera),
-        chat: off(chat), preview: preview === undefined ? undefined : preview ? "" : "off",
+        chat: off(chat), videos, preview: preview === undefined ? undefined : preview ? "" : "off",
     });
 };
 exports.Conference = Conference;

@@ -32,7 +32,7 @@ export class MeetingController extends CallController {
    * @param {import("./palaver-devices.js").Devices} devices @param {import("./palaver.js").Palaver} client before it joins
    * @param {{records?: boolean, name: string}} context whether the node can record calls, and your name in the token */
   constructor(options, devices, client, { records = false, name }) {
-    super(options, devices, client);
+    super({ ...options, videos: "shown" }, devices, client);
     this.preferredKind = options.call ?? undefined;
     setUpAccessControls(client, this.guests);
     setUpChat(this.chat);

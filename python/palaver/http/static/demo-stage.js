@@ -6,6 +6,7 @@ import { translate } from "./demo-language.js";
 import { gridCapacity, tileToEnlarge, layoutOf } from "./demo-layout.js";
 import { showNotice, dropStaleNotices, hasNotice } from "./demo-notice.js";
 import { ScreenTile, CameraTile, ParticipantViews } from "./demo-tile.js";
+import { splitByCamera } from "./palaver-call-controller.js";
 import { onGesture } from "./palaver-playback.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
@@ -13,7 +14,7 @@ import { onGesture } from "./palaver-playback.js";
 
 export class Stage {
   /** @type {ParticipantViews<CameraTile>} */
-  #tiles = new ParticipantViews($("tiles"), (who) => new CameraTile(who, () => this.#togglePin({ peer: who.peer, source: "camera" })));
+  #tiles = new ParticipantViews($("tiles"), (who) => new CameraTile(who, () => this.#togglePin({ peer: who.id, source: "camera" })));
   /** @type {ParticipantViews<ScreenTile>} */
   #screens = new ParticipantViews($("tiles"), (who) =>
     new ScreenTile(who, () => this.#togglePin({ peer: who.peer, source: "screen" }), () => this.draw()));
@@ -34,7 +35,8 @@ export class Stage {
 
   draw() {
     const { participants, speakers } = this.call.state;
-    this.#tiles.draw(participants, (tile, who) => {
+    const cameras = participants.flatMap(splitByCamera);
+    this.#tiles.draw(cameras, (tile, who) => {
       const isFaded = !who.isYou && (who.suspended || isBroken(who));
       if (tile.draw(who, noteOf(who, this.call.kind), isFaded, this.qualityMonitor.qualityOf(who))) this.#playVideo(tile.video);
     });
@@ -42,11 +44,11 @@ export class Stage {
     this.#screens.draw(sharing, (screen, who) => {
       if (screen.draw(who)) this.#playVideo(screen.video);
     });
-    this.#layOut(participants, speakers);
+    this.#layOut(cameras.map(({ id, isYou }) => ({ peer: id, isYou })), speakers);
     $("alone").hidden = participants.length !== 1 || this.call.state.audience > 0;
   }
 
-  /** @param {Participant[]} people @param {string[]} speakers */
+  /** @param {import("./demo-layout.js").Person[]} people one for each camera tile @param {string[]} speakers */
   #layOut(people, speakers) {
     const view = this.#list.parentElement; // in the page or in the picture-in-picture window
     const capacity = gridCapacity(view.clientWidth, view.clientHeight);
@@ -64,7 +66,7 @@ export class Stage {
 
   /** Play all videos again, which is needed after they have moved to another window. */
   play() {
-    for (const { video } of [...this.#tiles.values(), ...this.#screens.values()]) this.#playVideo(video);
+    for (const { video } of [...this.#tiles.values(), ...this.#screens.values()]) if (video.srcObject) this.#playVideo(video);
   }
 
   /** @returns {HTMLVideoElement | undefined} */

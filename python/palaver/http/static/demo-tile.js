@@ -5,6 +5,7 @@ import { icon, make, showText } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
 import { isolated } from "./isolated.js";
 import { initials, tracksOf } from "./palaver-call-state.js";
+import { EarlyAudio } from "./palaver-early-audio.js";
 import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 
@@ -36,7 +37,8 @@ class Tile {
   #problem = make("span", { className: "line" });
   plate = make("div", { className: "plate" }, this.label, this.#problem);
   enlarge = make("button", { type: "button", className: "enlarge" }, icon("enlarge"));
-  viewer = new Viewer(this.video);
+  #viewer = new Viewer(this.video);
+  #earlyAudio = new EarlyAudio(this.video);
 
   /** @param {string} className @param {Participant} who @param {() => void} enlarge
    * @param {() => void} onResize called when the video starts or changes its shape */
@@ -60,6 +62,13 @@ class Tile {
     showText(this.#problem, problem ? translate(problem) : "");
   }
 
+  /** Put tracks into the video element, and return whether one is new. @param {Parameters<Viewer["put"]>} media */
+  put(...media) {
+    const hasNewTrack = this.#viewer.put(...media);
+    this.#earlyAudio.update();
+    return hasNewTrack;
+  }
+
   /** @param {boolean} isLarge */
   setLarge(isLarge) {
     this.element.classList.toggle("large", isLarge);
@@ -67,7 +76,8 @@ class Tile {
   }
 
   remove() {
-    this.viewer.end();
+    this.#viewer.end();
+    this.#earlyAudio.end();
     this.unregisterSpeaker();
     this.video.srcObject = null;
   }
@@ -103,7 +113,7 @@ export class CameraTile extends Tile {
       this.element.querySelector(".avatar")?.remove();
       this.element.prepend(avatar(who));
     }
-    const hasNewTrack = this.viewer.put([...tracksOf(who, "microphone"), who.tracks.camera]);
+    const hasNewTrack = this.put([...tracksOf(who, "microphone"), who.tracks.camera], who.cameras?.at(-1));
     dataset.microphone = who.on.microphone ? "on" : "off";
     dataset.camera = who.on.camera && who.tracks.camera ? "on" : "off";
     this.element.toggleAttribute("data-hand", Boolean(who.attributes.hand));
@@ -145,11 +155,11 @@ export class ScreenTile extends Tile {
     this.setName(translate("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
     this.#loading.textContent = this.hasVideo ? "" : translate("tile.screenComes", { name: who.name });
     this.plate.hidden = this.enlarge.hidden = !this.hasVideo;
-    return this.viewer.put([...tracksOf(who, "screenAudio"), who.tracks.screen]);
+    return this.put([...tracksOf(who, "screenAudio"), who.tracks.screen]);
   }
 }
 
-/** Map from peer id to the view of a participant, such as a tile or a list row. A view is reused until its participant leaves.
+/** Map from `Participant.id` to the view of a participant, such as a tile or a list row. A view is reused until its participant leaves.
  * @template {{element: HTMLElement, remove?: () => void}} View @extends {Map<string, View>} */
 export class ParticipantViews extends Map {
   /** @param {HTMLElement} parent @param {(who: Participant) => View} create */
@@ -161,17 +171,17 @@ export class ParticipantViews extends Map {
 
   /** @param {Participant[]} people @param {(view: View, who: Participant) => void} draw */
   draw(people, draw) {
-    const peers = new Set(people.map(({ peer }) => peer));
-    for (const [peer, view] of this) {
-      if (peers.has(peer)) continue;
-      this.delete(peer);
+    const ids = new Set(people.map(({ id }) => id));
+    for (const [id, view] of this) {
+      if (ids.has(id)) continue;
+      this.delete(id);
       view.remove?.();
       view.element.remove();
     }
     for (const who of people) {
-      const view = this.get(who.peer) ?? this.create(who);
-      if (!this.has(who.peer)) this.parent.append(view.element);
-      this.set(who.peer, view);
+      const view = this.get(who.id) ?? this.create(who);
+      if (!this.has(who.id)) this.parent.append(view.element);
+      this.set(who.id, view);
       draw(view, who);
     }
   }

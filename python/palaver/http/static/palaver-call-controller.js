@@ -10,8 +10,8 @@ import { callOf } from "./palaver-media.js";
 import { Palaver } from "./palaver.js";
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW = {
-    state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false, audience: 0,
-    messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+    state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
+    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 /**
  * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
@@ -100,7 +100,7 @@ export class CallController extends Emitter {
             this.#update({ ...groupParticipants(participants), recorded, audience });
         });
         this.emit("call", this.#media);
-        call.start();
+        call.start({ videos: this.#options.videos ?? "auto" });
         call.state.changed();
         void publisher.open(wanted.filter((device) => this.maySend(device)));
     }
@@ -168,8 +168,26 @@ export class CallController extends Emitter {
     }
 }
 const noDeviceError = (missing, { message, name }) => new PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
+/**
+ * Return one entry for each camera of a participant who has several, and any other participant unchanged. Only the first entry has the
+ * participant's `id` and audio.
+ */
+export function splitByCamera(who) {
+    if (!who.cameras || who.cameras.length < 2)
+        return [who];
+    return who.cameras.map((camera, index) => {
+        const video = camera.track && { camera: camera.track };
+        const entry = { ...who, cameras: [camera], reduced: { ...(camera.reduced && { camera: camera.reduced }) } };
+        const { camera: _newest, ...others } = who.tracks;
+        if (index === 0)
+            return { ...entry, tracks: { ...others, ...video } };
+        const name = `${who.name} (${camera.label || index + 1})`;
+        return { ...entry, id: `${who.id} ${camera.id}`, name, speaks: false, tracks: { ...video }, more: [] };
+    });
+}
 const groupParticipants = (participants) => ({
     participants,
     you: participants.find(({ isYou }) => isYou) ?? null,
+    tiles: participants.flatMap(splitByCamera),
     screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),
 });

@@ -87,8 +87,13 @@ export class CallStateTracker {
         return this.#call.client.room?.audience ?? 0;
     }
     get participants() {
-        const { you, peers } = this.#call.client;
-        return you ? [this.#localParticipant(you), ...Array.from(peers.values(), (peer) => this.#remoteParticipant(peer))] : [];
+        const { you, peers, producers } = this.#call.client;
+        if (!you)
+            return [];
+        const byPeer = new Map([...peers.keys()].map((peer) => [peer, []]));
+        for (const producer of producers.values())
+            byPeer.get(producer.peer)?.push(producer);
+        return [this.#localParticipant(you), ...Array.from(peers, ([id, peer]) => this.#remoteParticipant(peer, byPeer.get(id) ?? []))];
     }
     #reduce(producer, video) {
         const known = this.#reduced.get(producer);
@@ -116,9 +121,16 @@ export class CallStateTracker {
             tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
         };
     }
-    #remoteParticipant({ peer, identity, name, role, attributes, suspended }) {
-        const { client, kind } = this.#call;
-        const producers = [...client.producers.values()].filter((producer) => producer.peer === peer);
+    #camerasOf(producers) {
+        const all = producers.filter(({ source, kind }) => source === "camera" && kind === "video");
+        const live = all.filter(({ paused }) => !paused);
+        return (live.length > 0 ? live : all.slice(-1)).map(({ id, peer, label }) => {
+            const [track, reduced] = [this.#tracks.get(peer)?.get(id)?.track, this.#reduced.get(id)];
+            return { id, label: label ?? "", track, reduced: reduced?.isReported ? reduced.level : undefined, demand: this.#call.demandOf(id) };
+        });
+    }
+    #remoteParticipant({ peer, identity, name, role, attributes, suspended }, producers) {
+        const { kind } = this.#call;
         const received = [...(this.#tracks.get(peer)?.values() ?? [])];
         const main = this.#mainTracks(received);
         const tracks = Object.fromEntries([...main].map(([source, { track }]) => [source, track]));
@@ -135,6 +147,7 @@ export class CallStateTracker {
             sends: producers.length > 0 || Object.values(on).includes(true),
             call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
             connection: this.#connections.get(kind === "p2p" ? peer : null),
+            ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
             reduced: Object.fromEntries(SOURCES.flatMap((source) => {
                 const producer = main.get(source)?.producer;

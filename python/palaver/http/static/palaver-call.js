@@ -266,6 +266,10 @@ export class Call extends Emitter {
     get connections() {
         return [];
     }
+    /** Return the object to which tiles report the visibility of a camera, or undefined if the call receives all cameras. */
+    demandOf(_producer) {
+        return undefined;
+    }
     /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks) {
         for (const source of SOURCES) {

@@ -30,6 +30,7 @@ export class DevicePublisher {
                 }
             }),
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
+            call.on("state", () => this.#adoptReplacements()),
         ];
     }
     /** Open devices that are not open yet, and publish their tracks. */
@@ -103,21 +104,39 @@ export class DevicePublisher {
         this.#queues.set(source, done);
         return done;
     }
+    /** Hand the device tracks that the application has put into the call, as with `call.replace`, over to `devices`. */
+    #adoptReplacements() {
+        for (const source of DEVICES) {
+            const track = this.#foreignTrack(source);
+            if (track && this.devices.adopt(source, track) && source === "microphone")
+                this.#reportSpeech();
+        }
+    }
+    /** Return the track that the call sends for a source, if the track is live and `devices` does not manage it. */
+    #foreignTrack(source) {
+        const track = this.call.local.get(source)?.track;
+        return track?.readyState === "live" && track !== this.devices.tracks[source] ? track : undefined;
+    }
     #stopTrack(source) {
         if (source === "microphone" || source === "camera")
             this.devices.close([source]);
         else
             this.#screenTracks[source]?.stop();
     }
-    /** Mute a source. Close a muted camera, so that its indicator light turns off. */
+    /**
+     * Mute a source. Close a muted camera, so that its indicator light turns off. The camera stays open while the call sends a synthetic
+     * track of the application, which may be computed from the camera and could not be restored.
+     */
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
-        if (source === "camera")
+        if (source === "camera" && !this.#foreignTrack(source))
             this.devices.close([source]);
         await muted;
     }
     async #unmute(source) {
-        if (!this.devices.tracks[source] && !(await this.#reopen(source)))
+        if (this.devices.tracks[source]?.readyState === "ended")
+            this.devices.close([source]); // stopped by the application
+        if (this.call.local.get(source)?.track.readyState !== "live" && !(await this.#reopen(source)))
             return;
         if (await this.call.setMuted(source, false))
             return;

@@ -90,3 +90,16 @@ export function setCaption(control, text) {
 }
 /** Replace each `{name}` placeholder in a text with its value. */
 export const fill = (text = "", values) => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
+/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
+export function reconcile(list, items, make, update) {
+    const old = new Map([...list.children].map((element) => [element.id, element]));
+    for (const item of items) {
+        const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
+        old.delete(item.id);
+        update?.(element, item);
+        if (!element.isConnected)
+            list.append(element);
+    }
+    for (const element of old.values())
+        element.remove();
+}

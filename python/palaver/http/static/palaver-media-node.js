@@ -1,13 +1,12 @@
 /** A call through the media node (SFU), with one RTCPeerConnection for sending and one for every 32 received tracks. */
 import { withStereo } from "./palaver-audio.js";
-import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport } from "./palaver-call.js";
+import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
+import { MAX_PER_KIND, nextBatch, SubscriptionSelector } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
-/** Maximum number of tracks on one receiving connection. Each video adds 5 KB to the offer, and a node accepts offers up to 200 KiB. */
-const MAX_RECEIVED = 32;
 /** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
 const BLOCKED_MS = 12_000;
 /** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
@@ -19,6 +18,7 @@ const HIDDEN_MS = 2000;
 /** Multiple to which the video width and height requested from the SFU are rounded up, in pixels, so that small resizes send no request. */
 const SIZE_STEP = 64;
 const originOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
+const kindsOf = (items) => items.map(({ kind }) => kind);
 /** Return `items` without one occurrence of each element of `removed`. */
 function subtract(items, removed) {
     const rest = [...items];
@@ -45,7 +45,7 @@ function* sectionsFor(pc, locals) {
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
-/** A call through the media node (SFU). Uploads each local track once, and subscribes to all tracks of the other participants. */
+/** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
     #nameSuffix = "";
     /** Number of times that all connections were replaced. Asynchronous work stops when the number has changed since the work began. */
@@ -61,6 +61,8 @@ export class MediaNodeCall extends Call {
     /** Ids of the producers from which the application's server has unsubscribed you. */
     #excluded = new Set();
     #isConsuming = false;
+    #selector = new SubscriptionSelector(() => this.#consumeSoon());
+    #consumeTimer;
     #publishing = Promise.resolve();
     #simulcast = new SimulcastState(this.client);
     #blockedTimer;
@@ -77,14 +79,29 @@ export class MediaNodeCall extends Call {
     get #transports() {
         return [...(this.#send ? [this.#send] : []), ...this.#recv];
     }
-    /** Subscribe to the tracks of all other participants, current and future. */
-    start() {
+    demandOf(producer) {
+        return this.#selector.policy === "all" ? undefined : this.#selector.demandOf(producer);
+    }
+    /** Subscribe to the tracks of the other participants, current and future. */
+    start({ videos = "all" } = {}) {
+        this.#selector.policy = videos;
+        this.state.changed();
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
             producerAdded: () => this.#consume(),
+            producerResumed: () => this.#consume(),
+            activeSpeakers: ({ peers }) => (this.#selector.recordSpeakers(peers), this.#consume()),
+            peerLeft: ({ peer }) => this.#selector.forgetPeer(peer),
+            state: () => this.#consumeSoon(),
             youSubscriptions: ({ subscribe = [], unsubscribe = [] }) => this.#changeSubscriptions(subscribe, unsubscribe),
-            producerClosed: ({ id }) => (this.#excluded.delete(id), this.#dropConsumer(id), this.closedByOther(id)),
+            producerClosed: ({ id }) => {
+                this.#excluded.delete(id);
+                this.#selector.forgetProducer(id);
+                this.#dropConsumer(id);
+                this.closedByOther(id);
+                this.#consumeSoon(); // another producer may have been left out for lack of space
+            },
             consumerClosed: ({ producer }) => this.#dropConsumer(producer),
             producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
             producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
@@ -209,7 +226,10 @@ export class MediaNodeCall extends Call {
         const transport = new Transport(this.client, name, undefined, () => name.startsWith("recv"));
         this.#carryLossy(transport);
         transport.pc.onconnectionstatechange = () => {
-            const states = this.connections.map((pc) => pc.connectionState);
+            // Scrolling opens further receiving connections, which must not make the whole call look as if it were connecting.
+            const states = this.#transports
+                .filter((other) => this.#recv.indexOf(other) < 1 || !["new", "connecting"].includes(other.pc.connectionState))
+                .map(({ pc }) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
                 this.#onConnected();
@@ -291,16 +311,25 @@ export class MediaNodeCall extends Call {
     #reset(fresh) {
         this.#epoch++;
         this.#isConsuming = false;
-        for (const [producer, { id, recv }] of [...this.#consumers]) {
-            this.#dropConsumer(producer);
-            if (recv && !fresh)
-                this.client.call("closeConsumer", { id }).catch(() => { });
+        for (const producer of [...this.#consumers.keys()]) {
+            if (fresh)
+                this.#dropConsumer(producer);
+            else
+                this.#closeConsumer(producer);
         }
         for (const transport of this.#transports)
             transport.close();
         [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
     }
-    /** Subscribe to every producer without a consumer, and restart ICE for connections that need it. Only one run is active at a time. */
+    /** Update the subscriptions in a later task, so that all tiles that change in one frame share a request. */
+    #consumeSoon() {
+        this.#consumeTimer ??= setTimeout(() => {
+            this.#consumeTimer = undefined;
+            if (this.client.state === "joined")
+                void this.#consume();
+        });
+    }
+    /** Create and close consumers to match the selection, and restart ICE for connections that need it. Only one run is active at a time. */
     async #consume() {
         if (this.#isConsuming || this.closed)
             return;
@@ -309,7 +338,7 @@ export class MediaNodeCall extends Call {
         try {
             for (;;) {
                 const broken = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#unsubscribed();
+                const wanted = this.#applySelection();
                 if (broken)
                     await this.#offerToReceive(broken, epoch);
                 else if (wanted.length > 0)
@@ -326,49 +355,46 @@ export class MediaNodeCall extends Call {
         if (epoch === this.#epoch)
             this.#isConsuming = false;
     }
-    /** Return the producers that still need a subscription. Encrypted media are left out, because they would play as noise. */
-    #unsubscribed() {
-        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== P2P && !this.#consumers.has(id) && !this.#excluded.has(id));
+    /** Producers that the call can receive. Encrypted media are left out, because they would play as noise. */
+    get #available() {
+        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== P2P && !this.#excluded.has(id));
+    }
+    /** Close the consumers that are no longer selected, and return the selected producers that have no consumer yet. */
+    #applySelection() {
+        const wasOverLimit = this.#selector.isOverLimit;
+        const selected = this.#selector.select(this.#available, this.#consumers);
+        const ids = new Set(selected.map(({ id }) => id));
+        for (const producer of [...this.#consumers.keys()])
+            if (!ids.has(producer))
+                this.#closeConsumer(producer);
+        if (this.#selector.isOverLimit && !wasOverLimit)
+            this.problem(new PalaverError(`only ${MAX_PER_KIND} videos are received at once: show fewer`, "too_many_videos"));
+        return selected.filter(({ id }) => !this.#consumers.has(id));
     }
     #changeSubscriptions(subscribe, unsubscribe) {
         for (const producer of subscribe)
             this.#excluded.delete(producer);
         for (const producer of unsubscribe.filter((id) => this.client.producers.has(id))) {
-            const consumer = this.#consumers.get(producer);
             this.#excluded.add(producer);
-            this.#dropConsumer(producer);
-            if (consumer?.recv)
-                this.client.call("closeConsumer", { id: consumer.id }).catch(() => { }); // the producer has just ended
+            this.#closeConsumer(producer);
         }
         void this.#consume();
     }
-    /** Return the number of subscriptions on a connection. */
-    #subscriptionCount(recv) {
-        return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
-    }
-    /** Return the kind, `audio` or `video`, of each receiving transceiver that no subscription uses. */
-    #freeSections({ pc }) {
-        const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
-        const sections = pc.getTransceivers().filter(({ direction }) => direction === "recvonly").map(({ receiver }) => receiver.track.kind);
-        return subtract(sections, used);
-    }
-    /** Return the first receiving connection with capacity for another track, or create a connection. */
-    #receivingTransport() {
-        const free = this.#recv.find((recv) => this.#subscriptionCount(recv) < MAX_RECEIVED);
-        if (free)
-            return free;
-        const next = this.#createTransport(this.#uniqueName(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
-        this.#recv.push(next);
-        return next;
+    #loadOf(recv) {
+        return {
+            producers: [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).map(({ producer }) => producer),
+            sections: recv.pc.getTransceivers().map(({ receiver }) => receiver.track),
+        };
     }
     /**
      * Subscribe to as many producers as fit on one connection. The offer with the new transceivers is sent together with `createConsumer`,
      * which saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
      */
     async #subscribe(wanted, epoch) {
-        const recv = this.#receivingTransport();
-        const producers = wanted.slice(0, MAX_RECEIVED - this.#subscriptionCount(recv));
-        const missing = subtract(producers.map(({ kind }) => kind), this.#freeSections(recv));
+        const { index, batch: producers } = nextBatch(wanted, this.#recv.map((recv) => this.#loadOf(recv)), this.#available);
+        const recv = (this.#recv[index] ??= this.#createTransport(this.#uniqueName(index ? `recv+${index}` : "recv")));
+        const load = this.#loadOf(recv);
+        const missing = subtract(kindsOf([...load.producers, ...producers]), kindsOf(load.sections));
         const items = producers.map((producer) => {
             const consumer = { id: newId(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
@@ -439,6 +465,13 @@ export class MediaNodeCall extends Call {
         if (error.data?.reason !== "not_found")
             this.problem(new RequestRefused("createConsumer", error));
     }
+    /** End the subscription to a producer, here and at the node. */
+    #closeConsumer(producer) {
+        const consumer = this.#consumers.get(producer);
+        this.#dropConsumer(producer);
+        if (consumer?.recv)
+            this.client.call("closeConsumer", { id: consumer.id }).catch(() => { }); // the producer has just ended
+    }
     #dropConsumer(id) {
         const consumer = this.#consumers.get(id);
         this.#consumers.delete(id);
@@ -455,6 +488,7 @@ export class LayerRequester {
     sharpness;
     #requested = null;
     #isPaused = false;
+    #isHidden = false;
     #timer;
     /** `id` names a video consumer that is not paused. `sharpness` is the number of video pixels to request per displayed pixel. */
     constructor(client, id, sharpness = 1) {
@@ -463,6 +497,9 @@ export class LayerRequester {
         this.sharpness = sharpness;
     }
     setSize(size) {
+        if (!size && this.#isHidden)
+            return; // every redraw reports again, which must not postpone the pause
+        this.#isHidden = !size;
         clearTimeout(this.#timer);
         const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
         this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);

@@ -93,7 +93,7 @@ export class PeerToPeerCall extends Call {
         return [...this.#connections.values()].map(({ pc }) => pc);
     }
     /** Connect to all other participants, current and future. */
-    start() {
+    start(_options) {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => this.#connectAll(fresh),

@@ -2,6 +2,7 @@
 var _a;
 import { initials, tracksOf } from "./palaver-call-state.js";
 import { adopt, defineElement, ElementBase, make, styleSheet, upgradeProperty } from "./palaver-dom.js";
+import { EarlyAudio } from "./palaver-early-audio.js";
 import { onGesture, playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 /** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */
@@ -27,7 +28,7 @@ const STYLES = styleSheet(`
   box-sizing: border-box }
 :where(palaver-tile [part=name]) { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
-:where(palaver-tile [hidden]) { display: none }
+:where(palaver-tile[hidden], palaver-tile [hidden]) { display: none }
 `);
 /**
  * `<palaver-tile>` element, which plays one participant's video and audio and shows the name. Set the property `who` to the participant
@@ -38,6 +39,7 @@ export class PalaverTile extends ElementBase {
     #who = null;
     #video;
     #viewer;
+    #earlyAudio;
     /** Whether the browser blocks audio until the next tap, click or key press. */
     #isAudioBlocked = false;
     #stopWaiting;
@@ -53,11 +55,13 @@ export class PalaverTile extends ElementBase {
         adopt(this, STYLES);
         upgradeProperty(this, "who");
         this.#draw();
-        void this.#play(); // moving an element within the page pauses its video
+        if (this.#video?.srcObject)
+            void this.#play(); // moving an element within the page pauses its video
     }
     disconnectedCallback() {
         this.#endWait();
         this.#viewer?.end();
+        this.#earlyAudio?.end();
         this.#unregisterSpeaker?.();
         this.#viewer = this.#unregisterSpeaker = undefined;
     }
@@ -73,7 +77,8 @@ export class PalaverTile extends ElementBase {
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const reduced = who.encrypted ? "encrypted" : who.reduced?.[isScreen ? "screen" : "camera"];
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
-        const { camera, screen } = who.tracks;
+        const shown = isScreen ? undefined : who.cameras?.at(-1);
+        const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
         video.muted = who.isYou || this.#isAudioBlocked;
         const parts = {
             tile: true, screen: isScreen, you: who.isYou && !isScreen, speaking: who.speaks && !isScreen, muted: !who.on.microphone,
@@ -83,9 +88,10 @@ export class PalaverTile extends ElementBase {
             this.part.toggle(part, isPresent);
         const tracks = isScreen ? [screen, ...tracksOf(who, "screenAudio")] : [camera, ...tracksOf(who, "microphone")];
         this.#unregisterSpeaker ??= playThroughSpeaker(video);
-        const hasNewTrack = (this.#viewer ??= new Viewer(video)).put(tracks);
+        const hasNewTrack = (this.#viewer ??= new Viewer(video)).put(tracks, shown);
         if (hasNewTrack)
             void this.#play();
+        (this.#earlyAudio ??= new EarlyAudio(video)).update();
     }
     #part(name) {
         return this.querySelector(`[part=${name}]`);

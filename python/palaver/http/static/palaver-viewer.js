@@ -24,28 +24,35 @@ export function unwatchSize(track) {
     sizes.delete(track);
 }
 /**
- * Observer of a video element's size and visibility, by which an SFU call selects the simulcast layer of the track in that element. Call
- * `put` or `look` when the element plays another track, and `end` when the element is removed.
+ * Observer of a video element's size and visibility, by which an SFU call decides whether to receive a camera, and selects the simulcast
+ * layer. Call `put` or `look` when the element plays another track, and `end` when the element is removed.
  */
 export class Viewer {
     #video;
     #track;
-    #isOnScreen = true;
-    #resizeObserver = new ResizeObserver(() => this.look());
-    #intersectionObserver = new IntersectionObserver((entries) => {
-        this.#isOnScreen = entries.at(-1)?.isIntersecting ?? true;
-        this.look();
-    });
+    #demand;
+    /** Whether the element is in the viewport; undefined until the browser has reported that. */
+    #isOnScreen;
+    #window;
+    #observers = [];
     constructor(video) {
         this.#video = video;
-        this.#resizeObserver.observe(video);
-        this.#intersectionObserver.observe(video);
+        this.#observe();
         for (const type of ["enterpictureinpicture", "leavepictureinpicture"])
             video.addEventListener(type, () => this.look());
     }
-    /** Make the element play exactly these tracks. Return whether a track was added. */
-    put(tracks) {
-        const stream = (this.#video.srcObject ??= new MediaStream());
+    /**
+     * Make the element play exactly these tracks. Return whether a track was added. `camera` is the camera that the element is meant to
+     * show, which the call then receives while the element is visible.
+     */
+    put(tracks, camera) {
+        if (camera?.demand !== this.#demand)
+            this.#demand?.report(this, false);
+        this.#demand = camera?.demand;
+        // Browsers limit the media players of a page, so an element gets its stream only with the first track.
+        const stream = (this.#video.srcObject ?? new MediaStream());
+        if (tracks.some(Boolean))
+            this.#video.srcObject ??= stream;
         const old = stream.getTracks();
         for (const track of old)
             if (!tracks.includes(track))
@@ -63,27 +70,50 @@ export class Viewer {
         this.look();
         return added.length > 0;
     }
-    /** Measure the element and report its size for the video track that it plays now. */
+    /** Report whether the element is visible, and its size for the video track that it plays now. */
     look() {
-        const { srcObject, clientWidth, clientHeight, ownerDocument } = this.#video;
-        const track = srcObject instanceof MediaStream ? srcObject.getVideoTracks()[0] : undefined;
+        this.#observe();
+        const video = this.#video;
+        const track = video.srcObject instanceof MediaStream ? video.srcObject.getVideoTracks()[0] : undefined;
         if (track !== this.#track)
             this.#detach();
         this.#track = track;
+        // Reading `clientWidth` forces a layout, which hundreds of hidden tiles must not do.
+        const isVisible = ((this.#isOnScreen ?? track !== undefined) && video.clientWidth > 0)
+            || video.ownerDocument.pictureInPictureElement === video;
+        this.#demand?.report(this, isVisible);
         if (!track)
             return;
-        const density = ownerDocument.defaultView?.devicePixelRatio ?? 1;
-        const isInOtherWindow = ownerDocument !== document; // a picture-in-picture window, which the observer does not cover
-        const isVisible = (clientWidth > 0 && (this.#isOnScreen || isInOtherWindow)) || ownerDocument.pictureInPictureElement === this.#video;
+        const density = this.#window?.devicePixelRatio ?? 1;
         if (!sizes.has(track))
             sizes.set(track, new Map());
-        sizes.get(track)?.set(this, isVisible ? { width: clientWidth * density, height: clientHeight * density } : null);
+        sizes.get(track)?.set(this, isVisible ? { width: video.clientWidth * density, height: video.clientHeight * density } : null);
         notify(track);
     }
     end() {
-        this.#resizeObserver.disconnect();
-        this.#intersectionObserver.disconnect();
+        for (const observer of this.#observers)
+            observer.disconnect();
+        this.#demand?.report(this, false);
+        this.#demand = undefined;
         this.#detach();
+    }
+    /** Observe the element in its current window. An observer does not follow the element into a picture-in-picture window. */
+    #observe() {
+        const window = this.#video.ownerDocument.defaultView ?? globalThis;
+        if (window === this.#window)
+            return;
+        [this.#window, this.#isOnScreen] = [window, undefined];
+        for (const observer of this.#observers)
+            observer.disconnect();
+        this.#observers = [
+            new window.ResizeObserver(() => this.look()),
+            new window.IntersectionObserver((entries) => {
+                this.#isOnScreen = entries.at(-1)?.isIntersecting;
+                this.look();
+            }),
+        ];
+        for (const observer of this.#observers)
+            observer.observe(this.#video);
     }
     #detach() {
         if (this.#track)

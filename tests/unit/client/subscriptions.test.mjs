@@ -1,0 +1,117 @@
+/** Selection of the producers that an SFU call receives, and their placement on connections. */
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, mock, test } from "node:test";
+import { MAX_PER_KIND, nextBatch, SubscriptionSelector } from "../../../clients/js/dist/palaver-subscriptions.js";
+
+beforeEach(() => mock.timers.enable({ apis: ["setTimeout"] }));
+afterEach(() => mock.timers.reset());
+
+const producer = (source, n) =>
+  ({ id: `${source} ${n}`, peer: `p${n}`, source, kind: ["camera", "screen"].includes(source) ? "video" : "audio", paused: false });
+const meeting = (people, ...sources) => Array.from({ length: people }, (_, n) => sources.map((source) => producer(source, n))).flat();
+
+/** Return a selector, and a function that selects and returns the ids that are received afterwards. */
+function selecting(policy, producers) {
+  const selector = Object.assign(new SubscriptionSelector(() => {}), { policy });
+  let received = new Set();
+  return [selector, () => [...(received = new Set(selector.select(producers, received).map(({ id }) => id)))]];
+}
+
+test("a camera is received while one of its tiles is visible, and for a short time afterwards", () => {
+  const [selector, select] = selecting("shown", [...meeting(100, "camera"), producer("screen", 0)]);
+  assert.deepEqual(select(), ["screen 0"]);
+  const [demand, tile, other] = [selector.demandOf("camera 7"), {}, {}];
+  demand.report(tile, true);
+  demand.report(other, false);
+  mock.timers.tick(10_000);
+  assert.deepEqual(select(), ["screen 0", "camera 7"]);
+  demand.report(tile, false);
+  mock.timers.tick(2000);
+  demand.report(tile, false);
+  assert.deepEqual(select(), ["screen 0", "camera 7"]);
+  mock.timers.tick(1000);
+  assert.deepEqual(select(), ["screen 0"]);
+});
+
+test("a small call subscribes to cameras before their tiles are visible", () => {
+  const [selector, select] = selecting("shown", meeting(2, "camera"));
+  selector.demandOf("camera 0").report({}, false);
+  assert.deepEqual(select(), ["camera 0", "camera 1"]);
+  mock.timers.tick(3000);
+  assert.deepEqual(select(), ["camera 1"]);
+});
+
+test("the policy auto receives cameras without a tile, and the policy all receives everything", () => {
+  const [selector, select] = selecting("auto", meeting(20, "camera"));
+  assert.deepEqual(select(), []);
+  for (let n = 0; n < 18; n++) selector.demandOf(`camera ${n}`).report({}, false);
+  mock.timers.tick(500);
+  assert.deepEqual(select(), ["camera 18", "camera 19"]);
+  assert.equal(selecting("all", meeting(300, "camera", "microphone"))[1]().length, 600);
+});
+
+test("visible cameras beyond the limit are reported", () => {
+  const [selector, select] = selecting("shown", meeting(200, "camera"));
+  for (let n = 0; n <= MAX_PER_KIND; n++) {
+    selector.demandOf(`camera ${n}`).report({}, true);
+    assert.deepEqual([select().length, selector.isOverLimit], [Math.min(n + 1, MAX_PER_KIND), n === MAX_PER_KIND]);
+  }
+});
+
+test("each speaker among hundreds of open microphones replaces a silent one", () => {
+  const [selector, select] = selecting("shown", [...meeting(300, "microphone"), producer("screenAudio", 299)]);
+  let before = select();
+  for (let n = 299; n >= 0; n--) {
+    selector.recordSpeakers([`p${n}`]);
+    const now = select();
+    assert.deepEqual([now.length, ...now.slice(0, 2)], [MAX_PER_KIND, "screenAudio 299", `microphone ${n}`]);
+    assert.ok(now.filter((id) => !before.includes(id)).length <= 1);
+    before = now;
+  }
+});
+
+test("a large call subscribes to a muted microphone when it is unmuted, and then keeps it", () => {
+  const microphones = meeting(100, "microphone").map((microphone) => ({ ...microphone, paused: true }));
+  const [, select] = selecting("shown", microphones);
+  const seen = [true, false, true].map((paused) => ((microphones[5].paused = paused), select()));
+  assert.deepEqual(seen, [[], ["microphone 5"], ["microphone 5"]]);
+});
+
+/** Place producers as a call does, and add the media sections that are missing. */
+function place(wanted, loads, available) {
+  while (wanted.length > 0) {
+    const { index, batch } = nextBatch(wanted, loads, available);
+    const load = (loads[index] ??= { producers: [], sections: [] });
+    for (const added of batch) {
+      const count = (items) => items.filter(({ kind }) => kind === added.kind).length;
+      load.producers.push(added);
+      if (count(load.producers) > count(load.sections)) load.sections.push({ kind: added.kind });
+    }
+    wanted = wanted.filter((other) => !batch.includes(other));
+  }
+  return loads;
+}
+
+test("a camera joins the connection of its microphone, for lip sync", () => {
+  const [microphones, cameras] = [meeting(100, "microphone"), meeting(100, "camera")];
+  const all = [...microphones, ...cameras];
+  const loads = place(cameras, place(microphones, [], all), all);
+  const connectionOf = (wanted) => loads.findIndex(({ producers }) => producers.includes(wanted));
+  assert.deepEqual(cameras.map(connectionOf), microphones.map(connectionOf));
+  assert.equal(loads.length, 7);
+});
+
+test("scrolling through a meeting of 500 stays within the node's limits of transports and media sections", () => {
+  const all = meeting(500, "microphone", "camera");
+  const [selector, loads, tile] = [Object.assign(new SubscriptionSelector(() => {}), { policy: "shown" }), [], {}];
+  for (let first = 0; first < 500; first += 10) {
+    for (let n = 0; n < 500; n++) selector.demandOf(`camera ${n}`).report(tile, n >= first && n < first + 30);
+    selector.recordSpeakers([`p${(first * 7) % 500}`]);
+    mock.timers.tick(1000);
+    const received = new Set(loads.flatMap(({ producers }) => producers.map(({ id }) => id)));
+    const selected = selector.select(all, received);
+    for (const load of loads) load.producers = load.producers.filter((kept) => selected.includes(kept));
+    place(selected.filter(({ id }) => !received.has(id)), loads, all);
+    assert.ok(loads.length <= 7 && loads.every(({ producers, sections }) => producers.length <= 32 && sections.length <= 48));
+  }
+});
