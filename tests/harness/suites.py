@@ -21,7 +21,6 @@ QUICK = (
     "tests/test_capacity.py",
     "tests/test_docs.py",
     "tests/test_readme.py",
-    "tests/test_reliability.py",
     "tests/integration/test_admin_docs.py",
     "tests/integration/test_agents.py::test_the_counter_of_the_manual_continues_after_its_worker_has_ended",
     "tests/integration/test_client_guide.py",

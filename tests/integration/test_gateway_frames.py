@@ -1,4 +1,4 @@
-"""Frames over real sockets: the Frames lines of the reliability list."""
+"""Valid and invalid WebSocket frames over real sockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which requests are upgraded: every Handshake line of the reliability list that needs no socket."""
+"""Rules for upgrading a request to a WebSocket, tested without a socket."""
 
 from __future__ import annotations
 
