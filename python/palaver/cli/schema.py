@@ -11,7 +11,9 @@ from palaver.version import VERSION
 
 
 def schema(
-    markdown: Annotated[bool, typer.Option("--markdown", help="Print the tables of docs/protocol.md instead.")] = False,
+    markdown: Annotated[
+        bool, typer.Option("--markdown", help="Print the reference of docs/protocol.md instead.")
+    ] = False,
     typescript: Annotated[bool, typer.Option("--typescript", help="Print types for TypeScript instead.")] = False,
 ) -> None:
     """Print the client protocol as an OpenRPC document (JSON).

@@ -89,34 +89,31 @@ def to_ecma_pattern(value: Any) -> Any:
 
 
 def tables() -> str:
-    """Return Markdown tables of methods, events and errors."""
+    """Return the Markdown reference of methods, events and errors."""
     methods = [
-        "| method | params | result | what it does |",
-        "|---|---|---|---|",
-        *(
-            f"| **{name}** | {_fields_cell(method.params)} | {_result_cell(method.result)} | {method.summary} |"
-            for name, method in METHODS.items()
-        ),
+        f"- **{name}** {_field_list(method.params)} → {_result_fields(method.result)}: {method.summary}"
+        for name, method in METHODS.items()
     ]
     event_rows = [
-        "| event | fields after epoch, seq, prev |",
-        "|---|---|",
-        *(f"| **{name}** | {_fields_cell(event)} |" for name, event in events().items()),
+        "Every event also has `epoch`, `seq` and `prev`.",
+        "",
+        *(f"- **{name}** {_field_list(event)}" for name, event in events().items()),
     ]
-    errors = [
-        "| code | reason | retry | message |",
-        "|---|---|---|---|",
-        *(f"| {code} | {reason} | {retry} | {text} |" for reason, (code, retry, text) in REASONS.items()),
-    ]
-    return "\n".join(["### Methods", "", *methods, "", "### Events", "", *event_rows, "", "### Errors", "", *errors])
+    errors_by_retry: dict[str, list[str]] = {}
+    for reason, (code, retry, text) in REASONS.items():
+        errors_by_retry.setdefault(retry, []).append(f"- **{reason}** ({code}): {text}")
+    lines = ["### Methods", "", *methods, "", "### Events", "", *event_rows, "", "### Errors"]
+    for retry, errors in errors_by_retry.items():
+        lines += ["", f'These errors have `retry: "{retry}"` by default:', "", *errors]
+    return "\n".join(lines)
 
 
-def _result_cell(result: Any) -> str:
-    return " or ".join(_fields_cell(struct) for struct in _alternatives(result))
+def _result_fields(result: Any) -> str:
+    return " or ".join(_field_list(struct) for struct in _alternatives(result))
 
 
-def _fields_cell(struct: Any) -> str:
-    """Return the JSON field names of a Struct for a Markdown table. A question mark follows optional fields."""
+def _field_list(struct: Any) -> str:
+    """Return the JSON field names of a Struct as Markdown. A question mark follows optional fields."""
     info = inspect.type_info(struct)
     assert isinstance(info, inspect.StructType), "params, results and events are Structs"
     may_be_left_out = issubclass(struct, msgspec.Struct) and struct.__struct_config__.omit_defaults

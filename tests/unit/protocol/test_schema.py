@@ -1,4 +1,4 @@
-"""The machine-readable protocol and the tables of docs/protocol.md say what the node decodes with."""
+"""The machine-readable protocol and the reference of docs/protocol.md say what the node decodes with."""
 
 from __future__ import annotations
 
