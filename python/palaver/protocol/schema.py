@@ -103,8 +103,8 @@ def tables() -> str:
     for reason, (code, retry, text) in REASONS.items():
         errors_by_retry.setdefault(retry, []).append(f"- **{reason}** ({code}): {text}")
     lines = ["### Methods", "", *methods, "", "### Events", "", *event_rows, "", "### Errors"]
-    for retry, errors in errors_by_retry.items():
-        lines += ["", f'These errors have `retry: "{retry}"` by default:', "", *errors]
+    for advice, errors in errors_by_retry.items():
+        lines += ["", f'These errors have `retry: "{advice}"` by default:', "", *errors]
     return "\n".join(lines)
 
 
