@@ -39,8 +39,6 @@ OTHERS = {
     "recording.json",
 }
 """What only looks like a setting."""
-MISTAKES = {"gateway.prot"}
-"""Shown as such."""
 EVERY_PAGE = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 
 
@@ -109,7 +107,7 @@ def test_every_setting_exists(page: Path) -> None:
     text = "\n".join(code(page))
     named = set(re.findall(rf"(?<![\w./-])((?:{'|'.join(GROUPS)})\.[a-z_]+)(?![\w.(/…-])", text))
     named = {each for each in named if not each.endswith(("_", ".py", ".rs"))}
-    assert named - SETTINGS - OTHERS - MISTAKES == set()
+    assert named - SETTINGS - OTHERS == set()
     variables = {each.env for each in all_settings()} | {"PALAVER_AUTH__KEYS__"}
     told = re.findall(r"PALAVER_[A-Z]+__(?:[A-Z_]+)", text)
     assert set(told) <= variables

@@ -162,12 +162,24 @@ def config_doc() -> str:
     """Return all settings as Markdown, with one table for each group."""
     out = []
     for group, settings in _groups():
-        out += [f"## `[{group}]`", "", "| setting | default | must be | meaning |", "|---|---|---|---|"]
+        out += [f"## `[{group}]`", "", "| setting | default | values | meaning |", "|---|---|---|---|"]
         for setting in settings:
             meaning = re.sub(r"([|*<])", r"\\\1", setting.description)
-            out.append(f"| `{setting.name}` | `{toml_value(setting.default)}` | {setting.rule} | {meaning} |")
+            out.append(f"| `{setting.name}` | `{toml_value(setting.default)}` | {_values(setting.kind)} | {meaning} |")
         out.append("")
     return "\n".join(out)
+
+
+def _values(kind: inspect.Type) -> str:
+    """Return the range of a number or the choices of an enumeration. For other settings, the default shows the type."""
+    if isinstance(kind, inspect.LiteralType):
+        return ", ".join(f"`{value}`" for value in kind.values)
+    if not isinstance(kind, inspect.IntType | inspect.FloatType):
+        return ""
+    if kind.ge is not None and kind.le is not None:
+        return f"{_format_number(kind.ge)}\N{EN DASH}{_format_number(kind.le)}"
+    bounds = (("≥", kind.ge), (">", kind.gt), ("≤", kind.le))
+    return ", ".join(f"{sign}{_format_number(bound)}" for sign, bound in bounds if bound is not None)
 
 
 def env_doc() -> str:

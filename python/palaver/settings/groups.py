@@ -100,7 +100,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         Count, "Maximum number of sockets from one address with an unfinished handshake. Many clients may share a NAT."
     ] = 512
     max_connections_per_address: Annotated[
-        Count, "Maximum number of open sockets from one address. Many clients may share an address behind a NAT."
+        Count, "Maximum number of open sockets from one address. Many clients may share a NAT."
     ] = 20_000
     outbox_shed_bytes: Annotated[
         Bytes,
@@ -283,7 +283,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     requests_per_second: Annotated[
         Count, "Sustained requests per second of one connection, for all methods except iceCandidate."
     ] = 200
-    request_burst: Annotated[Count, "Requests that one connection may send before requests_per_second applies."] = 1000
+    request_burst: Annotated[Count, "Burst size for requests_per_second."] = 1000
     told_bytes_per_second: Annotated[
         Bytes,
         "Sustained bytes per second that one identity may broadcast to a whole room: attributes, labels, reasons. The "
@@ -315,18 +315,15 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "usual one sample per second take about 160 KiB for each producer or consumer.",
     ] = 2 * 1024 * 1024
     candidates_per_second: Annotated[Count, "Sustained iceCandidate messages per second of one connection."] = 1000
-    candidate_burst: Annotated[
-        Count, "iceCandidate messages that one connection may send at once before candidates_per_second applies."
-    ] = 5000
+    candidate_burst: Annotated[Count, "Burst size for candidates_per_second."] = 5000
     identity_factor: Annotated[
         Count,
-        "Factor by which the limits of one connection are multiplied for all connections of one identity together. People "
-        "use a few devices and tabs.",
+        "Rate limit of all connections of one identity together, as a multiple of one connection's limit.",
     ] = 8
     address_factor: Annotated[
         Count,
-        "Factor by which the limits of one connection are multiplied for all connections from one IP address together. Many "
-        "clients share an address behind a NAT, and all clients do behind a proxy that is missing in gateway.trusted_proxies.",
+        "Rate limit of all connections from one IP address together, as a multiple of one connection's limit. Clients "
+        "share an address behind a NAT, or behind a proxy that is missing in gateway.trusted_proxies.",
     ] = 500
     remembered_callers: Annotated[
         Count,
@@ -369,8 +366,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
 class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     grace_ms: Annotated[
         GraceMillis,
-        "How long a session is kept after its connection is lost, in milliseconds. A longer time lets clients resume after "
-        "longer network failures, but lost participants remain visible for longer.",
+        "How long a session is kept after its connection is lost, in milliseconds. Until then, the client can resume, "
+        "and the participant remains visible.",
     ] = 10_000
     flap_ms: Annotated[
         FlapMillis,
