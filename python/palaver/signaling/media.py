@@ -240,7 +240,10 @@ class StreamRouter:
             room.announce_speakers()
 
     def pipe_failed(self, room: Room, pipe: int) -> None:
-        """Separate the two media nodes of a pipe that carries nothing: the one with fewer participants loses them."""
+        """Separate the two media nodes of a pipe that carries nothing: the one with fewer participants loses them.
+
+        A node with a WHIP encoder keeps its participants, because all viewers need the encoder, which may never reconnect.
+        """
         router = room.media.router
         if self.sessions.rooms.get(room.id) is not room or router is None or pipe not in router.pipes:
             return
@@ -248,11 +251,13 @@ class StreamRouter:
         if sender not in self.nodes or receiver not in self.nodes:
             return
         self._unreachable[frozenset((sender, receiver))] = self.sessions.now() + UNREACHABLE_SECONDS
-        smaller = min(receiver, sender, key=room.media.nodes().__getitem__)
-        names = self.nodes[sender].node, self.nodes[receiver].node, self.nodes[smaller].node
+        counts = room.media.nodes()
+        with_encoder = {peer.media_at for peer in room.participants.values() if peer.media_session and peer.producers}
+        dropped = min(receiver, sender, key=lambda node: (node in with_encoder, counts[node]))
+        names = self.nodes[sender].node, self.nodes[receiver].node, self.nodes[dropped].node
         log.warning("no media get from %s to %s; the participants at %s reconnect", *names, extra={"room": room.id})
-        self.evacuate(room, smaller)
-        self.nodes[smaller].keep_only(room.id, [], [], [])
+        self.evacuate(room, dropped)
+        self.nodes[dropped].keep_only(room.id, [], [], [])
         self.sessions.deliver_all()
 
     def unreachable_pairs(self) -> Collection[frozenset[str]]:

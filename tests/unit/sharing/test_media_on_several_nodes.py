@@ -182,6 +182,16 @@ def test_participants_leave_a_node_that_a_firewall_separates_from_the_others() -
     assert (meeting.node_of(erin) != "asia", meeting.node_of(frank)) == (True, "asia")
 
 
+def test_a_firewall_moves_the_larger_group_to_the_node_of_an_encoder() -> None:
+    meeting = Meeting()
+    meeting.cluster.firewalled = frozenset({"asia"})
+    alice, bob, encoder = meeting.join("alice", "eu"), meeting.join("bob", "eu"), meeting.join("encoder", "asia")
+    meeting.room.participants[encoder.peer].media_session = b"record"
+    meeting.run(6.0)
+    assert meeting.video_pairs == meeting.all_pairs
+    assert (alice.cuts, bob.cuts, encoder.cuts) == (1, 1, 0)
+
+
 @pytest.mark.parametrize(("old", "nodes"), [("eu", {"eu"}), ("asia", {"eu", "us"})])
 def test_a_node_without_pipes_shares_no_room_with_another(old: str, nodes: set[str]) -> None:
     meeting = Meeting(type("PartlyUpgraded", (ThreeRegions,), {"without_pipes": (old,)})).begin()
