@@ -58,12 +58,17 @@ def write_certificate(folder: Path) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def encoder(url: str, token: str, folder: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """Publish video and audio during the block. At its end, the encoder ends its session."""
+def encoder(url: str, token: str, folder: Path, *, keyframe_interval: int = 0) -> Iterator[subprocess.Popen[bytes]]:
+    """Publish video and audio during the block. At its end, the encoder ends its session.
+
+    `keyframe_interval` replaces the interval of the manual's command, in frames.
+    """
     (shown,) = code_blocks("docs/streaming.md", "sh", "FFmpeg")
     words = shlex.split(shown.replace("\\\n", ""))
     assert words[:4] == ["ffmpeg", "-re", "-i", "talk.mp4"]
     options = dict(zip(words[4:-1:2], words[5::2], strict=True))
+    if keyframe_interval:
+        options["-g"] = str(keyframe_interval)
     command = [sys.executable, "-m", "harness.encoder", url, token, str(folder), json.dumps(options)]
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parent.parent)}
     with subprocess.Popen(command, env=environment) as process:
@@ -88,6 +93,7 @@ def publish(url: str, shown: dict[str, str], options: dict[str, str]) -> None:
     signal.signal(signal.SIGTERM, stop)
     with av.open(url, "w", format=shown["-f"], options=options) as output:
         encoding = {"profile": shown["-profile:v"], **{name: shown[f"-{name}"] for name in ("preset", "tune", "g")}}
+        encoding["sc_threshold"] = "0"  # the changing brightness of the picture must not cause further keyframes
         video: Any = output.add_stream(shown["-c:v"], rate=RATE, options=encoding)
         video.width, video.height, video.pix_fmt = 320, 240, shown["-pix_fmt"]
         layout = {"2": "stereo"}[shown["-ac"]]

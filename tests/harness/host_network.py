@@ -137,6 +137,11 @@ class HostNetwork:
         ways = ([one], others), (others, [one])
         self._rule([f"iifname {_ports(a)} oifname {_ports(b)} drop" for a, b in ways])
 
+    def block_udp(self, one: int, other: int, *, except_port: int) -> None:
+        """Drop the datagrams between two hosts, except those to one port. TCP still works."""
+        ends = _ports([one, other])
+        self._rule([f"iifname {ends} oifname {ends} udp dport != {except_port} drop"])
+
     def drop_received(self, hosts: Collection[int], share: float = 1.0) -> None:
         """Drop this share of the packets to these hosts. Packets that they send still arrive."""
         chance = "" if share == 1.0 else f"numgen random mod 1000 < {share * 1000:.0f} "

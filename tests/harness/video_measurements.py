@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from unittest.mock import patch
 
 from aiortc import MediaStreamTrack
@@ -26,6 +26,9 @@ NATIVE = (
 
 without_ice_timeout = patch("aioice.ice.CONSENT_FAILURES", 1_000_000)
 """Decorator for a test whose clients never give up a silent connection (RFC 7675), so only signaling can restore their media."""
+
+without_congestion = patch("palaver.rtc.bandwidth.QUEUE_MS", 1_000_000)
+"""Decorator for a test whose clients never report congestion. Otherwise a node suspends video for a client that lacks CPU time."""
 
 
 @asynccontextmanager
@@ -64,9 +67,16 @@ class NumberedSink(Sink):
                 self.frames += 1
 
 
+@contextmanager
+def no_skipped_frames() -> Iterator[None]:
+    """Keep the cameras and subscriptions that are created in the block from skipping frames when the machine is busy."""
+    with patch.dict(fanout._BACKLOG, video=1000), patch.dict(subscription.BACKLOG, video=1000):
+        yield
+
+
 async def send_numbered_video(sender: Client, receiver: Client) -> NumberedSink:
     """Send a camera like `send_video`, but let neither client skip frames when the machine is busy."""
-    with patch.dict(fanout._BACKLOG, video=1000), patch.dict(subscription.BACKLOG, video=1000):
+    with no_skipped_frames():
         camera = await sender.publish(TestPicture())
         await wait_for_producer(receiver, camera.id)
         sink = NumberedSink((await receiver.subscribe(camera.id)).track)

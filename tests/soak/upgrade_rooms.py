@@ -1,4 +1,4 @@
-"""Rooms in a cluster with a node of release 0.2: a large one, and many in several zones and regions. No message may be lost.
+"""Rooms in a cluster with a node of release 0.2: a large one, many in several zones and regions, and calls across nodes.
 
     pytest tests/soak/upgrade_rooms.py
 
@@ -17,8 +17,11 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
 from harness.earlier_release import earlier_python
-from harness.media import eventually
+from harness.media import LOOPBACK, eventually
+from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
+from harness.video_measurements import NATIVE, without_ice_timeout
 from palaver.client import Client, connect
+from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
 RELEASE_0_2 = "f638f1e6"
 PEOPLE = 240
@@ -171,3 +174,53 @@ async def test_600_joins_are_admitted_beside_a_node_with_20_places(tmp_path: Pat
             await calls.say(0)
             await calls.check_received(1)
             assert 0 < len(small.rooms()) <= 20
+
+
+@without_ice_timeout
+@pytest.mark.parametrize("role", ["home", "successor", "media node"])
+async def test_a_call_across_nodes_continues_beside_an_earlier_node(tmp_path: Path, role: str) -> None:
+    """The node `a` owns the room and is killed. The clients are at `x`, `y` and the earlier node `c`, which are three regions."""
+    with process_cluster(tmp_path, "", *NATIVE) as cluster:
+        # The replica stays in the owner's region.
+        successor, region = ("c", ()) if role == "successor" else ("x", ("--set", "node.region=region-x"))
+        cluster.start("a", "--set", "media.embedded=false", *region)
+        await asyncio.gather(
+            *(asyncio.to_thread(cluster.start, name, "--set", f"node.region=region-{name}") for name in "xy"),
+            asyncio.to_thread(cluster.start, "c", python=earlier_python(RELEASE_0_2)),
+        )
+        await wait_until_clients_know_all_nodes(cluster)
+        room = open_room(cluster, "a", successor)
+        async with AsyncExitStack() as stack:
+            clients: dict[str, Client] = {}
+            received: dict[str, list[int]] = {}
+            for name in "cxy" if role == "media node" else "xyc":  # the first track decides whether the room can spread
+                node, numbers = cluster.nodes[name].running, received.setdefault(name, [])
+                client = await stack.enter_async_context(connect(node.url, node.token(name), addresses=LOOPBACK))
+                client.on("message", lambda event, numbers=numbers: numbers.append(event["data"]))
+                await client.join(room)
+                clients[name] = client
+            sinks = await exchange_video(clients)
+            placed = await media_nodes(cluster.nodes["a"], room)
+            if role == "media node":
+                assert placed == {"c": "c", "x": "c", "y": "c"}
+            else:
+                assert placed in ({"x": "x", "y": "y", "c": node} for node in "xy")
+
+            for number in range(MESSAGES):
+                await clients["x"].say(number, topic="chat")
+                if number == MESSAGES // 2:
+                    cluster.nodes["a"].running.kill()
+                await asyncio.sleep(0.05)  # keeps the sender below its rate limit
+            await eventually(lambda: min(len(received[name]) for name in "yc") >= MESSAGES, "all messages arrive")
+            assert received["y"] == received["c"] == [*range(MESSAGES)]
+            assert cluster.owners(room) == [cluster.nodes[successor]]
+            # Media nodes continue without an owner for a while, and the video must not depend on that.
+            for _ in range(int(OWNERLESS_SECONDS) + 5 if role == "successor" else 2):
+                await wait_for_video(sinks.values())
+            await exchange_video(clients)
+
+            if role == "media node":
+                cluster.nodes["c"].running.kill()
+                await wait_for_video(sinks.values(), 2 * FPS)
+                placed = await media_nodes(cluster.nodes["x"], room)
+                assert (placed["x"], placed["y"]) == ("x", "y")
