@@ -28,7 +28,7 @@ without_ice_timeout = patch("aioice.ice.CONSENT_FAILURES", 1_000_000)
 """Decorator for a test whose clients never give up a silent connection (RFC 7675), so only signaling can restore their media."""
 
 without_congestion = patch("palaver.rtc.bandwidth.QUEUE_MS", 1_000_000)
-"""Decorator for a test whose clients never report congestion. Otherwise a node suspends video for a client that lacks CPU time."""
+"""Decorator for a test whose clients never report congestion. Otherwise a client that lacks CPU time loses frames."""
 
 
 @asynccontextmanager

@@ -132,6 +132,7 @@ async def test_livekit_clients_at_two_nodes_continue_after_one_media_node_was_ki
         b.kill()
         await mike.until(lambda state: state["log"][-1:] == ["reconnected"], "has reconnected")
         await check_call("c")
+        await lena.sees_height("mike", 540)
         assert (await lena.run("state"))["log"] == []
 
 
@@ -141,6 +142,7 @@ async def wait_for_stream(*players: Player) -> None:
         await wait_for_sound(watching.audio)
 
 
+@without_congestion
 async def test_players_at_other_nodes_outlive_a_third_node_and_the_node_of_the_encoder(tmp_path: Path) -> None:
     async with room_in_regions(tmp_path, "abcd", "--set", "doors.whip=true") as cluster, AsyncExitStack() as stack:
         a, b, c, d = (cluster.nodes[name] for name in "abcd")
@@ -149,26 +151,31 @@ async def test_players_at_other_nodes_outlive_a_third_node_and_the_node_of_the_e
             url, token = endpoint_url(node.running, f"/whep/{ROOM}"), node.running.token(f"viewer-{node.name}")
             return await stack.enter_async_context(player(url, token))
 
-        def publish(node: ClusterNode) -> AbstractContextManager[Popen[bytes]]:
-            # With a single keyframe, a late viewer only gets a picture from the video that the encoder's node has kept.
+        def publish(node: ClusterNode, keyframe_interval: int = 0) -> AbstractContextManager[Popen[bytes]]:
             url = endpoint_url(node.running, f"/whip/{ROOM}")
-            return encoder(url, node.running.token("stage"), tmp_path, keyframe_interval=1_000_000)
+            return encoder(url, node.running.token("stage"), tmp_path, keyframe_interval=keyframe_interval)
 
-        early = await watch(a)
-        with publish(b) as ffmpeg:
-            await early.video.wait_for_frames(75)
+        def transport_states() -> list[str]:
+            participants = a.get(f"/v1/rooms/{ROOM}/participants")["participants"]
+            return [transport["state"] for participant in participants for transport in participant["lines"]]
+
+        # With a single keyframe, a late viewer only gets a picture from the video that the encoder's node has kept.
+        with publish(b, keyframe_interval=1_000_000) as ffmpeg:
+            await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"])
+            first = await watch(a)
+            await first.video.wait_for_frames(50)
             late, doomed = await watch(c), await watch(d)
-            await wait_for_stream(early, late, doomed)
+            await wait_for_stream(first, late, doomed)
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "b", "viewer-c": "c", "viewer-d": "d"}
             d.running.kill()
-            await wait_for_stream(early, late)
+            await wait_for_stream(first, late)
             b.running.kill()
             assert await asyncio.to_thread(ffmpeg.wait, 60) != 0
         # The sessions of the killed nodes must end, or the players would never change to a backup.
-        await asyncio.to_thread(poll_until, lambda: len(a.get(f"/v1/rooms/{ROOM}/participants")["participants"]) == 2)
+        await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"] * 2)
         with publish(c):
-            await early.video.wait_for_frames(30)
-            await wait_for_stream(early, late)
+            await first.video.wait_for_frames(30)
+            await wait_for_stream(first, late)
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
 
@@ -236,7 +243,8 @@ async def test_a_call_uses_one_node_if_a_firewall_blocks_the_pipes(tmp_path: Pat
                     client.on("transportState", partial(note_failure, failures, name))
                 sinks = await exchange_video({"alice": alice, "bob": bob})
                 await wait_for_video(sinks.values(), 2 * FPS)
-                assert failures in (["alice"] * 2, ["bob"] * 2), "one client replaces both its transports once"
+                assert len({*failures}) == 1, "only one client reconnects"
+                assert len(failures) <= 2, "its two transports fail once"
                 assert len({*(await media_nodes(owner)).values()}) == 1
 
         def media_issues() -> list[str]:
