@@ -174,7 +174,9 @@ async def test_players_at_other_nodes_outlive_a_third_node_and_the_node_of_the_e
         # The sessions of the killed nodes must end, or the players would never change to a backup.
         await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"] * 2)
         with publish(c):
-            await first.video.wait_for_frames(30)
+            # On a busy machine, the players may still be decoding frames of the first encoder.
+            await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"] * 3)
+            await wait_for_video([first.video, late.video], 75)
             await wait_for_stream(first, late)
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
