@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-rooms bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -140,6 +140,10 @@ bench-media: $(VENV)/.release ## compare the native media engine with pion and J
 
 bench-networks: $(VENV)/.tools ## measure calls in Chromium with delay, loss, low bandwidth and changing addresses (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)
+
+bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+	@$(INSTALL) --core callers
+	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
 
 bench-broadcasts: $(VENV)/.release ## measure rate, latency and memory of broadcasts among 5 and 100 processes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)

@@ -67,7 +67,8 @@ class PalaverSignaling:
         self._url, self._token, self._room = url, token, room
         self._people: dict[int, Client] = {}
 
-    async def _participant(self, caller: int) -> Client:
+    async def participant(self, caller: int) -> Client:
+        """Return the client of the participant with this connection. The first call joins the room."""
         number = caller // 2
         if number not in self._people:
             token = self._token(f"person-{number}")
@@ -77,7 +78,7 @@ class PalaverSignaling:
         return self._people[number]
 
     async def send(self, caller: int, *kinds: str) -> None:
-        person = await self._participant(caller)
+        person = await self.participant(caller)
         offer = self._callers.ask("offer", caller, "send", *kinds)
         await self._negotiate(person, caller, "send", offer)
         for section in Description.parse(offer).sections:
@@ -85,7 +86,7 @@ class PalaverSignaling:
             await person.call("createProducer", transport="send", kind=section.kind, source=source, mid=section.mid)
 
     async def receive(self, caller: int) -> None:
-        person = await self._participant(caller)
+        person = await self.participant(caller)
         wanted = [each for each in person.room.producers.values() if each.peer != person.room.you.id]
         items = [{"producer": each.id} for each in wanted]
         made = await person.call("createConsumer", transport="receive", items=items)

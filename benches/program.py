@@ -40,6 +40,7 @@ DURATIONS: Final = {
     "bench-media": Duration(9, 40),
     "bench-networks": Duration(7, 25),
     "bench-people": Duration(5, 20),
+    "bench-regions": Duration(3, 15),
     "bench-rooms": Duration(7, 25),
     "bench-signaling": Duration(3, 15),
     "bench-start": Duration(2, 20),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -41,12 +42,19 @@ class HostCluster:
         self._authority = Authority.create(directory / "authority", "hosts")
         self.flags: dict[int, tuple[str, ...]] = {}
         """Additional flags for the node by host."""
+        self.pythons: dict[int, Path] = {}
+        """Interpreter by host, for nodes of another release."""
         self.nodes: dict[int, HostNode] = {}
 
     def start_all(self, hosts: Sequence[int]) -> None:
-        """Start a node on each host. Several start in parallel, because imports take half a second each."""
+        """Create these hosts, and start a node on each."""
         for host in hosts:
             self.network.add(host)
+        self.launch_all(hosts)
+
+    def launch_all(self, hosts: Sequence[int]) -> None:
+        """Start nodes on existing hosts. Several start in parallel, because imports take half a second each."""
+        for host in hosts:
             self.prepare(host)
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(self.launch, hosts))
@@ -71,6 +79,7 @@ class HostCluster:
                 *("--set", f"node.name=host-{host}", "--set", f"http.admin_token={ADMIN_TOKEN}"),
                 *self.flags.get(host, ()),
                 before=self.network.command(host),
+                python=self.pythons.get(host, sys.executable),
             )
         )
         node = self.nodes[host] = HostNode(host, process, self.network)

@@ -16,6 +16,7 @@ import subprocess
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -62,8 +63,23 @@ class HostNetwork:
         self._moves: Counter[int] = Counter()
         """Number of address changes by host."""
         _ip("netns", "add", self._switch)
-        _ip("-n", self._switch, "link", "add", "bridge", "type", "bridge")
-        _ip("-n", self._switch, "link", "set", "bridge", "up")
+        self._distant: set[int] = set()
+        """Hosts on the second bridge."""
+        self._add_bridge("bridge")
+
+    def add_distant_site(self, *hosts: int) -> ShapedLink:
+        """Create a second bridge for hosts that will be added later. Return the link between the two bridges."""
+        self._distant.update(hosts)
+        self._add_bridge("distant")
+        link = ShapedLink(self._switch, "to-distant", "to-bridge")
+        self._shaped.append(link)
+        _ip("-n", self._switch, "link", "set", "to-distant", "master", "bridge", "up")
+        _ip("-n", self._switch, "link", "set", "to-bridge", "master", "distant", "up")
+        return link
+
+    def _add_bridge(self, name: str) -> None:
+        _ip("-n", self._switch, "link", "add", name, "type", "bridge")
+        _ip("-n", self._switch, "link", "set", name, "up")
 
     def add(self, host: int) -> None:
         """Create a host and connect it to the bridge."""
@@ -94,7 +110,7 @@ class HostNetwork:
         # Chromium aborts loading when addresses change, and an IPv6 address would appear a second or two later.
         _ip("-n", name, "link", "set", "eth0", "addrgenmode", "none")
         _ip("-n", name, "link", "set", "eth0", "up")
-        _ip("-n", self._switch, "link", "set", port, "master", "bridge", "up")
+        _ip("-n", self._switch, "link", "set", port, "master", "distant" if host in self._distant else "bridge", "up")
 
     def address(self, host: int) -> str:
         return f"10.77.{self._moves[host]}.{host}"
@@ -187,6 +203,28 @@ class HostNetwork:
         )
         ports = {_port(host) for host in self._hosts}
         return [each["stats64"]["rx"]["bytes"] for each in json.loads(told.stdout) if each["ifname"] in ports]
+
+    def count_udp(self, port: int) -> None:
+        """Start to count the datagrams that each host sends to this UDP port of each other host. See `udp_bytes`."""
+        counters = "\n".join(
+            f'iifname "{_port(sender)}" oifname "{_port(receiver)}" udp dport {port} counter comment "{sender} {receiver}"'
+            for sender, receiver in permutations(self._hosts, 2)
+        )
+        rules = f"table bridge traffic {{ chain c {{ type filter hook forward priority 1;\n{counters}\n}}\n}}"
+        subprocess.run(["ip", "netns", "exec", self._switch, "nft", "-f", "-"], input=rules, text=True, check=True)
+
+    def udp_bytes(self) -> Counter[tuple[int, int]]:
+        """Return the bytes since `count_udp` by sending and receiving host, including IP and UDP headers.
+
+        Only hosts of `add_shaped` are counted exactly. A veth pair passes a batch of datagrams (GSO) with one header.
+        """
+        command = ["ip", "netns", "exec", self._switch, "nft", "-j", "list", "table", "bridge", "traffic"]
+        counted: Counter[tuple[int, int]] = Counter()
+        for entry in json.loads(subprocess.check_output(command))["nftables"]:
+            if rule := entry.get("rule"):
+                sender, receiver = map(int, rule["comment"].split())
+                counted[sender, receiver] = rule["expr"][-1]["counter"]["bytes"]
+        return counted
 
     def close(self) -> None:
         """Remove all hosts."""

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from playwright.async_api import Browser
 
 from harness import host_network, shaped_link
 from harness.browser import DEADLINE, KEPT, Participant, chromium, chromium_path, join_link, participant
@@ -90,6 +92,16 @@ def missing_requirement() -> str | None:
     return missing or ("needs Chromium" if chromium_path() is None else None)
 
 
+def chromium_on_host(
+    network: HostNetwork, host: int, folder: Path, *flags: str
+) -> AbstractAsyncContextManager[Browser]:
+    """Run Chromium on a simulated host during the block. The script that starts Chromium there is written to `folder`."""
+    script = folder / f"chromium-{host}"
+    script.write_text(f'#!/bin/sh\nexec {" ".join(network.command(host))} {chromium_path()} "$@"\n')
+    script.chmod(0o755)
+    return chromium(str(script), *flags)
+
+
 def video(identity: str, kind: str = "tile") -> str:
     """Return the selector of a participant's camera (`tile`) or shared screen (`screen`) on the meeting page."""
     return f'.{kind}[data-identity="{identity}"] video'
@@ -145,11 +157,8 @@ class ShapedCall:
         """Open the meeting page on a host. Without `auto`, the participant stays in the lobby."""
         port = self._node.http.rpartition(":")[2]
         page = f"http://{self.network.address(NODE)}:{port}"
-        browser = self._folder / f"chromium-{host}"
-        browser.write_text(f'#!/bin/sh\nexec {" ".join(self.network.command(host))} {chromium_path()} "$@"\n')
-        browser.chmod(0o755)
         flags = (f"--unsafely-treat-insecure-origin-as-secure={page}", f"--use-fake-device-for-media-stream=fps={fps}")
-        there = await self._stack.enter_async_context(chromium(str(browser), *flags))
+        there = await self._stack.enter_async_context(chromium_on_host(self.network, host, self._folder, *flags))
         link = join_link(page, self._node.token(name), ROOM, mode, auto)
         window = {"width": 1920, "height": 1200}
         visitor = participant(there, link, name, [KEPT, *scripts], camera=camera, viewport=window)
