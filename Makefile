@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -128,6 +128,11 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 	@$(INSTALL) --core callers
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
+PAGE_BENCHES := gateway people rooms media networks regions livekit agents broadcasts cluster core start
+
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 70 minutes (needs root, ip, nft, chromium)
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write --ignore-bars"
+
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
 
@@ -156,7 +161,6 @@ bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the 
 
 bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
-	$(if $(findstring write,$(ARGS)),$(BIN)/python docs/generate.py)
 
 bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/voice_takeover.py $(ARGS)

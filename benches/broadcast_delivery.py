@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 from broadcast_members import broadcast_cluster, paced
-from page import table
+from page import Row, Section
 
 MEMBERS: Final = 5
 SIZE: Final = 200
@@ -46,11 +46,11 @@ class Delivery(NamedTuple):
         return [*shares, *(f"{each * 1e3:,.1f} ms" for each in (median(times), times[int(len(times) * 0.99)]))]
 
 
-def delivery_table(sides: dict[str, Delivery]) -> str:
-    labels = ("delivered", "delivered within 1 s", "time to a reader, median of the delivered", "… p99")
-    head = f"{sides['palaver'].sent:,} messages of {SIZE} bytes, {RATE} a second, {MEMBERS} members"
-    columns = (side.cells() for side in sides.values())
-    return table([head, *sides], [list(row) for row in zip(labels, *columns, strict=True)])
+def delivery_section(origin: str, sides: dict[str, Delivery]) -> Section:
+    labels = ("delivered", "delivered within 1 s", "median latency of delivered messages", "… p99")
+    load = f"{sides['Palaver'].sent:,} messages of {SIZE} bytes, {RATE} a second, {MEMBERS} members"
+    rows = [Row(*cells) for cells in zip(labels, *(side.cells() for side in sides.values()), strict=True)]
+    return Section("delivery", origin, rows, head=(load, "Palaver", "Serf", "ratio"))
 
 
 def palaver_delivery(count: int) -> Delivery:

@@ -16,7 +16,7 @@ from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple
 
 from broadcast_members import BroadcastCluster, Tally, broadcast_cluster, floor_cost
-from page import Row, describe_origin, options, row_with_verdict, table, write_section
+from page import Row, Section, check_condition, describe_origin, format_ratio, options, report, row_with_verdict
 
 MEMBERS: Final = 5
 
@@ -37,10 +37,6 @@ class WorkAmount(NamedTuple):
 QUICK: Final = WorkAmount(1, 900, 6, 90, 1, 10, 0.1)
 
 
-def row_without_goal(what: str, figure: str, bar: str, is_met: bool) -> Row:
-    return Row(what, figure, bar, "", "met" if is_met else "**missed**")
-
-
 def measure_rate(amount: WorkAmount) -> Iterator[Row]:
     """Send as fast as the readers allow, by turns with the physical limit."""
     with broadcast_cluster(MEMBERS) as cluster:
@@ -53,16 +49,17 @@ def measure_rate(amount: WorkAmount) -> Iterator[Row]:
     yield row_with_verdict(f"{MEMBERS} members: messages a second", median(rates), ",.0f", 30_000, 50_000, spread)
     ratio = geometric_mean(run.cost / floor for run, floor in pairs)
     ours, limit = median(run.cost for run, _ in pairs), median(floor for _, floor in pairs)
-    yield row_without_goal("… CPU ÷ physical limit", f"{ratio:.2f} ({ours:.1f} and {limit:.1f} µs)", "≤ 3", ratio <= 3)
+    check = check_condition("≤ 3", ratio <= 3)
+    yield Row("CPU per broadcast", f"{ours:.1f} µs", f"physical limit: {limit:.1f} µs", format_ratio(ratio), check)
     origin = median(run.origin.cpu_seconds / run.sent for run, _ in pairs) * 1e6
-    yield Row("… CPU of the origin for a message, µs", f"{origin:.1f}")
+    yield Row("… of that, at the origin", f"{origin:.1f} µs", is_published=False)
 
 
 def measure_large_cluster(amount: WorkAmount) -> Iterator[Row]:
     with broadcast_cluster(amount.large_cluster) as cluster:
         run = cluster.run(amount.large_cluster_messages).verified()
     yield row_with_verdict(f"{amount.large_cluster} members: messages a second", run.rate, ",.0f", 1_000, 2_000)
-    yield row_without_goal("… suspicions", str(run.suspicions), "0", not run.suspicions)
+    yield Row("… suspicions", str(run.suspicions), check=check_condition("0", not run.suspicions))
 
 
 def measure_burst(amount: WorkAmount) -> Iterator[Row]:
@@ -92,13 +89,13 @@ def measure_stopped_reader(amount: WorkAmount) -> Iterator[Row]:
         growth = max(peak - start for peak, start in zip(cluster.memory("VmHWM"), before, strict=True))
     if late.misplaced or late.received + late.lost != count:
         raise RuntimeError(f"the messages and gaps of the stopped reader do not cover {count} broadcasts: {late}")
-    what = f"one reader stops for {amount.stop_seconds:g} s: growth of any member's memory, MiB"
+    what = f"one reader stops for {amount.stop_seconds:g} s: largest memory growth, MiB"
     yield row_with_verdict(what, growth / 2**20, ".1f", 32, 24)
     pauses = max((reader.pauses for reader in run.readers), key=sum)
     is_met = len(pauses) <= 1 and round(sum(pauses), 1) <= 5
     listed = ", ".join(f"{pause:.1f}" for pause in pauses) or "none"
-    yield row_without_goal("… pauses of another reader, seconds", listed, "≤ 5, once", is_met)
-    yield Row("… messages that the stopped reader gets; is told it has lost", f"{late.received:,}; {late.lost:,}")
+    yield Row("… pauses of another reader, seconds", listed, check=check_condition("≤ 5, once", is_met))
+    yield Row("… messages of the stopped reader", f"{late.received:,} received, {late.lost:,} reported lost")
 
 
 PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
@@ -121,11 +118,7 @@ def main() -> int:
     for name in chosen.only or PARTS:
         rows += PARTS[name](QUICK if chosen.quick else WorkAmount())
         print(f"{name} done, at a load average of {os.getloadavg()[0]:.1f}", file=sys.stderr, flush=True)
-    print(table(["", "ours", "bar", "goal", ""], [list(row) for row in rows]))
-    if chosen.write:
-        text = table(["", "result"], [list(row)[:2] for row in rows])
-        write_section("broadcasts", f"{describe_origin('bench-broadcasts')}\n\n{text}")
-    return 0
+    return report(Section("broadcasts", describe_origin("bench-broadcasts"), rows), chosen)
 
 
 if __name__ == "__main__":

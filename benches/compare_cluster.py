@@ -15,17 +15,15 @@ from Debian's package; without this package, only palaver is measured.
 from __future__ import annotations
 
 import argparse
-import os
 import subprocess
 import sys
 import time
 from collections import defaultdict
-from datetime import UTC, datetime
 from statistics import median
 from typing import NamedTuple
 
-from broadcast_delivery import delivery_table, palaver_delivery, serf_delivery
-from page import ROOT, commit, describe_origin, table, write_section
+from broadcast_delivery import delivery_section, palaver_delivery, serf_delivery
+from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
 from program import Skipped
 
 sys.path[:0] = [str(ROOT / "tests")]
@@ -38,12 +36,13 @@ from palaver.bench.server_process import ServerProcess  # noqa: E402
 
 PAGE = ROOT / "docs" / "internals" / "gossip.md"
 PLOT = "gossip-serf.svg"
+CRASH_HEAD = ("20 nodes", "Palaver", "Serf", "ratio")
 
 Samples = dict[tuple[str, str], list[float]]
 """Measurements by cluster and figure: one value per round, or for detection times one per survivor and crash."""
 
 
-class Row(NamedTuple):
+class Comparison(NamedTuple):
     label: str
     ours: str
     theirs: str
@@ -54,14 +53,14 @@ class Row(NamedTuple):
 
 
 ROWS = (
-    Row("crash → routes avoid it (unreachable; failed), median", "unreachable", "failed", "s", ".2f"),
-    Row("… p99", "unreachable", "failed", "s", ".2f", 0.99),
-    Row("crash → dead (dead; failed), median", "dead", "failed", "s", ".2f"),
-    Row("… p99", "dead", "failed", "s", ".2f", 0.99),
-    Row("bytes sent per node, link layer included", "traffic", "traffic", "bytes/s", ".0f"),
-    Row("CPU per node, whole process", "cpu", "cpu", "ms/s", ".2f"),
-    Row("CPU per node, gossip thread of palaver, whole agent of Serf", "gossip cpu", "cpu", "ms/s", ".2f"),
-    Row("memory per node, whole process", "memory", "memory", "MiB", ".1f"),
+    Comparison("time until a crashed node is unreachable (Serf: failed), median", "unreachable", "failed", "s", ".2f"),
+    Comparison("… p99", "unreachable", "failed", "s", ".2f", 0.99),
+    Comparison("time until a crashed node is dead (Serf: failed), median", "dead", "failed", "s", ".2f"),
+    Comparison("… p99", "dead", "failed", "s", ".2f", 0.99),
+    Comparison("bytes sent per node, link layer included", "traffic", "traffic", "bytes/s", ".0f"),
+    Comparison("CPU per node, whole process", "cpu", "cpu", "ms/s", ".2f"),
+    Comparison("CPU per node, gossip thread (Serf: whole process)", "gossip cpu", "cpu", "ms/s", ".2f"),
+    Comparison("memory per node, whole process", "memory", "memory", "MiB", ".1f"),
 )
 
 
@@ -94,13 +93,13 @@ def quantile(values: list[float], share: float) -> float:
     return median(values) if share == 0.5 else sorted(values)[min(len(values) - 1, int(len(values) * share))]
 
 
-def cells(row: Row, samples: Samples) -> list[str]:
+def row_of(row: Comparison, samples: Samples) -> Row:
     ours = quantile(samples["palaver", row.ours], row.share)
     if ("serf", row.theirs) not in samples:
-        return [row.label, f"{ours:{row.form}} {row.unit}", "", ""]
+        return Row(row.label, f"{ours:{row.form}} {row.unit}")
     theirs = quantile(samples["serf", row.theirs], row.share)
     figures = [f"{figure:{row.form}} {row.unit}" for figure in (ours, theirs)]
-    return [row.label, *figures, f"{ours / theirs:.2f}"]
+    return Row(row.label, *figures, format_ratio(ours / theirs))
 
 
 def detection_plot(samples: Samples) -> str:
@@ -124,24 +123,15 @@ def describe_serf() -> str:
     return f"Serf {version.split()[0]} of Debian, `-profile=lan`, encrypted."
 
 
-def write(samples: Samples, text: str, command: str) -> None:
-    head = (
-        f"`{command}`, commit {commit()}, {datetime.now(UTC):%Y-%m-%d}, {os.cpu_count()} cores, load {os.getloadavg()[2]:.1f}; "
-        f"{describe_serf()} "
-        f"{len(samples['palaver', 'dead'])} and {len(samples['serf', 'failed'])} detection times."
-    )
-    (PAGE.parent / PLOT).write_text(detection_plot(samples))
-    write_section("serf", f"{head}\n\n{text}\n\n![survivors that know]({PLOT})", PAGE)
+def origin(skipped: Skipped) -> str:
+    return describe_origin("bench-cluster") + ("" if "serf" in skipped else f" {describe_serf()}")
 
 
 def compare_delivery(arguments: argparse.Namespace, skipped: Skipped) -> None:
-    sides = {"palaver": palaver_delivery(arguments.messages)}
+    sides = {"Palaver": palaver_delivery(arguments.messages)}
     if "serf" not in skipped:
         sides["Serf"] = serf_delivery(serf_program(), arguments.messages, arguments.grace)
-    text = delivery_table(sides)
-    print(text, end="\n\n", flush=True)
-    if arguments.write and not skipped:
-        write_section("delivery", f"{describe_origin('bench-cluster')} {describe_serf()}\n\n{text}")
+    report(delivery_section(origin(skipped), sides), arguments, is_complete=not skipped)
 
 
 def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
@@ -156,17 +146,21 @@ def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
             with start(20) as side:
                 measure(side, name, arguments.kills, arguments.idle, samples)
             print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
-    text = table(["20 nodes", "palaver", "Serf", "palaver / Serf"], [cells(row, samples) for row in ROWS])
-    print(text, end="\n\n")
+    rows = [row_of(row, samples) for row in ROWS]
+    notes = (
+        f"The times are of {len(samples['palaver', 'dead'])} detections by Palaver and"
+        f" {len(samples.get(('serf', 'failed'), []))} by Serf.\n\n![share of survivors that have detected a crash]({PLOT})"
+    )
     if arguments.write and not skipped:
-        write(samples, text, f'make bench-cluster ARGS="{" ".join(sys.argv[1:])}"')
+        (PAGE.parent / PLOT).write_text(detection_plot(samples))
+    report(Section("serf", origin(skipped), rows, notes, CRASH_HEAD, PAGE), arguments, is_complete=not skipped)
 
 
 PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = options(__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="number of rounds for each cluster")
     parser.add_argument("--kills", type=int, default=3, help="number of killed nodes in each round")
     parser.add_argument(
@@ -177,7 +171,6 @@ def main() -> int:
         "--grace", type=float, default=60.0, help="time for Serf to deliver after the last broadcast, in seconds"
     )
     parser.add_argument("--only", choices=PARTS, help="measure only this part")
-    parser.add_argument("--write", action="store_true", help="write the tables and the plot to docs/internals")
     arguments = parser.parse_args()
     skipped = Skipped()
     with skipped.unless_possible("serf"):

@@ -1,7 +1,7 @@
-"""Comparison of the native core with other libraries: one table with both figures, their ratio, the bar and the verdict.
+"""Comparison of the native core with other libraries, and its growth with the size of a cluster.
 
 All programs take turns on one machine for several rounds, and the table has the medians. `--write` puts the table into
-docs/internals/benchmarks.md and the plot next to it.
+docs/internals/benchmarks.md.
 """
 
 import json
@@ -15,15 +15,12 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-import matplotlib
 from loaded_node import print_progress
-from matplotlib import pyplot
-from page import BENCHMARKS, ROOT, describe_origin, options, table, write_section
+from page import ROOT, Check, Row, Section, check_condition, describe_origin, format_ratio, options, report, table
 from program import Skipped, install
 
 HERE = Path(__file__).parent
 PEERS = HERE / "peers"
-PLOT = BENCHMARKS.with_suffix(".svg")
 SIZES = (100, 1_000, 10_000, 100_000, 1_000_000)
 BUILT = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 
@@ -44,70 +41,85 @@ class Comparison(NamedTuple):
     share: float = 1.0
     """Number of operations in one measurement, by which palaver's figure is divided."""
     rival_share: float = 1.0
+    is_published: bool = True
+    """False for steps of other rows, and for figures that a table by size repeats."""
 
 
 PY = "py/test_"
 LINES = (
-    Comparison("table only: merge, unchanged", "merge unchanged/palaver", "merge unchanged/foca", 15, 300),
-    Comparison("table only: merge, unchanged", "merge unchanged/palaver", "merge unchanged/chitchat"),
-    Comparison("whole ingest, unchanged, a record of a packet of 8", "ingest unchanged/palaver",
+    Comparison("merge of an unchanged record", "merge unchanged/palaver", "merge unchanged/foca", 15, 300),
+    Comparison("merge of an unchanged record", "merge unchanged/palaver", "merge unchanged/chitchat"),
+    Comparison("ingest of an unchanged record", "ingest unchanged/palaver",
          "ingest unchanged/memberlist", times=20),
-    Comparison("table only: merge, newer, queued", "merge newer and queue/palaver", "merge newer and queue/foca", 150, 50),
-    Comparison("table only: merge, newer (chitchat queues nothing)", "merge newer and queue/palaver",
+    Comparison("merge of a changed record", "merge newer and queue/palaver", "merge newer and queue/foca", 150, 50),
+    Comparison("merge of a changed record", "merge newer and queue/palaver",
          "merge newer and queue/chitchat"),
-    Comparison("whole ingest, newer, queued, a record of a packet of 8", "ingest newer and queue/palaver",
+    Comparison("ingest of a changed record", "ingest newer and queue/palaver",
          "ingest newer and queue/memberlist", times=50),
-    Comparison("whole ingest, signed: a newer beat of a packet of 8", "bench/ingest/8 signed beats", share=8),
+    Comparison("ingest of a signed heartbeat", "bench/ingest/8 signed beats", share=8),
     Comparison("table only: datagram of 8 in → full datagram out, nothing new", "bench/datagram of 8/in and out, nothing new",
-         within=2_000),
+         within=2_000,
+         is_published=False),
     Comparison("engine: datagram in → out, 8 known records, no cipher",
-         "engine/datagram in and out, 8 known records, no cipher/1000", within=2_000),
+         "engine/datagram in and out, 8 known records, no cipher/1000", within=2_000,
+         is_published=False),
     Comparison("engine: the same, ChaCha20-Poly1305 both ways",
-         "engine/datagram in and out, 8 known records, with the cipher/1000"),
-    Comparison("dict merge of 10,000 from Python", PY + "palaver_merges_a_dict",
+         "engine/datagram in and out, 8 known records, with the cipher/1000",
+         is_published=False),
+    Comparison("`merge` from Python, per record", PY + "palaver_merges_a_dict",
          PY + "naive_table_merges_a_dict", times=3, share=1e4, rival_share=1e4),
-    Comparison("bytes merge of 10,000 from Python", PY + "palaver_merges_bytes",
+    Comparison("`merge_bytes` from Python, per record", PY + "palaver_merges_bytes",
          PY + "naive_table_merges_a_dict", times=50, share=1e4, rival_share=1e4),
-    Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40),
-    Comparison("dedup lookup from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
+    Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40,
+         is_published=False),
+    Comparison("deduplication from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
          share=1e3, rival_share=1e3),
-    Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60),
-    Comparison("fill a packet from 10,000 changes", "bench/fill a packet/of_10000", "fill a packet/memberlist", 1_500),
-    Comparison("verify one, unknown key", PY + "palaver_verifies_one", PY + "cryptography_verifies_one", times=3),
+    Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60,
+         is_published=False),
+    Comparison("filling a packet from 10,000 changes", "bench/fill a packet/of_10000", "fill a packet/memberlist", 1_500),
+    Comparison("one signature check, unknown key", PY + "palaver_verifies_one", PY + "cryptography_verifies_one", times=3),
+    Comparison("one signature check, unknown key", PY + "palaver_verifies_one", PY + "pynacl_verifies_one", times=3),
     Comparison("verify one, trusted key", PY + "palaver_verifies_one_of_a_trusted_key",
-         PY + "cryptography_verifies_one", times=3),
-    Comparison("verify one, unknown key", PY + "palaver_verifies_one", PY + "pynacl_verifies_one", times=3),
+         PY + "cryptography_verifies_one", times=3,
+         is_published=False),
     Comparison("verify one, trusted key", PY + "palaver_verifies_one_of_a_trusted_key", PY + "pynacl_verifies_one",
-         times=3),
+         times=3,
+         is_published=False),
     Comparison("verify, each of 64, unknown keys", PY + "palaver_verifies_64[unknown]",
-         PY + "cryptography_verifies_one", times=6, share=64),
-    Comparison("verify, each of 64, trusted keys", PY + "palaver_verifies_64[trusted]",
-         PY + "cryptography_verifies_one", times=6, share=64),
+         PY + "cryptography_verifies_one", times=6, share=64,
+         is_published=False),
     Comparison("verify, each of 64, unknown keys", PY + "palaver_verifies_64[unknown]",
+         PY + "pynacl_verifies_one", times=6, share=64,
+         is_published=False),
+    Comparison("signature check among 64, trusted keys", PY + "palaver_verifies_64[trusted]",
+         PY + "cryptography_verifies_one", times=6, share=64),
+    Comparison("signature check among 64, trusted keys", PY + "palaver_verifies_64[trusted]",
          PY + "pynacl_verifies_one", times=6, share=64),
-    Comparison("verify, each of 64, trusted keys", PY + "palaver_verifies_64[trusted]",
-         PY + "pynacl_verifies_one", times=6, share=64),
-    Comparison("seal a packet of 1,050 B for one peer", "bench/pairwise/seal 1050 bytes"),
-    Comparison("open a packet of 1,050 B", "bench/pairwise/open 1050 bytes"),
-    Comparison("log append of 96 B, from Python, group commit", PY + "append_96_bytes[interval]", within=1_500),
-    Comparison("log replay, a frame, from Python", PY + "replay_10000", within=500, share=1e4),
-    Comparison("memory of a million members, unsigned", "memory of a million/palaver", within=200e6),
+    Comparison("seal a packet of 1,050 B for one peer", "bench/pairwise/seal 1050 bytes",
+         is_published=False),
+    Comparison("open a packet of 1,050 B", "bench/pairwise/open 1050 bytes",
+         is_published=False),
+    Comparison("log append of 96 bytes", PY + "append_96_bytes[interval]", within=1_500),
+    Comparison("log replay, per entry", PY + "replay_10000", within=500, share=1e4),
+    Comparison("a million unsigned members", "memory of a million/palaver", within=200e6),
     Comparison(
-        "memory of a million members, signed records of 200 B (31,250 measured)", "memory of signed/palaver", share=1 / 32
+        "a million signed members, extrapolated from 31,250", "memory of signed/palaver", share=1 / 32
     ),
 )  # fmt: skip
 GROWTH = (
-    ("merge, unchanged", "bench/merge/unchanged_{}"),
-    ("dedup lookup", "bench/dedup/look up_{}"),
-    ("pick 3", "bench/pick 3/of_{}"),
-    ("fill a packet", "bench/fill a packet/of_{}"),
+    ("unchanged merge", "bench/merge/unchanged_{}"),
+    ("deduplication", "bench/dedup/look up_{}"),
+    ("selecting 3 targets", "bench/pick 3/of_{}"),
+    ("filling a packet", "bench/fill a packet/of_{}"),
 )
+IDLE_BYTES_BAR = 450
+"""Upper limit of the bytes that an idle node among 1,000 sends in a second."""
 ENGINE_SIZES = (100, 1_000, 4_500, 10_000)
 ENGINE = (
-    ("datagram in → out, with the cipher, ns", "datagram in and out, 8 known records, with the cipher"),
-    ("idle node: CPU, µs a second", "idle cpu of a node"),
-    ("idle node: bytes sent a second, headers included (bar at 1,000: 450)", "idle bytes sent, headers included"),
-    ("memory of a member, bytes", "memory of a member"),
+    ("ns to answer an encrypted datagram", "datagram in and out, 8 known records, with the cipher"),
+    ("idle CPU, µs a second", "idle cpu of a node"),
+    ("idle bytes sent a second, with headers", "idle bytes sent, headers included"),
+    ("bytes of memory per member", "memory of a member"),
 )
 """Cost of one node's engine by cluster size. Idle clusters are simulated up to 1,000 nodes."""
 
@@ -126,18 +138,18 @@ def parse_figures(lines: str) -> Iterator[tuple[str, float]]:
 def measure_python(*options: str) -> Iterator[tuple[str, float]]:
     """Run `test_core.py` with further options of pytest-benchmark."""
     with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder) / "report.json"
-        usual = ("--benchmark-max-time=0.3", "--benchmark-disable-gc", f"--benchmark-json={report}")
+        results = Path(folder) / "report.json"
+        usual = ("--benchmark-max-time=0.3", "--benchmark-disable-gc", f"--benchmark-json={results}")
         run(sys.executable, "-m", "pytest", "-q", HERE / "test_core.py", *usual, *options)
-        for bench in json.loads(report.read_text())["benchmarks"]:
+        for bench in json.loads(results.read_text())["benchmarks"]:
             yield "py/" + bench["name"], bench["stats"]["median"] * 1e9
 
 
 def measure_rust() -> Iterator[tuple[str, float]]:
     run("cargo", "bench", "-q", "-p", "palaver-figures", "--bench", "core", "--", "--quiet")
-    for report in (BUILT / "criterion").glob("*/**/new/benchmark.json"):
-        estimates = json.loads((report.parent / "estimates.json").read_text())
-        yield ("bench/" + json.loads(report.read_text())["directory_name"], estimates["median"]["point_estimate"])
+    for results in (BUILT / "criterion").glob("*/**/new/benchmark.json"):
+        estimates = json.loads((results.parent / "estimates.json").read_text())
+        yield ("bench/" + json.loads(results.read_text())["directory_name"], estimates["median"]["point_estimate"])
 
 
 def measure_engine() -> Iterator[tuple[str, float]]:
@@ -190,82 +202,57 @@ def engine_figure(figures: Figures, name: str, members: int) -> str:
     return "–" if figure is None else f"{figure:,.0f}"
 
 
-def row(line: Comparison, figures: Figures) -> list[str]:
+def row(line: Comparison, figures: Figures) -> Row:
     memory = line.ours.startswith("memory")
     if line.ours not in figures:
-        return [line.what, "not measured", "", "", "", ""]
+        return Row(line.what, "not measured", is_published=line.is_published)
     ours = figures[line.ours] / line.share
-    cells, bars, met = [line.what, format_figure(ours, memory=memory)], [], True
-    compared = not line.times or line.rival in figures
+    baseline, ratio, bars, is_met = "", "", [], True
     if line.within:
         bars.append(f"≤ {format_figure(line.within, memory=memory)}")
-        met &= ours <= line.within
+        is_met &= ours <= line.within
     if line.rival in figures:
         theirs = figures[line.rival] / line.rival_share
-        cells += [f"{other_library(line)} {format_figure(theirs)}", f"{theirs / ours:.3g}×"]
-        met &= theirs >= line.times * ours
-    else:
-        cells += ["skipped" if line.rival else "", ""]
-    if line.times:
-        bars.append(f"≥ {line.times:g}×")
-    verdict = ("met" if compared else "not compared") if met else "**missed**"
-    return [*cells, ", ".join(bars), verdict if bars else ""]
-
-
-def plot(figures: Figures, facts: str) -> None:
-    """Draw two panels: the time of each library as a multiple of palaver's, with the bars, and the growth of the cost with n."""
-    matplotlib.use("svg")
-    matplotlib.rcParams.update({"svg.hashsalt": "palaver", "svg.fonttype": "none", "font.size": 8})
-    compared = [line for line in LINES if line.ours in figures and line.rival in figures][::-1]
-    figure, (ratios, growth) = pyplot.subplots(2, 1, figsize=(9, 10), height_ratios=(3, 2), layout="constrained")
-    for at, line in enumerate(compared):
-        ratio = figures[line.rival] / line.rival_share / (figures[line.ours] / line.share)
-        ratios.barh(at, ratio, color="tab:green" if ratio >= line.times else "tab:orange")
-        ratios.annotate(f" {ratio:.3g}×", (ratio, at), va="center")
+        baseline, ratio = f"{other_library(line)}: {format_figure(theirs)}", format_ratio(ours / theirs)
         if line.times:
-            ratios.plot([line.times] * 2, [at - 0.45, at + 0.45], color="black")
-    ratios.set_yticks(range(len(compared)), [f"{line.what} / {other_library(line)}" for line in compared])
-    ratios.set(xscale="log", xlabel="times as long as ours takes (black: the bar we set)")
-    ratios.margins(x=0.15, y=0.01)
-    for what, name in GROWTH:
-        growth.plot(SIZES, [figures[name.format(size)] for size in SIZES], marker="o", label=what)
-    growth.set(xscale="log", yscale="log", xlabel="n: members, ids or changes", ylabel="ns for one operation")
-    if memory := figures.get("memory of a million/palaver"):
-        growth.set_title(f"A table of a million members takes {memory / 1e6:.0f} MB (bar: 200 MB)")
-    growth.legend()
-    figure.suptitle(facts.replace("`", ""))
-    figure.savefig(PLOT, metadata={"Date": None})
+            bars.append(f"ratio ≤ {format_ratio(1 / line.times)}")
+            is_met &= theirs >= line.times * ours
+    elif line.rival:
+        baseline = f"{other_library(line)}: skipped"
+    check = check_condition(", ".join(bars), is_met) if bars else Check()
+    return Row(line.what, format_figure(ours, memory=memory), baseline, ratio, check, line.is_published)
 
 
 def other_library(line: Comparison) -> str:
     """Return the name of the other library as the table shows it."""
     who = line.rival.removeprefix(PY).rpartition("/")[2].split("_")[0]
-    return {"look": "naive Python", "naive": "naive Python"}.get(who, who)
+    return {"look": "plain Python", "naive": "plain Python", "pynacl": "PyNaCl"}.get(who, who)
 
 
-def main() -> None:
-    parser = options(__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    chosen = parser.parse_args()
-    figures, skipped = measure(chosen.rounds)
-    bars = table(["operation", "ours", "rival", "ratio", "bar", ""], [row(line, figures) for line in LINES])
+def section(figures: Figures, origin: str, skipped: Skipped) -> Section:
+    rows = [row(line, figures) for line in LINES]
+    if idle := figures.get("engine/idle bytes sent, headers included/1000"):
+        check = check_condition(f"≤ {IDLE_BYTES_BAR}", idle <= IDLE_BYTES_BAR)
+        rows.append(Row("idle bytes sent a second among 1,000", f"{idle:.0f}", check=check, is_published=False))
     growth = table(
-        ["n", *(f"{size:,}" for size in SIZES)],
+        ["entries", *(f"{size:,}" for size in SIZES)],
         [[what, *(format_figure(figures[name.format(size)]) for size in SIZES)] for what, name in GROWTH],
     )
     engine = table(
         ["members", *(f"{size:,}" for size in ENGINE_SIZES)],
         [[what, *(engine_figure(figures, name, size) for size in ENGINE_SIZES)] for what, name in ENGINE],
     )
-    notes = f"\n\n{skipped}" if skipped else ""
-    print(bars, growth, engine, notes, sep="\n\n")
-    if chosen.write:
-        facts = describe_origin("bench-core")
-        plot(figures, facts.partition(";")[0])
-        picture = f"![ratios and growth]({PLOT.name})"
-        parts = [f"{facts}{notes}", bars, "### Growth", growth, "### A node of the cluster", engine, picture]
-        write_section("core", "\n\n".join(parts))
+    notes = [str(skipped), growth, "### A node of the cluster", engine]
+    return Section("core", origin, rows, "\n\n".join(notes).strip())
+
+
+def main() -> int:
+    parser = options(__doc__)
+    parser.add_argument("--rounds", type=int, default=3)
+    chosen = parser.parse_args()
+    figures, skipped = measure(chosen.rounds)
+    return report(section(figures, describe_origin("bench-core"), skipped), chosen)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

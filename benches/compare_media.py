@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
@@ -29,7 +30,7 @@ from media_deaths import kill_home, kill_media_node, kill_media_server, kill_own
 from media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
 from media_floor import KernelFloor
 from media_pages import change_layers
-from page import ROOT, Row, describe_origin, options, row_with_verdict, table, write_section
+from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
 from pairs import LOAD_CORE
 from program import Skipped
 from server import SERVER_CORE
@@ -261,9 +262,11 @@ async def audience(bench: Bench) -> AsyncIterator[Row]:
                 bursts |= measured
     for row in cost_rows(size, bursts, floors[OURS]):
         yield row
-    yield row_with_verdict("memory a receiver, KiB", memory[OURS], ".0f", 150, 90, describe_others(memory, ".0f"))
-    what = f"CPU of {size} receivers while nobody sends, % of a core"
-    yield row_with_verdict(what, idle[OURS], ".1f", 3, 1, describe_others(idle, ".1f"))
+    for row in (
+        *rival_rows("memory per receiver", memory, "{:,.0f} KiB", (150, 90)),
+        *rival_rows(f"share of a core for {size} idle receivers", idle, "{:.1f} %", (3, 1)),
+    ):
+        yield row
 
 
 async def take_turns(
@@ -283,36 +286,33 @@ async def take_turns(
 
 
 def cost_rows(size: int, bursts: Mapping[str, list[BurstResult]], floors: list[float]) -> Iterator[Row]:
-    cost = median(burst.cost for burst in bursts[OURS])
-    yield Row(f"CPU a packet to {size} receivers", f"{cost:.1f} µs{describe_loss(bursts[OURS])}")
-    yield floor_row(size, bursts[OURS], floors)
-    for name in bursts:
+    """Compare the cost of a packet with the floor and with each rival. The bars apply from 100 receivers on."""
+    ours = [burst.cost for burst in bursts[OURS]]
+    figure = f"{median(ours):.1f} µs{describe_loss(bursts[OURS])}"
+    baselines = [("kernel floor", floors, "", (2.0, 1.5))]
+    for name, theirs in bursts.items():
         if name != OURS:
-            yield comparison_row(size, name, bursts[OURS], bursts[name])
+            baselines.append((name, [burst.cost for burst in theirs], describe_loss(theirs), RIVALS[name].bars))
+    for name, costs, loss, bars in baselines:
+        ratio = geometric_mean(own / other for own, other in zip(ours, costs, strict=True))
+        baseline, check = f"{name}: {median(costs):.1f} µs{loss}", check_bars(ratio, bars if size >= 100 else None)
+        yield Row(f"CPU per packet, {size} receivers", figure, baseline, format_ratio(ratio), check)
 
 
-def floor_row(size: int, ours: list[BurstResult], floors: list[float]) -> Row:
-    ratio = geometric_mean(burst.cost / floor for burst, floor in zip(ours, floors, strict=True))
-    what, more = "… ÷ kernel floor with GSO", f" ({median(floors):.1f} µs)"
-    return row_with_verdict(what, ratio, ".2f", 2, 1.5, more) if size >= 100 else Row(what, f"{ratio:.2f}{more}")
-
-
-def comparison_row(size: int, rival: str, ours: list[BurstResult], theirs: list[BurstResult]) -> Row:
-    ratio = geometric_mean(a.cost / b.cost for a, b in zip(ours, theirs, strict=True))
-    its = f"{median(burst.cost for burst in theirs):.1f} µs{describe_loss(theirs)}"
-    what, more = f"… ÷ {rival}", f" ({its})"
-    bars = RIVALS[rival].bars
-    return row_with_verdict(what, ratio, ".2f", *bars, more) if size >= 100 else Row(what, f"{ratio:.2f}{more}")
+def rival_rows(what: str, figures: Mapping[str, float], form: str, bars: tuple[float, float]) -> list[Row]:
+    """Return a row for each rival in `figures`, or one row without a baseline. The bars apply to Palaver's own figure."""
+    ours = figures[OURS]
+    row = Row(what, form.format(ours), check=check_bars(ours, bars))
+    return [
+        row._replace(baseline=f"{name}: {form.format(theirs)}", ratio=format_ratio(ours / theirs) if theirs else "")
+        for name, theirs in figures.items()
+        if name != OURS
+    ] or [row]
 
 
 def describe_loss(bursts: list[BurstResult]) -> str:
     arrived = median(burst.arrived for burst in bursts)
     return f", {arrived:.0%} arrived" if arrived < 0.99 else ""
-
-
-def describe_others(figures: dict[str, float], form: str) -> str:
-    rivals = [f"{name} {figure:{form}}" for name, figure in figures.items() if name != OURS]
-    return f" ({', '.join(rivals)})" if rivals else ""
 
 
 # --- one room, two cores ---
@@ -338,8 +338,8 @@ async def cores(bench: Bench) -> AsyncIterator[Row]:
                 for side in sides:
                     passed[side, rate].append(await side.flood(rate, bench.extent.burst))
     one, two = (max(median(passed[side, rate]) for rate in OVERLOAD_BITRATES) for side in sides)
-    more = f" ({round(two, -3):,.0f} and {round(one, -3):,.0f} packets a second)"
-    yield row_with_verdict(f"one room of {size} on two cores ÷ one", two / one, ".2f", 1.6, 1.8, more)
+    what, check = f"packets a second to {size} receivers, two cores", check_bars(two / one, (1.6, 1.8))
+    yield Row(what, f"{round(two, -3):,.0f}", f"one core: {round(one, -3):,.0f}", format_ratio(two / one), check)
 
 
 # --- a meeting ---
@@ -347,28 +347,31 @@ async def cores(bench: Bench) -> AsyncIterator[Row]:
 
 async def meeting(bench: Bench) -> AsyncIterator[Row]:
     """Find the largest meeting that one core can handle."""
-    fits, said = 0, ""
+    fits = 0
     for people in bench.extent.people:
         async with AsyncExitStack() as stack:
             side = bench.start_palaver(stack)
             await side.start_meeting(people)
             found = await side.burst(bench.extent.meeting, 1.0, people - 1, TILE_BITRATE)
-        said += f"; {people}: {found.cores:.0%} of it, {found.arrived:.1%} arrived, p99 {found.p99 * 1e3:.0f} ms"
+        load = f"{found.cores:.0%} of a core, {found.arrived:.1%} arrived, p99 {found.p99 * 1e3:.0f} ms"
+        yield Row(f"meeting of {people}", load)
         if found.arrived < 0.99 or found.cores > 0.95:
             break
         fits = people
-    yield row_with_verdict("people of a meeting who all send, on one core", fits, "d", 15, 25, f" ({said[2:]})")
+    yield row_with_verdict("largest of these meetings on one core", fits, "d", 15, 25)._replace(is_published=False)
 
 
 async def growth(bench: Bench) -> AsyncIterator[Row]:
     """Measure how the engine's cost of a packet grows with a meeting, and its cost of a join with the audience."""
     size = bench.extent
     few, many = [await packet_cost(bench.program, size.cameras, count, size.meeting) for count in size.watched]
-    what = f"CPU a packet among {size.cameras} cameras if each watches {size.watched[1]} ÷ {size.watched[0]}"
-    yield row_with_verdict(what, many / few, ".2f", 1.5, 1.2, f" ({many:.1f} and {few:.1f} µs)")
+    what = f"CPU per packet if everybody watches {size.watched[1]} of {size.cameras} cameras"
+    baseline, check = f"{size.watched[0]} cameras: {few:.1f} µs", check_bars(many / few, (1.5, 1.2))
+    yield Row(what, f"{many:.1f} µs", baseline, format_ratio(many / few), check)
     early, late = await join_costs(bench.program, size.audiences, size.joins, size.idle)
-    what = f"CPU of the engine for a viewer's join at {size.audiences[1]:,} ÷ {size.audiences[0]:,}"
-    yield row_with_verdict(what, late / early, ".2f", 1.3, 1.1, f" ({late:,.0f} and {early:,.0f} µs)")
+    what = f"CPU of the engine for a join among {size.audiences[1]:,} viewers"
+    baseline, check = f"{size.audiences[0]:,} viewers: {early:,.0f} µs", check_bars(late / early, (1.3, 1.1))
+    yield Row(what, f"{late:,.0f} µs", baseline, format_ratio(late / early), check)
 
 
 # --- low bandwidth ---
@@ -422,15 +425,15 @@ async def switches(bench: Bench) -> AsyncIterator[Row]:
 async def killed(bench: Bench) -> AsyncIterator[Row]:
     """Kill a node in each role that it can have for a room. The worst of several kills counts."""
     owners = [await kill_owner(bench.program) for _ in range(bench.extent.kills)]
-    yield row_with_verdict("the owner of a room is killed: frames lost", max(s.missed for s in owners), "d", 0, 0)
-    yield row_with_verdict("… longest time without a frame, s", max(s.freeze for s in owners), ".2f", 1, 0.5)
+    yield row_with_verdict("owner killed: frames lost", max(s.missed for s in owners), "d", 0, 0)
+    yield row_with_verdict("… longest freeze, s", max(s.freeze for s in owners), ".2f", 1, 0.5)
     for victim, kill, bar, goal in (
-        ("the media node of a room", kill_media_node, 2, 1),
-        ("the home of a sender", kill_home, 1, 0.5),
+        ("media node", kill_media_node, 2, 1),
+        ("home of a sender", kill_home, 1, 0.5),
         ("one of two media servers", kill_media_server, 2, 1),
     ):
         silence = max([await kill() for _ in range(bench.extent.kills)])
-        yield row_with_verdict(f"{victim} is killed: longest time without a frame, s", silence, ".2f", bar, goal)
+        yield row_with_verdict(f"{victim} killed: longest freeze, s", silence, ".2f", bar, goal)
 
 
 PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
@@ -450,14 +453,14 @@ async def measure(bench: Bench, parts: list[str]) -> list[Row]:
     for part in parts:
         try:
             async for row in PARTS[part](bench):
-                print_progress(" | ".join(row))
+                print_progress(" | ".join(row.cells))
                 rows.append(row)
         except Refused as error:
             bench.skipped[part] = str(error)
     return rows
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Compare the native media engine with other servers.")
     parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
     parser.add_argument("--quick", action="store_true", help="measure with fewer callers and for a shorter time")
@@ -470,12 +473,9 @@ def main() -> None:
     raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, [chosen.only] if chosen.only else list(PARTS)))
-    text = table(["", "ours", "bar", "goal", ""], [list(row) for row in rows])
-    text += f"\n\n{bench.skipped}" if bench.skipped else ""
-    print(text)
-    if chosen.write and not (chosen.only or chosen.quick or chosen.alone):
-        write_section("media", f"{describe_origin('bench-media')}\n\n{text}")
+    section = Section("media", describe_origin("bench-media"), rows, str(bench.skipped))
+    return report(section, chosen, is_complete=not (chosen.only or chosen.alone))
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import uvloop
 from loaded_node import LoadedNode, print_progress
-from page import ROOT, Row, describe_origin, options, row_with_verdict, table, write_section
+from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
 from pairs import FULL, LOAD_CORE, MeasuredServer, Outcome, measure
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
@@ -85,8 +85,8 @@ async def measure_outage(nodes: LoadedCluster, name: str, owner: int, homes: lis
 
 def measure_killed_node() -> Iterator[Row]:
     for what, owner, homes, victim, bar, goal in (
-        ("`kill -9` of the owner of 1,000 sessions, homes alive", 2, [0, 1], 2, 1.0, 0.25),
-        ("`kill -9` of the home of 1,000 sessions, owner alive", 0, [2], 2, 2.0, 1.0),
+        ("owner killed", 2, [0, 1], 2, 1.0, 0.25),
+        ("home killed", 0, [2], 2, 2.0, 1.0),
     ):
         with ExitStack() as stack:
             nodes = LoadedCluster(stack, 3)
@@ -94,7 +94,7 @@ def measure_killed_node() -> Iterator[Row]:
         pauses = sorted(found.pauses)
         p99 = pauses[len(pauses) * 99 // 100]
         yield row_with_verdict(
-            f"{what}: pause of requests, p99", p99, ".2f", bar, goal, f" s (p50 {median(pauses):.2f} s)"
+            f"{what}: pause of requests, p99", p99, ".2f", bar, goal, f" s (median {median(pauses):.2f} s)"
         )
         wrong = found.lost + found.duplicated
         yield row_with_verdict(
@@ -127,14 +127,10 @@ def split_pairs(client: int, owner: int) -> int:
 
 ONE, BURSTS = Scenario([RelayStage(pairs=1)]), Scenario([RelayStage(pairs=64, window=8)])
 WORKS = {
-    "relay": Workload("relay across two nodes, one message in flight", ONE, split_pairs, 2.6, 2.0),
-    "relays": Workload(
-        "relay across two nodes, 64 pairs with 8 messages in flight each", BURSTS, split_pairs, 1.6, 1.3
-    ),
-    "copy": Workload(
-        "replication to a successor: relay, 64 pairs with 8 messages in flight each", BURSTS, at_owner, 1.6, 1.3
-    ),
-    "join": Workload("replication to a successor: join", Scenario([JoinsStage(clients=32)]), at_owner, 1.5, 1.3),
+    "relay": Workload("relay across two nodes, one in flight", ONE, split_pairs, 2.6, 2.0),
+    "relays": Workload("relay across two nodes, 512 in flight", BURSTS, split_pairs, 1.6, 1.3),
+    "copy": Workload("replicated relay, 512 in flight", BURSTS, at_owner, 1.6, 1.3),
+    "join": Workload("replicated join", Scenario([JoinsStage(clients=32)]), at_owner, 1.5, 1.3),
 }
 
 
@@ -149,13 +145,12 @@ def compare_costs(*works: Workload) -> Iterator[Row]:
             found = Outcome(measure(two, one, lambda pair: None))
             two.close()
             one.close()
-            yield cost_row(f"{work.what}: CPU of two nodes ÷ one", found, work.bar, work.goal)
+            yield cost_row(work.what, "one node", found, work.bar, work.goal)
 
 
-def cost_row(what: str, outcome: Outcome, bar: float, goal: float) -> Row:
-    low, high = outcome.spread
-    more = f" ({low:.2f} to {high:.2f}; {outcome.ours:.0f} µs and {outcome.theirs:.0f} µs)"
-    return row_with_verdict(what, outcome.ratio, ".2f", bar, goal, more)
+def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float) -> Row:
+    ratio, check = format_ratio(outcome.ratio, outcome.spread), check_bars(outcome.ratio, (bar, goal))
+    return Row(what, f"{outcome.ours:,.0f} µs", f"{baseline}: {outcome.theirs:,.0f} µs", ratio, check)
 
 
 # --- workers and large rooms ---
@@ -168,22 +163,22 @@ LARGE_ROOM_BARS = (2.0, 1.2)
 def measure_workers() -> Iterator[Row]:
     for workers, bars in WORKER_BARS.items():
         for name, pairs in compare_workers(workers, ROUNDS.measure, FULL):
-            yield cost_row(f"{name}: CPU of {workers} workers ÷ one process", Outcome(pairs), *bars[name])
+            yield cost_row(f"{name} at {workers} workers", "one process", Outcome(pairs), *bars[name])
 
 
 def measure_large_room() -> Iterator[Row]:
     pairs = compare_room_sizes(1_500, 100, FULL._replace(warm_up=1))
-    yield cost_row("join at 1,500 people ÷ one at 100: CPU", Outcome(pairs), *LARGE_ROOM_BARS)
+    yield cost_row("join of a room of 1,500", "room of 100", Outcome(pairs), *LARGE_ROOM_BARS)
     large, small = (median(burst.received_bytes for burst in bursts) for bursts in zip(*pairs, strict=True))
-    sizes = f" ({large:,.0f} and {small:,.0f} bytes)"
-    yield row_with_verdict("… bytes to all clients", large / small, ".2f", *LARGE_ROOM_BARS, sizes)
+    ratio, check = format_ratio(large / small), check_bars(large / small, LARGE_ROOM_BARS)
+    yield Row("… bytes to all clients", f"{large:,.0f}", f"room of 100: {small:,.0f}", ratio, check)
 
 
 def measure_link_floor() -> Iterator[Row]:
     """Measure the cost of sending an event to another process, the lower limit of the cost of replication."""
     command = [sys.executable, ROOT / "benches" / "link_floor.py"]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-    yield Row("2 KB from one process to another: sealed, sent, received, opened, and nothing else", f"{found} µs")
+    yield Row("encrypted transfer of 2 KB between processes", f"{found} µs")
 
 
 PARTS: dict[str, Callable[[], Iterator[Row]]] = {
@@ -201,7 +196,7 @@ def run(work: Coroutine[Any, Any, T]) -> T:
         return runner.run(work)
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Measure rooms that span nodes.")
     parser.add_argument("--only", choices=[*PARTS, *ROWS], help="measure one part of the table")
     chosen = parser.parse_args()
@@ -210,13 +205,10 @@ def main() -> None:
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
         for row in (PARTS | ROWS)[part]():
-            print_progress(" | ".join(row))
-            rows.append(list(row))
-    text = table(["", "ours", "bar", "goal", ""], rows)
-    print(text)
-    if chosen.write and not chosen.only:
-        write_section("rooms", f"{describe_origin('bench-rooms')}\n\n{text}")
+            print_progress(" | ".join(row.cells))
+            rows.append(row)
+    return report(Section("rooms", describe_origin("bench-rooms"), rows), chosen, is_complete=not chosen.only)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

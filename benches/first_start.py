@@ -27,7 +27,7 @@ from typing import NamedTuple
 from compare_gateway import RELAY
 from loaded_node import CONFIG, print_progress
 from msgspec.structs import replace
-from page import ROOT, commit, describe_origin, options, table, write_section
+from page import ROOT, Row, Section, commit, describe_origin, options, report
 from pairs import TIMING, MeasuredServer
 from server import SERVER_CORE
 
@@ -38,7 +38,6 @@ from palaver.bench.server_process import find_listener
 from palaver.bench.target import parse_target
 from palaver.cli.bench import token_maker
 
-HEADINGS = ["", "until the node runs", "processor time for that", "relays a second on one core"]
 BURSTS = 12
 FLAGS = "--json --port 0 --http-port 0 --gossip-port 0"
 
@@ -110,16 +109,12 @@ def children_cpu() -> float:
     return used.ru_utime + used.ru_stime
 
 
-def row(name: str, starts: list[StartResult]) -> list[str]:
-    return [
-        name,
-        f"{median(start.seconds for start in starts):.0f} s",
-        f"{median(start.cpu for start in starts):.0f} s",
-        f"{round(1e6 / median(start.relay for start in starts), -3):,.0f}",
-    ]
+def row(name: str, starts: list[StartResult]) -> Row:
+    seconds, cpu, relay = map(median, zip(*starts, strict=True))
+    return Row(name, f"{seconds:.0f} s ({cpu:.0f} s of CPU); {round(1e6 / relay, -3):,.0f} relays a second on one core")
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Measure the first make run in a fresh clone, and the speed of its node.")
     parser.add_argument(
         "commits", nargs="*", default=["HEAD"], help="commits of this repository to measure; the default is HEAD"
@@ -131,12 +126,11 @@ def main() -> None:
     for _ in range(chosen.starts):
         for name, found in starts.items():
             found.append(measure_first_start(name))
-            print_progress(" | ".join(row(name, found[-1:])))
-    text = table(HEADINGS, [row(f"`make run` at {name}", found) for name, found in starts.items()])
-    print(text)
-    if chosen.write:
-        write_section("start", f"{describe_origin('bench-start')}\n\n{text}")
+            print_progress(" | ".join(row(name, found[-1:]).cells))
+    is_head = chosen.commits == ["HEAD"]
+    rows = [row("first `make run`" if is_head else name, found) for name, found in starts.items()]
+    return report(Section("start", describe_origin("bench-start"), rows), chosen, is_complete=is_head)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

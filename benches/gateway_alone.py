@@ -7,13 +7,15 @@ import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, contextmanager
+from math import inf
 from statistics import median
 from typing import Any, NamedTuple
 
 from gateway_rivals import RIVALS, serve
 from gateway_wires import rival_plan
 from loaded_node import LoadedNode, print_progress
-from pairs import LOAD_CORE, MAX_FOREIGN_SHARE, Burst, MeasuredServer, Pair, quartiles
+from page import Row, check_bars, format_ratio
+from pairs import LOAD_CORE, Burst, MeasuredServer, Pair
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations, Plan
@@ -43,16 +45,6 @@ class PalaverFigure(NamedTuple):
     changes: dict[str, float]
 
 
-class TableRow(NamedTuple):
-    """Row of the table."""
-
-    what: str
-    at_most: tuple[float, float] | None
-    unit: str
-    figure: float | None
-    note: str = ""
-
-
 def _cost(figures: LoadTestResults) -> float | None:
     return None if figures.server is None else figures.server.cpu_micros_per_message
 
@@ -67,11 +59,11 @@ def _storm_p99(figures: LoadTestResults) -> float | None:
 
 
 ALONE = (
-    PalaverFigure("a join, CPU", None, "µs", _cost, "joins", {"clients": 32}),
-    PalaverFigure("memory per joined session after traffic", (20, 15), "KiB", _per_session, "idle", {"sessions": 4000}),
-    PalaverFigure("300 joins into one room, p99", (500, 250), "ms", _storm_p99, "storm", {}),
+    PalaverFigure("CPU per join", None, "µs", _cost, "joins", {"clients": 32}),
+    PalaverFigure("memory per session after traffic", (20, 15), "KiB", _per_session, "idle", {"sessions": 4000}),
+    PalaverFigure("300 simultaneous joins of one room, p99", (500, 250), "ms", _storm_p99, "storm", {}),
     PalaverFigure(
-        "a reader that never reads, memory", (1024, 256), "KiB", _per_session, "slow-reader", {"seconds": 12}
+        "memory per client that never reads", (1024, 256), "KiB", _per_session, "slow-reader", {"seconds": 12}
     ),
 )
 IDLE_LATENCY_BARS = (1.5, 1.2)
@@ -80,7 +72,7 @@ JOIN_STORMS = 5
 """Number of measurements of 300 joins at once, each on a new node. A single one is too short for a reliable figure."""
 
 
-def measure_alone() -> Iterator[TableRow]:
+def measure_alone() -> Iterator[Row]:
     for alone in ALONE:
         scenario = with_options(load_preset(alone.preset), alone.preset, **alone.changes)
         figures = []
@@ -89,10 +81,11 @@ def measure_alone() -> Iterator[TableRow]:
                 figure = alone.figure(LoadedNode(stack).measure(alone.preset, scenario)[0])
             if figure is not None:
                 figures.append(figure)
-        said = f"{min(figures):.0f} to {max(figures):.0f} in {len(figures)} storms" if len(figures) > 1 else ""
-        found = median(figures) if figures else None
-        print_progress(f"{alone.what}: {found} {alone.unit} {said}")
-        yield TableRow(alone.what, alone.at_most, alone.unit, found, said)
+        spread = f" ({min(figures):.0f} to {max(figures):.0f})" if len(figures) > 1 else ""
+        found = median(figures) if figures else inf
+        text = f"{found:.1f} {alone.unit}{spread}" if figures else "not measured"
+        print_progress(f"{alone.what}: {text}")
+        yield Row(alone.what, text, check=check_bars(found, alone.at_most))
 
 
 _side: MeasuredServer | None = None
@@ -130,18 +123,16 @@ def idle_rate(ours: float, relay: float) -> float:
     return min(IDLE_RATE, round(min(SHARE_OF_OURS * ours, SHARE_OF_RELAY * relay), -2))
 
 
-def measure_among_idle(rate: float) -> TableRow:
+def measure_among_idle(rate: float) -> list[Row]:
     """Run `_among_idle`, and return a row with the reason if the measurement is impossible."""
     try:
         return _among_idle(rate)
     except OSError as error:  # such as refused clients, if the machine is too slow for 30,000
-        print_progress(f"p99 among {IDLE:,} idle: {error}")
-        return TableRow(
-            f"p99 among {IDLE:,} idle, over the C relay's", IDLE_LATENCY_BARS, "×", None, f"not measured: {error}"
-        )
+        what = f"latency among {IDLE:,} idle sessions, p99"
+        return [Row(what, f"not measured: {error}", check=check_bars(inf, IDLE_LATENCY_BARS))]
 
 
-def _among_idle(rate: float) -> TableRow:
+def _among_idle(rate: float) -> list[Row]:
     """Compare the p99 latency at a given message rate among many idle sessions with that of the C relay.
 
     Both servers keep all their sessions, and the rounds alternate. A round is ignored if a server was overloaded, since its queue
@@ -150,7 +141,7 @@ def _among_idle(rate: float) -> TableRow:
     relay = RIVALS["C epoll relay"]
     text = f'[[stage]]\nkind = "idle"\nsessions = {IDLE}\nmessages = 0\n[[stage]]\nkind = "relay"\nrate = {rate}\n'
     pairs: list[tuple[float, float]] = []
-    left_out = tried = 0
+    tried = 0
     with ExitStack() as stack:
         node = LoadedNode(stack)
         server, port = serve(relay, stack)
@@ -172,27 +163,15 @@ def _among_idle(rate: float) -> TableRow:
                 f"{their_latency.p99:.2f} ms{'' if quiet else ' (not quiet)'}{' (overloaded)' if our_load or their_load else ''}"
             )
             if our_load or their_load or not quiet:
-                left_out += 1
                 continue
             pairs.append((our_latency.p99, their_latency.p99))
-    what = f"p99 at {rate:,.0f}/s among {IDLE:,} idle, over the C relay's"
-    memory = f"an idle session takes {our_memory or 0:.1f} KiB of ours, {their_memory or 0:.1f} of the relay's"
-    reasons = (
-        f"{left_out} of {tried} rounds left out (overloaded, or "
-        f"other processes used over {MAX_FOREIGN_SHARE:.0%} of a core)"
-    )
     if not pairs:
-        return TableRow(what, IDLE_LATENCY_BARS, "×", None, f"{reasons}; {memory}")
+        raise OSError("in every round, a server was overloaded or the machine was busy")
     # The ratio of the medians, not the median of the ratios: one stall of the machine makes a single ratio ten times too large.
-    (low, own, high), (least, other, most) = (_spread([pair[side] for pair in pairs]) for side in (0, 1))
-    said = (
-        f"{own:.2f} ms (quartiles {low:.2f} to {high:.2f}) against {other:.2f} ({least:.2f} to {most:.2f}); "
-        f"{reasons}; {memory}"
-    )
-    return TableRow(what, IDLE_LATENCY_BARS, "×", own / other, said)
-
-
-def _spread(values: list[float]) -> tuple[float, float, float]:
-    """Return the lower quartile, the median and the upper quartile."""
-    low, high = quartiles(values)
-    return low, median(values), high
+    own, other = map(median, zip(*pairs, strict=True))
+    what = f"latency of {rate:,.0f} relays a second among {IDLE:,} idle sessions, p99"
+    check = check_bars(own / other, IDLE_LATENCY_BARS)
+    return [
+        Row(what, f"{own:.2f} ms", f"{relay.name}: {other:.2f} ms", format_ratio(own / other), check),
+        Row("memory per idle session", f"{our_memory or 0:.1f} KiB", f"{relay.name}: {their_memory or 0:.1f} KiB"),
+    ]

@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 import uvloop
 from broadcast_members import MESSAGE_BYTES, broadcast_cluster, floor_cost
 from compare_core import format_figure, measure_python
-from compare_gateway import FANOUT, JOIN, RELAY, Row, measure_life
+from compare_gateway import FANOUT, JOIN, RELAY, Comparison, measure_life
 from compare_media import CALLERS, MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize
 from gateway_rivals import install_rivals
 from loaded_node import print_progress
@@ -144,15 +144,15 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Headline
     fanout = fanout._replace(size=amount.room_size)
     offer = "relay of an offer (2 KB) between two clients"
     figures = {
-        Row(relay, C_RELAY): (offer, "relay in C"),
-        Row(relay, "uvloop relay"): (offer, "relay on uvloop in Python"),
-        Row(join, C_RELAY): ("join of a new client", "connection to the relay in C"),
-        Row(fanout, C_RELAY): (f"fan-out to a room of {amount.room_size:,}, each receiver", "relay in C"),
+        Comparison(relay, C_RELAY): (offer, "relay in C"),
+        Comparison(relay, "uvloop relay"): (offer, "relay on uvloop in Python"),
+        Comparison(join, C_RELAY): ("join of a new client", "connection to the relay in C"),
+        Comparison(fanout, C_RELAY): (f"fan-out to a room of {amount.room_size:,}, each receiver", "relay in C"),
     }
     missing = install_rivals({"gcc"})
     if missing:
         raise OSError(missing["gcc"])
-    found: dict[Row, list[CostPair]] = {row: [] for row in figures}
+    found: dict[Comparison, list[CostPair]] = {row: [] for row in figures}
     for _ in rounds(amount.effort.starts):
         wanted = [row for row in figures if row.rival not in missing]
         for row, pairs in measure_life(wanted, missing, amount.effort).items():

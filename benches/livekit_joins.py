@@ -22,7 +22,8 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from aiohttp import ClientSession
 from livekit.protocol.rtc import JoinRequest, SessionDescription, SignalRequest, SignalResponse, WrappedJoinRequest
-from page import describe_origin, options, table, write_section
+from loaded_node import ADMIN_API
+from page import Row, Section, check_condition, describe_origin, format_ratio, options, report
 
 from harness.offers import data_channel, media, offer
 from harness.process import NodeProcess, serving_process
@@ -35,6 +36,7 @@ JOINS = 200
 """Number of joins of each protocol in one round."""
 BAR = 2
 """Maximum ratio between the processor times of a LiveKit join and a Palaver join."""
+HEAD = ("CPU of a Palaver node", "LiveKit's protocol", "Palaver's protocol", "ratio")
 LIMITS = ("--set", "limits.requests_per_second=100000", "--set", "limits.request_burst=100000")
 OFFER = offer(*[media("opus", "a=recvonly")] * 3, *[media("VP8", "a=recvonly")] * 3, data_channel())
 """First offer of LiveKit's SDKs."""
@@ -92,36 +94,32 @@ async def measure(node: NodeProcess, join: Join, has_media: bool, numbers: count
     return (cpu_seconds(node) - before) / JOINS * 1000
 
 
-async def compare(node: NodeProcess, has_media: bool, numbers: count[int]) -> list[str]:
+async def compare(node: NodeProcess, has_media: bool, numbers: count[int]) -> Row:
     """Measure both protocols in turns, and return a row of the table."""
     ours, livekit = [], []
     for _ in range(ROUNDS):
         ours.append(await measure(node, join_palaver, has_media, numbers))
         livekit.append(await measure(node, join_livekit, has_media, numbers))
     ratios = [theirs / own for theirs, own in zip(livekit, ours, strict=True)]
-    return [
+    return Row(
         "join with a first offer" if has_media else "join without media",
-        f"{median(ours):.2f} ms",
         f"{median(livekit):.2f} ms",
-        f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
-        f"≤ {BAR}",
-        "met" if median(ratios) <= BAR else "**missed**",
-    ]
+        f"{median(ours):.2f} ms",
+        format_ratio(median(ratios), (min(ratios), max(ratios))),
+        check_condition(f"≤ {BAR}", median(ratios) <= BAR),
+    )
 
 
-def main() -> None:
+def main() -> int:
     chosen = options("Measure a node's processor time for joins by LiveKit's protocol and by Palaver's.").parse_args()
     numbers = count()
     with (
         tempfile.TemporaryDirectory() as folder,
-        serving_process(Path(folder), "", *NATIVE, *LIMITS, "--set", "doors.livekit=true") as node,
+        serving_process(Path(folder), "", *NATIVE, *LIMITS, *ADMIN_API, "--set", "doors.livekit=true") as node,
     ):
         rows = [asyncio.run(compare(node, has_media, numbers)) for has_media in (True, False)]
-    text = table(["", "Palaver", "LiveKit", "ratio", "bar", ""], rows)
-    print(text)
-    if chosen.write:
-        write_section("livekit", f"{describe_origin('bench-livekit')}\n\n{text}")
+    return report(Section("livekit", describe_origin("bench-livekit"), rows, head=HEAD), chosen)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import secrets
 import sys
 from collections.abc import Collection
 from contextlib import ExitStack
@@ -25,6 +26,8 @@ from palaver.cli.bench import token_maker
 CONFIG = ROOT / "benches" / "gateway.toml"
 LOG = PEERS / "palaver.log"
 PROGRAM = Path(sys.executable).with_name("palaver")
+ADMIN_API = ("--set", f"http.admin_token={secrets.token_hex(24)}")
+"""Flags that enable the admin API, as operators do. The API needs the event journal, which adds to the cost of every join."""
 
 
 class LoadedNode:
@@ -39,7 +42,7 @@ class LoadedNode:
     ) -> None:
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")
-        command = (PROGRAM, "serve", "--config", CONFIG, *own, *flags)
+        command = (PROGRAM, "serve", "--config", CONFIG, *own, *ADMIN_API, *flags)
         PEERS.mkdir(parents=True, exist_ok=True)
         server = stack.enter_context(Server(command, log=log, cores=cores))
         self.where: dict[str, str] = json.loads(server.first_line())

@@ -1,4 +1,8 @@
-"""Tables of benchmarks in the documentation, with the commit and the machine that the figures come from."""
+"""Reports of benchmarks: a table in the terminal, a section of the manual, and an exit status.
+
+The manual gets each figure with its baseline and their ratio, and the commit and machine of the measurement. Bars and goals
+guard against regressions, so they only appear in the terminal and in the exit status.
+"""
 
 from __future__ import annotations
 
@@ -6,15 +10,21 @@ import argparse
 import os
 import platform
 import subprocess
+import sys
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from palaver.version import VERSION
 
 ROOT = Path(__file__).parent.parent
 BENCHMARKS = ROOT / "docs" / "internals" / "benchmarks.md"
+HEAD: Final = ("", "Palaver", "baseline", "ratio")
+BAR_MISSED: Final = 3
+"""Exit status of a benchmark that ran to its end and missed a bar."""
+MISSED: Final = "missed"
 
 
 @cache
@@ -45,53 +55,151 @@ def machine() -> str:
 
 def describe_origin(target: str) -> str:
     """Describe the origin of figures: target, date, commit, machine and its load."""
-    return (
-        f"`make {target}`, {datetime.now(UTC):%Y-%m-%d}, {source()}, {machine()};"
-        f" {os.getloadavg()[2]:.1f} processes wanted a core on average of the last 15 minutes."
-    )
+    date = f"{datetime.now(UTC):%Y-%m-%d}"
+    return f"`make {target}`, {date}, {source()}, {machine()}, load average {os.getloadavg()[2]:.1f}."
 
 
-class Row(NamedTuple):
-    """Row of a table: a figure with its bar, its goal and the verdict."""
+class Check(NamedTuple):
+    """Comparison of a figure with its bar, which it must reach, and with its goal, which is stricter."""
 
-    what: str
-    ours: str
     bar: str = ""
     goal: str = ""
     verdict: str = ""
 
 
-def verdict(figure: float, bars: tuple[float, float] | None) -> tuple[str, str, str]:
-    """Return the bar, the goal and the verdict, or empty texts without bars.
-
-    If the goal is above the bar, greater figures are better.
-    """
+def check_bars(figure: float, bars: tuple[float, float] | None) -> Check:
+    """Compare a figure with a bar and a goal, if it has any. If the goal is above the bar, greater figures are better."""
     if bars is None:
-        return "", "", ""
+        return Check()
     bar, goal = bars
     sign, side = ("≥", -1) if goal > bar else ("≤", 1)
-    met = "goal met" if side * figure <= side * goal else "met" if side * figure <= side * bar else "**missed**"
-    return f"{sign} {bar:g}", f"{sign} {goal:g}", met
+    verdict = "goal met" if side * figure <= side * goal else "met" if side * figure <= side * bar else MISSED
+    return Check(f"{sign} {bar:g}", f"{sign} {goal:g}", verdict)
+
+
+def check_condition(bar: str, is_met: bool) -> Check:
+    """Return the check of a bar that has no goal."""
+    return Check(bar, "", "met" if is_met else MISSED)
+
+
+class TableRow(Protocol):
+    """Row of a report, with any columns. `Row` has the usual ones."""
+
+    @property
+    def cells(self) -> Sequence[str]: ...
+    @property
+    def check(self) -> Check: ...
+    @property
+    def is_published(self) -> bool: ...
+
+
+class Row(NamedTuple):
+    """Figure of Palaver with an optional baseline. A figure with several baselines has one row for each."""
+
+    what: str
+    figure: str
+    baseline: str = ""
+    """Name and figure of the baseline, such as "pion: 32.2 µs"."""
+    ratio: str = ""
+    """Palaver's figure divided by that of the baseline."""
+    check: Check = Check()
+    is_published: bool = True
+    """Whether the manual shows the row. The terminal shows all rows."""
+
+    @property
+    def cells(self) -> Sequence[str]:
+        return self.what, self.figure, self.baseline, self.ratio
 
 
 def row_with_verdict(what: str, figure: float, form: str, bar: float, goal: float, more: str = "") -> Row:
-    return Row(what, format(figure, form) + more, *verdict(figure, (bar, goal)))
+    """Return the row of a figure without a baseline. `more` follows the formatted figure."""
+    return Row(what, format(figure, form) + more, check=check_bars(figure, (bar, goal)))
 
 
-def table(head: list[str], rows: list[list[str]]) -> str:
+def format_ratio(ratio: float, spread: tuple[float, float] | None = None) -> str:
+    """Format a ratio with at least two significant digits, followed by its spread."""
+    text = f"{ratio:#.2g}" if 0 < ratio < 0.1 else f"{ratio:.2f}"
+    return f"{text} ({spread[0]:.2f} to {spread[1]:.2f})" if spread else text
+
+
+def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Return a table in Markdown without a final line break."""
-    return "\n".join("| " + " | ".join(cells) + " |" for cells in [head, ["---"] * len(head), *rows])
+    first, *others = ("| " + " | ".join(cells) + " |" for cells in [head, *rows])
+    return "\n".join([first, "|" + "---|" * len(head), *others])
+
+
+def _without_empty_columns(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    used = [column for column in range(len(head)) if column < 2 or any(row[column] for row in rows)]
+    return table([head[column] for column in used], [[row[column] for column in used] for row in rows])
+
+
+def terminal_table(rows: Sequence[TableRow], head: Sequence[str] = HEAD) -> str:
+    """Return all rows with their bars, goals and verdicts."""
+    return _without_empty_columns([*head, *Check._fields], [[*row.cells, *row.check] for row in rows])
+
+
+def published_table(rows: Sequence[TableRow], head: Sequence[str] = HEAD) -> str:
+    """Return the rows for the manual. A label that repeats the one above it is left out, and so is its repeated figure."""
+    lines: list[list[str]] = []
+    above: Sequence[str] = ("", "")
+    for row in rows:
+        if row.is_published:
+            cells = list(row.cells)
+            if cells[0] == above[0]:
+                cells[:2] = "", "" if cells[1] == above[1] else cells[1]
+            lines.append(cells)
+            above = row.cells
+    return _without_empty_columns(head, lines)
+
+
+def has_missed_bar(rows: Sequence[TableRow]) -> bool:
+    return any(row.check.verdict == MISSED for row in rows)
+
+
+class Section(NamedTuple):
+    """Results of a benchmark, which a page of the manual has between the marks `<!-- name -->` and `<!-- /name -->`."""
+
+    name: str
+    origin: str
+    """Command, date, commit and machine of the measurement."""
+    rows: Sequence[TableRow]
+    notes: str = ""
+    """Markdown that follows the table."""
+    head: Sequence[str] = HEAD
+    page: Path = BENCHMARKS
+
+    def write(self) -> None:
+        """Replace the text between the marks. Raise ValueError if the page lacks them."""
+        begin, end = f"<!-- {self.name} -->\n", f"\n<!-- /{self.name} -->"
+        before, rest = self.page.read_text().split(begin)
+        _, after = f"\n{rest}".split(end)
+        text = f"{self.origin}\n\n{published_table(self.rows, self.head)}\n\n{self.notes}".strip()
+        self.page.write_text(f"{before}{begin}{text}{end}{after}")
 
 
 def options(about: str) -> argparse.ArgumentParser:
-    """Return the parser of the options that all benchmarks with a table in the documentation share."""
-    parser = argparse.ArgumentParser(description=about)
-    parser.add_argument("--write", action="store_true", help=f"write the table to {BENCHMARKS.relative_to(ROOT)}")
+    """Return the parser of the options that `report` needs."""
+    parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--write", action="store_true", help="write the figures to the manual")
+    parser.add_argument("--ignore-bars", action="store_true", help=f"do not exit with {BAR_MISSED} if a bar is missed")
+    parser.set_defaults(quick=False)
     return parser
 
 
-def write_section(section: str, text: str, page: Path = BENCHMARKS) -> None:
-    """Replace the text between the marks of a section in a page."""
-    before, begin, rest = page.read_text().partition(f"<!-- {section} -->\n")
-    _, end, after = rest.partition(f"<!-- /{section} -->")
-    page.write_text(f"{before}{begin}{text}\n{end}{after}")
+def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = True) -> int:
+    """Print the results, write them to the manual if `--write` is set and the run is complete, and return the exit status.
+
+    The figures of a run with `--quick` mean little, so they are never written and miss no bar.
+    """
+    print(f"{terminal_table(section.rows, section.head)}\n\n{section.notes}".strip(), flush=True)
+    if chosen.write and is_complete and not chosen.quick:
+        section.write()
+        update_derived_pages()
+    elif chosen.write:
+        print("The manual is unchanged, because --write needs a complete run.", file=sys.stderr)
+    return BAR_MISSED if has_missed_bar(section.rows) and not (chosen.quick or chosen.ignore_bars) else 0
+
+
+def update_derived_pages() -> None:
+    """Update the headline figures and the table of capacity, which are computed from the sections."""
+    subprocess.run([sys.executable, ROOT / "docs" / "generate.py"], check=True)

@@ -13,7 +13,7 @@ import sys
 from contextlib import ExitStack
 
 from loaded_node import LoadedNode, print_progress, run_to_end
-from page import describe_origin, options, table, write_section
+from page import Row, Section, describe_origin, options, report
 from pairs import LOAD_CORE
 from room_nodes import LoadedCluster, RedirectServer
 
@@ -28,7 +28,6 @@ CLUSTER_SIZE = 4
 
 Clients connect to all nodes equally, so three in four are not connected to their room's owner.
 """
-HEAD = ["", "cores of all nodes", "memory of a person"]
 
 
 def measure_one_node(stack: ExitStack, name: str) -> LoadTestResults:
@@ -50,16 +49,16 @@ WORKLOADS = (
 )
 
 
-def row(what: str, people: int, figures: LoadTestResults) -> list[str]:
+def row(what: str, people: int, figures: LoadTestResults) -> Row:
     server = figures.server
     assert server is not None and server.cpu_share is not None, "the nodes are on this machine"
     if figures.sessions < 0.99 * people:
         sys.exit(f"only {figures.sessions} of {people} people joined: {figures.refusals}")
     memory = (server.memory_after - server.memory_before) / people / 1024
-    return [what, f"{server.cpu_share:.3f}", f"{memory:.1f} KiB"]
+    return Row(what, f"{server.cpu_share:.3f} cores, {memory:.1f} KiB per person")
 
 
-def main() -> None:
+def main() -> int:
     chosen = options("Measure the cost of participants who are mostly silent.").parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
     raise_file_limit(17_000)
@@ -67,12 +66,9 @@ def main() -> None:
     for what, people, name, measured in WORKLOADS:
         with ExitStack() as stack:
             rows.append(row(what, people, measured(stack, name)))
-        print_progress(" | ".join(rows[-1]))
-    text = table(HEAD, rows)
-    print(text)
-    if chosen.write:
-        write_section("people", f"{describe_origin('bench-people')}\n\n{text}")
+        print_progress(" | ".join(rows[-1].cells))
+    return report(Section("people", describe_origin("bench-people"), rows), chosen)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

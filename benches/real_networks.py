@@ -24,7 +24,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from loaded_node import print_progress
-from page import Row, describe_origin, options, row_with_verdict, table, write_section
+from page import Row, Section, describe_origin, options, report, row_with_verdict
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
@@ -238,7 +238,7 @@ async def measure(name: str) -> list[Row]:
         return await ROWS[name](Path(folder))
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Measure calls over long, lossy, slow and changing networks.")
     parser.add_argument("--only", choices=ROWS, help="measure one part of the table")
     chosen = parser.parse_args()
@@ -247,13 +247,10 @@ def main() -> None:
     rows = []
     for name in [chosen.only] if chosen.only else ROWS:
         for row in asyncio.run(measure(name)):
-            print_progress(" | ".join(row))
-            rows.append(list(row))
-    text = table(["", "ours", "bar", "goal", ""], rows)
-    print(text)
-    if chosen.write and not chosen.only:
-        write_section("networks", f"{describe_origin('bench-networks')}\n\n{text}")
+            print_progress(" | ".join(row.cells))
+            rows.append(row)
+    return report(Section("networks", describe_origin("bench-networks"), rows), chosen, is_complete=not chosen.only)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

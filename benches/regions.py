@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 from loaded_node import print_progress
 from media_callers import Callers
 from media_doors import PalaverSignaling
-from page import ROOT, describe_origin, options, table, write_section
+from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
 from playwright.async_api import Browser
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
@@ -102,7 +102,7 @@ _FRAME_AGES: Final = """async ([selector, seconds]) => {
     return frames;
 }"""
 
-Rows = list[tuple[str, str]]
+Rows = list[Row]
 
 
 class Setup(NamedTuple):
@@ -199,7 +199,7 @@ async def chat_with_earlier_node(cluster: HostCluster, room: str, rows: Rows) ->
             ended.set()
         await reader.call("roomInfo")  # the reply follows all earlier events
         rows.append(
-            ("… messages that a client of release 0.2.0 misses", f"{len({*sent} - {*received})} of {len(sent)}")
+            Row("… messages that a client of release 0.2.0 misses", f"{len({*sent} - {*received})} of {len(sent)}")
         )
 
 
@@ -285,8 +285,12 @@ async def measure_traffic(setup: Setup) -> Rows:
                 )
                 ratio = between / counted[CAMERA_HOST, PUBLISHER_HOME]
                 rows += [
-                    (f"30 viewers at three nodes, {description}: bytes between two nodes ÷ the track", f"{ratio:.2f}"),
-                    ("… viewers who use their own node", f"{running.viewers_at_own_node()} of {len(running.viewers)}"),
+                    Row(
+                        f"30 viewers at three nodes, {description}: bytes between two nodes ÷ the track", f"{ratio:.2f}"
+                    ),
+                    Row(
+                        "… viewers who use their own node", f"{running.viewers_at_own_node()} of {len(running.viewers)}"
+                    ),
                 ]
     return rows
 
@@ -315,14 +319,14 @@ async def measure_killed_node(setup: Setup, *, kills_owner: bool) -> Rows:
         failed = sum(host != victim for host in running.failed_at)
         what = "The media node that owns the room" if kills_owner else "One of three media nodes"
         rows += [
-            (f"{what} is killed: transports that fail at the other nodes", f"{failed} of {len(survivors) + 1}"),
-            ("… frames that their viewers lose", f"{missed} of {missed + shown:,}"),
-            ("… longest freeze", f"{max(video.freeze for video in videos):.2f} s"),
+            Row(f"{what} is killed: transports that fail at the other nodes", f"{failed} of {len(survivors) + 1}"),
+            Row("… frames that their viewers lose", f"{missed} of {missed + shown:,}"),
+            Row("… longest freeze", f"{max(video.freeze for video in videos):.2f} s"),
         ]
         if kills_owner and setup.earlier is not None:
             # An owner of release 0.2.0 keeps only one media node, so the transports at the other one fail.
             is_earlier = running.room in cluster.nodes[EARLIER_HOST].rooms()
-            rows.append(("… the node of release 0.2.0 has taken over", "yes" if is_earlier else "no"))
+            rows.append(Row("… the node of release 0.2.0 has taken over", "yes" if is_earlier else "no"))
     return rows
 
 
@@ -387,15 +391,16 @@ async def measure_delay(setup: Setup) -> Rows:
             within, across = await asyncio.gather(watch(cleo, "ben"), watch(cleo, "ada"))
             link.shape(round_trip_ms=ROUND_TRIP_MS, loss=LOSS_PERCENT)
             lossy = await watch(cleo, "ada", 2 * MEASURE_SECONDS)
-            ratio = f"{within.delay_ms / baseline.delay_ms:.2f} ({within.delay_ms:.0f} and {baseline.delay_ms:.0f} ms)"
             rows += [
-                (
-                    f"Two regions, {ROUND_TRIP_MS} ms round trip: delay within a region ÷ without the other region",
-                    ratio,
+                Row(
+                    f"Two regions, {ROUND_TRIP_MS} ms round trip: delay within a region",
+                    f"{within.delay_ms:.0f} ms",
+                    f"one region: {baseline.delay_ms:.0f} ms",
+                    format_ratio(within.delay_ms / baseline.delay_ms),
                 ),
-                ("… video within the region: delay, frames per second, longest freeze", describe(within)),
-                ("… video across the regions", describe(across)),
-                (f"… video across the regions with {LOSS_PERCENT} % loss", describe(lossy)),
+                Row("… video within the region: delay, frames per second, longest freeze", describe(within)),
+                Row("… video across the regions", describe(across)),
+                Row(f"… video across the regions with {LOSS_PERCENT} % loss", describe(lossy)),
             ]
     return rows
 
@@ -423,7 +428,7 @@ def measure(part: str, callers: Path, earlier: Path | None) -> Rows:
         raise
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Measure rooms whose media use nodes in several regions.")
     parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
     parser.add_argument(
@@ -441,13 +446,10 @@ def main() -> None:
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
         for row in measure(part, chosen.callers, earlier):
-            print_progress(" | ".join(row))
-            rows.append(list(row))
-    text = table(["", "result"], rows)
-    print(text)
-    if chosen.write:
-        write_section("regions", f"{describe_origin('bench-regions')}\n\n{text}")
+            print_progress(" | ".join(row.cells))
+            rows.append(row)
+    return report(Section("regions", describe_origin("bench-regions"), rows), chosen)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from page import Row, row_with_verdict, table
+from page import Row, has_missed_bar, row_with_verdict, terminal_table
 
 import palaver.bench
 
@@ -56,10 +56,10 @@ def main() -> None:
         restart = restart_under_load(Path(folder), load, drain_seconds=drain_seconds, python=chosen.earlier)
         outcome = asyncio.run(restart)
     rows = rows_of(outcome)
-    print(table(["", "ours", "bar", "goal", ""], [list(row) for row in rows]))
+    print(terminal_table(rows))
     for refusal in (*outcome.people.refused, *outcome.report["refusals"]):
         print(f"Refused: {refusal}")
-    if any("missed" in row.verdict for row in rows):
+    if has_missed_bar(rows):
         sys.exit("rolling-restart: a bar was missed")
 
 

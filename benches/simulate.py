@@ -12,13 +12,12 @@ describes which results remain valid after a change.
 
 from __future__ import annotations
 
-import argparse
-import os
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
-from page import ROOT, table, write_section
+from page import ROOT, Check, Section, check_condition, options, report
 from simulated_runs import Run, Scenario, sources
 
 PAGE = ROOT / "docs/internals/gossip.md"
@@ -27,16 +26,16 @@ ORDER = [
     "blocked", "stopped", "one-way", "lossy-members", "flip-flop", "semi-detached", "chaos", "partition", "mass-restart",
     "bootstrap", "idle",
 ]  # fmt: skip
-HEAD = ["scenario", "measured", "ours", "memberlist's rules", "plain SWIM", "bar", ""]
+HEAD = ["scenario", "measured", "Palaver", "memberlist's rules", "plain SWIM"]
 MEASURE_LABELS = {
-    "unreachable_99": "99 % know it is unreachable",
-    "out_for_good": "faulty ones out for good",
-    "one_view": "one complete view",
-    "rumour_99": "99 % have heard it",
-    "rumour_all": "all have heard it",
-    "bytes_per_node": "bytes a second and node, sent, headers included",
-    "evicted": "healthy members thought dead by most",
-    "false_dead": "healthy members called dead",
+    "unreachable_99": "time until 99 % know",
+    "out_for_good": "time until faulty members stay excluded",
+    "one_view": "time until all views are complete",
+    "rumour_99": "time until 99 % know",
+    "rumour_all": "time until all know",
+    "bytes_per_node": "bytes a second per node, with headers",
+    "evicted": "healthy members considered dead by most",
+    "false_dead": "healthy members declared dead",
 }
 
 Runs = dict[str, dict[str, list[Run]]]
@@ -48,6 +47,14 @@ PLOTS = (
 )  # fmt: skip
 """File, title, name of the curve, and scenarios of each plot."""
 CURVES = {name: curve for _, _, curve, names in PLOTS for name in names}
+
+
+class ScenarioRow(NamedTuple):
+    """Row of the table, with the columns of `HEAD`."""
+
+    cells: list[str]
+    check: Check
+    is_published: bool = True
 
 
 def missing(scenarios: list[Scenario], seeds: int, made_of: str | None) -> Iterator[tuple[Scenario, str, int]]:
@@ -96,12 +103,12 @@ def figure(runs: list[Run], measure: str, of: str) -> str:
     return text if len(got) == len(runs) else f"{text}, in {len(got)} of {len(runs)} seeds"
 
 
-def rows(scenario: Scenario, runs: dict[str, list[Run]]) -> list[tuple[list[str], bool]]:
-    """Return the table rows of a scenario, each with whether its bar is met."""
+def rows(scenario: Scenario, runs: dict[str, list[Run]]) -> list[ScenarioRow]:
+    """Return a row for each bar of a scenario."""
     ours = runs["ours"]
     title = f"{scenario.title} (`{scenario.name}`, {len(ours)} seeds)"
     if not ours:
-        return [([f"{scenario.title} (`{scenario.name}`)", "not run", *[""] * 5], False)]
+        return [ScenarioRow([title, "not run", "", "", ""], Check(), is_published=False)]
     lines = []
     for bar in [*scenario.bars, *scenario.compared]:
         measure, of = bar["measure"], bar["of"]
@@ -121,7 +128,7 @@ def rows(scenario: Scenario, runs: dict[str, list[Run]]) -> list[tuple[list[str]
             mine, their = (sum(values(some[:both], measure)) for some in (ours, theirs))
             met, told = (mine * bar["times"] <= their and both > 0, f"≥ {bar['times']:g}× fewer than {bar['rival']}")
         what = f"{MEASURE_LABELS.get(measure, measure)}, {of}"
-        lines.append(([title, what, *cells, told, "pass" if met else "**miss**"], met))
+        lines.append(ScenarioRow([title, what, *cells], check_condition(told, met)))
     return lines
 
 
@@ -150,22 +157,22 @@ def plot(runs: Runs) -> None:
         pyplot.close(picture)
 
 
-def page(text: str, runs: Runs) -> str:
+def section(lines: list[ScenarioRow], runs: Runs) -> Section:
     """Return the generated part of docs/internals/gossip.md."""
     every = [run for some in runs.values() for kept in some.values() for run in kept]
     commits = ", ".join(dict.fromkeys(run["commit"] for run in sorted(every, key=lambda run: run["date"])))
     dates = " to ".join(sorted({run["date"] for run in every}))
     hours = sum(run["wall_seconds"] for run in every) / 3600
-    head = (
-        f"`make sim`, {dates}, commit {commits}, {os.cpu_count()} cores, {hours:.1f} hours of one. Times in "
-        "seconds. Seeds count from 1; the same seed gives the same run. Of fewer than 100 seeds p99 is the largest."
+    origin = (
+        f"`make sim`, {dates}, commit {commits}, {hours:.1f} hours on one core. Times are simulated seconds. "
+        "With fewer than 100 seeds, p99 is the largest value."
     )
     pictures = [f"![{title}]({file})" for file, title, *_ in PLOTS if (PAGE.parent / file).exists()]
-    return "\n".join([head, "", text, "", *pictures])
+    return Section("simulated", origin, lines, "\n".join(pictures), HEAD, PAGE)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = options(__doc__)
     parser.add_argument("scenarios", nargs="*", help="names of files in rust/lab/sim/scenarios; the default is all")
     parser.add_argument("--seeds", type=int, default=20, help="number of seeds per scenario")
     parser.add_argument(
@@ -176,7 +183,6 @@ def main() -> int:
     )
     parser.add_argument("--older", action="store_true", help="include results of older sources")
     parser.add_argument("--report", action="store_true", help="only show stored results")
-    parser.add_argument("--write", action="store_true", help="write docs/internals/gossip.md and the plots")
     arguments = parser.parse_args()
     scenarios = [Scenario(name, CURVES.get(name)) for name in arguments.scenarios or ORDER]
     counts = None if arguments.older else sources()
@@ -187,16 +193,12 @@ def main() -> int:
             print(*filter(None, found), sep="\n", flush=True)
         if not arguments.report:
             wanted = missing(scenarios, arguments.seeds, counts)
-            list(pool.map(lambda one: one[0].make(*one[1:]), wanted))
+            list(pool.map(lambda one: one[0].run_seed(*one[1:]), wanted))
     runs = collect(scenarios, arguments.seeds, counts)
     lines = [row for scenario in scenarios for row in rows(scenario, runs[scenario.name])]
-    text = table(HEAD, [cells for cells, _ in lines])
-    print(text)
-    if arguments.write:
+    if arguments.write and not arguments.scenarios:
         plot(runs)
-        write_section("simulated", page(text, runs), PAGE)
-    print(f"{sum(met for _, met in lines)} of {len(lines)} bars met")
-    return 0
+    return report(section(lines, runs), arguments, is_complete=not arguments.scenarios)
 
 
 if __name__ == "__main__":

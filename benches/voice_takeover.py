@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
-from page import describe_origin, options, table, write_section
+from page import Row, Section, check_condition, describe_origin, options, report
 
 from harness.livekit.agent_calls import BUSY_MACHINE, DEADLINE, Call, count_workers, voice_call
 from harness.livekit.agent_workers import sdk_worker
@@ -85,18 +85,17 @@ async def measure(node: NodeProcess, rounds: int) -> dict[signal.Signals, list[T
     return takeovers
 
 
-def row_of(failure: signal.Signals, takeovers: list[Takeover]) -> list[str]:
+def row_of(failure: signal.Signals, takeovers: list[Takeover]) -> Row:
     silences = [takeover.silence for takeover in takeovers]
-    return [
-        NAMES[failure],
-        f"{median(silences):.2f} s ({min(silences):.2f} to {max(silences):.2f})",
-        f"{median(takeover.detection for takeover in takeovers):.2f} s",
-        f"≤ {BARS[failure]} s",
-        "met" if median(silences) <= BARS[failure] else "**missed**",
-    ]
+    detection = median(takeover.detection for takeover in takeovers)
+    return Row(
+        f"worker {NAMES[failure]}",
+        f"{median(silences):.2f} s ({min(silences):.2f} to {max(silences):.2f}); detected after {detection:.2f} s",
+        check=check_condition(f"≤ {BARS[failure]} s", median(silences) <= BARS[failure]),
+    )
 
 
-def main() -> None:
+def main() -> int:
     parser = options("Measure the silence that a caller hears after the worker of her voice agent has failed.")
     parser.add_argument("--quick", action="store_true", help="run one round, whose figures mean little")
     chosen = parser.parse_args()
@@ -106,12 +105,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, serving_process(Path(folder), "", *flags) as node:
         takeovers = asyncio.run(measure(node, 1 if chosen.quick else ROUNDS))
     rows = [row_of(failure, results) for failure, results in takeovers.items()]
-    head = ["worker", "silence", "until the node notices"]
-    print(table([*head, "bar", ""], rows))
-    if chosen.write:
-        figures = table(head, [row[: len(head)] for row in rows])
-        write_section("agents", f"{describe_origin('bench-agents')}\n\n{figures}")
+    return report(Section("agents", describe_origin("bench-agents"), rows), chosen)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

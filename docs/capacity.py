@@ -11,28 +11,26 @@ PEOPLE = (1_000, 100_000, 10_000_000)
 AT_ONE_PROCESS = 15_000
 """Participants per process, the number for which the preset `people-15k` measures the cost."""
 STAY_SECONDS = 1800
-HEAD = ["people", "processes", "joins a second", "at most", "cores busy", "memory", "preset for each process"]
+HEAD = ["people", "processes", "joins a second", "at most", "cores busy", "memory", "source"]
 
 
-def figure(page: str, row: str, column: int) -> float:
-    """Return the first number in a cell of the first row that starts with `row`. Column 1 follows the name of the row."""
+def figure(page: str, row: str, column: int, index: int = 0) -> float:
+    """Return the number at `index` in a cell of the first row that starts with `row`. Column 1 follows the label."""
     text = (DOCS / page).read_text()
     cells = next(line for line in text.splitlines() if line.startswith(f"| {row}")).split("|")
-    found = re.search(r"[\d.,]*\d", cells[column + 1])
-    assert found is not None, f"{page}: {row} has no figure in column {column}"
-    return float(found[0].replace(",", ""))
+    return float(re.findall(r"[\d.,]*\d", cells[column + 1])[index].replace(",", ""))
 
 
 def row(people: int) -> tuple[float, ...]:
     """Return the number of processes, joins per second, maximum joins per second, cores, and memory in GiB."""
     processes = ceil(people / AT_ONE_PROCESS)
     measured, share = ("1,000 people at one node", people / 1000)
-    join = figure("internals/benchmarks.md", "a join, CPU", 1) / 1e6
+    join = figure("internals/benchmarks.md", "CPU per join", 1) / 1e6
     if processes > 1:
         measured, share = ("15,000 people at a cluster", people / AT_ONE_PROCESS)
-        join *= figure("internals/benchmarks.md", "replication to a successor: join", 1)
+        join *= figure("internals/benchmarks.md", "replicated join", 3)
     cores = share * figure("internals/benchmarks.md", measured, 1)
-    memory = people * figure("internals/benchmarks.md", measured, 2) / 1024**2
+    memory = people * figure("internals/benchmarks.md", measured, 1, index=1) / 1024**2
     memory += processes * figure("internals/gossip.md", "memory per node, whole process", 1) / 1024
     return processes, people / STAY_SECONDS, processes / join, cores, memory
 
@@ -47,7 +45,7 @@ def table() -> str:
     lines = [HEAD, ["---"] * len(HEAD)]
     for people in PEOPLE:
         processes, joins, most, cores, memory = row(people)
-        preset = "`people-1k`" if people == PEOPLE[0] else "`people-15k`"
+        source = "measured with `people-1k`" if people == PEOPLE[0] else "extrapolated from `people-15k`"
         sizes = [rounded(joins), rounded(most), rounded(cores), f"{rounded(memory)} GiB"]
-        lines.append([f"{people:,}", f"{processes:,.0f}", *sizes, preset])
+        lines.append([f"{people:,}", f"{processes:,.0f}", *sizes, source])
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 import capacity
+import headlines
 
 from palaver import core, native
 from palaver.core import aliases
@@ -90,6 +91,8 @@ def livekit_features() -> str:
 GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "table"): capacity.table,
+    ("internals/benchmarks.md", "headlines"): headlines.table,
+    ("../README.md", "figures"): headlines.readme_table,
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,
@@ -112,6 +115,7 @@ def main() -> None:
         before, _, after = parts(page, name)
         whole = f"{before}<!-- {name} -->\n{text()}\n<!-- /{name} -->{after}"
         (Path(__file__).parent / page).write_text(whole)
+    headlines.CHART.write_text(headlines.chart(), "utf-8")
 
 
 if __name__ == "__main__":

@@ -136,6 +136,8 @@ def test_every_target_of_make_exists(page: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "name"),
     [
+        ("../README.md", "figures"),
+        ("internals/benchmarks.md", "headlines"),
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),

@@ -1,0 +1,128 @@
+"""Headline figures of the README and of docs/internals/benchmarks.md, copied from the tables that the benchmarks write."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from html import escape
+from math import ceil, floor, log2
+from pathlib import Path
+from typing import Final, NamedTuple
+
+PAGE: Final = Path(__file__).parent / "internals" / "benchmarks.md"
+CHART: Final = PAGE.with_suffix(".svg")
+
+
+class Headline(NamedTuple):
+    """Title of a headline figure, and the name of the section and the label of the row that contain the figure."""
+
+    title: str
+    section: str
+    label: str
+
+
+class Measurement(NamedTuple):
+    """Cells of one row. `baseline` and `ratio` are empty for a figure without a baseline."""
+
+    figure: str
+    baseline: str
+    ratio: str
+
+
+RELAY = Headline("CPU to relay an offer", "gateway", "CPU per relayed offer")
+PACKET = Headline("CPU to forward a packet to one of 100 receivers", "media", "CPU per packet, 100 receivers")
+MERGE = Headline("time to merge a changed gossip record", "core", "merge of a changed record")
+COMPARED: Final = (
+    RELAY,
+    Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
+    PACKET,
+    Headline("memory per media receiver", "media", "memory per receiver"),
+    Headline("CPU of a broadcast among five members", "broadcasts", "CPU per broadcast"),
+    MERGE,
+)
+"""Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
+IN_README: Final = (
+    RELAY,
+    Headline("15,000 people in calls, without media", "people", "15,000 people at one node"),
+    PACKET,
+    Headline("pause of 1,000 sessions whose owner is killed, p99", "rooms", "owner killed: pause of requests, p99"),
+    MERGE,
+)
+
+
+def section_of(headline: Headline) -> tuple[str, str]:
+    """Return the anchor of the chapter that contains the section of a headline, and the text of the section."""
+    before, rest = PAGE.read_text("utf-8").split(f"<!-- {headline.section} -->\n")
+    heading = before.rpartition("\n## ")[2].partition("\n")[0]
+    return heading.lower().replace(" ", "-"), rest.partition(f"<!-- /{headline.section} -->")[0]
+
+
+def measurements(headline: Headline) -> Iterator[Measurement]:
+    """Generate the row of a headline for each baseline, and nothing if the benchmark has skipped the figure."""
+    label = figure = ""
+    for line in section_of(headline)[1].splitlines():
+        if line.startswith("| "):
+            cells = [*(cell.strip() for cell in line.split("|")[1:-1]), "", ""]
+            label, figure = cells[0] or label, cells[1] or figure  # an empty cell repeats the one above
+            if label == headline.label:
+                yield Measurement(figure, cells[2], cells[3].partition(" ")[0])
+
+
+def table() -> str:
+    """Return the table at the top of the page."""
+    lines = ["|  | Palaver | baseline | ratio |", "|---|---|---|---|"]
+    for headline in COMPARED:
+        title, above = f"[{headline.title}](#{section_of(headline)[0]})", ""
+        for figure, baseline, ratio in measurements(headline):
+            lines.append(f"| {title} | {'' if figure == above else figure} | {baseline} | {ratio} |")
+            title, above = "", figure
+    return "\n".join(lines)
+
+
+def readme_table() -> str:
+    """Return the table of the README, with all baselines of a figure in one cell."""
+    lines = ["|  | Palaver | baselines | processor |", "|---|---|---|---|"]
+    for headline in IN_README:
+        anchor, text = section_of(headline)
+        if rows := list(measurements(headline)):
+            link = f"[{headline.title}](docs/internals/benchmarks.md#{anchor})"
+            baselines = "; ".join(row.baseline for row in rows if row.ratio)
+            processor = re.sub(r"\(R\)|\(TM\)| Processor| @.*| \(family.*", "", text.split(", ")[3])
+            lines.append(f"| {link} | {rows[0].figure} | {baselines} | {processor} |")
+    return "\n".join(lines)
+
+
+def chart() -> str:
+    """Return the ratios of `table` as bars on a logarithmic axis, in SVG."""
+    groups = [(each.title, rows) for each in COMPARED if (rows := [row for row in measurements(each) if row.ratio])]
+    exponents = [log2(float(row.ratio)) for _, rows in groups for row in rows]
+    low, high = floor(min(0, *exponents)), ceil(max(0, *exponents))
+    width, left, right, top, step = 840, 370, 780, 60, 20
+    bottom = top + step * (len(groups) + len(exponents)) + 8
+
+    def x(ratio: float) -> float:
+        return round(left + (log2(ratio) - low) / (high - low) * (right - left), 1)
+
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {bottom + 30}" font-family="sans-serif" font-size="12">',
+        f'<rect width="{width}" height="{bottom + 30}" fill="#fff"/>',
+        '<text x="16" y="26" font-size="15">Cost of Palaver ÷ cost of the baseline (logarithmic)</text>',
+        f'<text x="{x(1) - 8:g}" y="{top - 8}" text-anchor="end" fill="#0072b2">Palaver needs less</text>',
+        f'<text x="{x(1) + 8:g}" y="{top - 8}" fill="#d55e00">Palaver needs more</text>',
+    ]
+    for exponent in range(low, high + 1):
+        at, tick = x(2**exponent), f"1/{2**-exponent}" if exponent < 0 else 2**exponent
+        parts.append(f'<path d="M{at} {top}V{bottom}" stroke="{"#ddd" if exponent else "#000"}"/>')
+        parts.append(f'<text x="{at}" y="{bottom + 16}" text-anchor="middle">{tick}</text>')
+    y = top
+    for title, rows in groups:
+        y += step
+        parts.append(f'<text x="16" y="{y}" font-weight="bold">{escape(title)}</text>')
+        for row in rows:
+            y += step
+            ratio = float(row.ratio)
+            colour = "#0072b2" if ratio < 1 else "#d55e00"
+            parts.append(f'<text x="28" y="{y}">{escape(row.figure)} against {escape(row.baseline)}</text>')
+            parts.append(f'<path d="M{x(1)} {y - 4}H{x(ratio)}" stroke="{colour}" stroke-width="14"/>')
+            parts.append(f'<text x="{x(max(1, ratio)) + 6:g}" y="{y}">{row.ratio}</text>')
+    return "\n".join([*parts, "</svg>", ""])

@@ -1,0 +1,112 @@
+"""Reports of benchmarks (`benches/page.py`), and the headline figures that are copied from them (`docs/headlines.py`)."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from harness.program_import import import_program
+
+page = import_program("page", "benches")
+headlines = import_program("headlines", "docs")
+
+ROWS = [
+    page.Row("CPU per packet", "8 µs", "pion: 32 µs", "0.25", page.check_bars(0.25, (0.3, 0.1))),
+    page.Row("CPU per packet", "8 µs", "floor: 2 µs", "4.00 (3.90 to 4.20)", page.check_bars(4, (2, 1.5))),
+    page.Row("one step", "1 µs", is_published=False),
+]
+EMPTY = "## Media node\n<!-- media -->\n<!-- /media -->\nprose\n"
+WRITTEN = """## Media node
+<!-- media -->
+origin
+
+|  | Palaver | baseline | ratio |
+|---|---|---|---|
+| CPU per packet | 8 µs | pion: 32 µs | 0.25 |
+|  |  | floor: 2 µs | 4.00 (3.90 to 4.20) |
+<!-- /media -->
+prose
+"""
+
+
+@pytest.fixture
+def manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setattr(page, "update_derived_pages", lambda: None)
+    (tmp_path / "page.md").write_text(EMPTY, "utf-8")
+    return tmp_path / "page.md"
+
+
+def report(manual: Path, *flags: str, rows: list[object] = ROWS, is_complete: bool = True) -> int:
+    parser = page.options("")
+    parser.add_argument("--quick", action="store_true")
+    section = page.Section("media", "origin", rows, page=manual)
+    return page.report(section, parser.parse_args(flags), is_complete=is_complete)
+
+
+def test_bars_appear_in_the_terminal_but_not_in_the_manual(manual: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for _ in range(2):  # the second run replaces the table of the first
+        report(manual, "--write")
+        assert manual.read_text("utf-8") == WRITTEN
+    output = capsys.readouterr().out
+    assert "| ≤ 2 | ≤ 1.5 | missed |" in output
+    assert "| one step | 1 µs |" in output
+
+
+def test_a_missed_bar_sets_the_exit_status_unless_bars_are_ignored(manual: Path) -> None:
+    assert report(manual) == page.BAR_MISSED
+    assert report(manual, rows=ROWS[:1]) == 0
+    assert report(manual, "--ignore-bars") == 0
+    assert report(manual, "--quick") == 0
+
+
+def test_only_a_complete_run_with_write_changes_the_manual(manual: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    report(manual)
+    report(manual, "--write", "--quick")
+    report(manual, "--write", is_complete=False)
+    assert manual.read_text("utf-8") == EMPTY
+    assert capsys.readouterr().err.count("needs a complete run") == 2
+
+
+@pytest.mark.parametrize(
+    ("figure", "bars", "verdict"),
+    [(1, (2, 1), "goal met"), (2, (2, 1), "met"), (3, (2, 1), "missed"), (3, (2, 4), "met"), (1, (2, 4), "missed")],
+)
+def test_the_side_of_the_goal_decides_whether_more_or_less_is_better(
+    figure: float, bars: tuple[float, float], verdict: str
+) -> None:
+    assert page.check_bars(figure, bars).verdict == verdict
+
+
+@pytest.mark.parametrize("name", ["benchmarks.md", "gossip.md"])
+def test_the_manual_has_no_bars_or_verdicts(name: str) -> None:
+    text = page.BENCHMARKS.with_name(name).read_text("utf-8")
+    assert re.findall(r"\| \**(?:bar|goal|goal met|met|missed|miss|pass)\** \||wanted a core", text) == []
+
+
+def test_headlines_follow_the_table_that_a_benchmark_writes(manual: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    manual.write_text(f"# Benchmarks\n{WRITTEN}", "utf-8")
+    monkeypatch.setattr(headlines, "PAGE", manual)
+    compared = [headlines.Headline("packet", "media", "CPU per packet"), headlines.Headline("gone", "media", "skipped")]
+    monkeypatch.setattr(headlines, "COMPARED", compared)
+    assert headlines.table().splitlines()[2:] == [
+        "| [packet](#media-node) | 8 µs | pion: 32 µs | 0.25 |",
+        "|  |  | floor: 2 µs | 4.00 |",
+    ]
+    texts = list(ElementTree.fromstring(headlines.chart()).itertext())
+    assert {"8 µs against floor: 2 µs", "4.00", "0.25"} <= set(texts)
+
+
+def test_every_headline_is_on_the_page_and_the_chart_is_current() -> None:
+    """To fix: `make docs`."""
+    for headline in headlines.COMPARED:
+        assert [row for row in headlines.measurements(headline) if row.ratio], headline
+    assert headlines.CHART.read_text("utf-8") == headlines.chart()
+
+
+def test_bench_page_runs_the_command_of_every_section() -> None:
+    (targets,) = re.findall(r"^PAGE_BENCHES := (.+)$", (page.ROOT / "Makefile").read_text(), re.MULTILINE)
+    commands = re.findall(r"-->\n`make bench-(\w+)`", page.BENCHMARKS.read_text("utf-8"))
+    assert len(commands) > 10 and set(commands) <= set(targets.split())
