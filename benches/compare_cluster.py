@@ -98,8 +98,8 @@ def row_of(row: Comparison, samples: Samples) -> Row:
     if ("serf", row.theirs) not in samples:
         return Row(row.label, f"{ours:{row.form}} {row.unit}")
     theirs = quantile(samples["serf", row.theirs], row.share)
-    figures = [f"{figure:{row.form}} {row.unit}" for figure in (ours, theirs)]
-    return Row(row.label, *figures, format_ratio(ours / theirs))
+    figure, baseline = (f"{value:{row.form}} {row.unit}" for value in (ours, theirs))
+    return Row(row.label, figure, baseline, format_ratio(ours / theirs))
 
 
 def detection_plot(samples: Samples) -> str:

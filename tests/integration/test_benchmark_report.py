@@ -41,7 +41,7 @@ def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) 
     with terminal(tmp_path / "state") as shell:
         output = shell.run(f"{make_bench} {WITHOUT_BUILDS} ARGS='--quick --folder {tmp_path} --callers {CALLERS}'")
     text = (tmp_path / "report.md").read_text("utf-8")
-    rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][2:]
+    rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
     assert [row[0].split()[0] for row in rows] == list(FIGURES), output
     for row in rows:
         ours, baseline, ratio = (float(cell.split()[0]) for cell in row[1:4])
