@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_of_equal_size_leave_as_one_message() {
+    fn datagrams_of_equal_size_are_sent_as_one_gso_message() {
         let cases: [(&[usize], &[usize]); 6] = [
             (&[100, 100, 100], &[300]),
             (&[100, 100, 40, 40], &[240, 40]),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_leave_from_the_address_that_was_asked() {
+    fn replies_are_sent_from_the_destination_address_of_the_request() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let ((socket, port), client) = (open(wildcard), client());
             let (mut inbox, mut buffer) = (Inbox::default(), [0; 16]);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn one_call_sends_from_several_addresses() {
+    fn one_send_call_uses_several_source_addresses() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let ((socket, port), client) = (open(wildcard), client());
             let to = client.local_addr().unwrap();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_the_host_does_not_have_is_replaced() {
+    fn a_foreign_source_address_is_replaced_by_a_local_one() {
         let ((socket, port), client) = (open("0.0.0.0:0"), client());
         let foreign = Some([192, 0, 2, 1].into());
         let outgoing = OutgoingDatagram { from: foreign, to: client.local_addr().unwrap(), bytes: b"x" };

@@ -272,7 +272,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn what_is_appended_comes_back_in_order() {
+    fn appended_changes_are_restored_in_order() {
         let directory = TempDir::new();
         let (disk, before) = directory.open();
         assert_eq!(before, b"");
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_hangs_loses_a_bounded_queue_and_gets_the_whole_view_when_it_goes_on() {
+    fn a_stalled_disk_drops_queued_changes_and_recovers_with_a_snapshot() {
         let directory = TempDir::new();
         let (disk, _) = directory.open();
         let store = Arc::clone(&disk.store);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_log_is_replaced_by_the_view() {
+    fn a_long_log_is_compacted_into_a_snapshot() {
         let directory = TempDir::new();
         let (disk, _) = directory.open();
         for _ in 0..6 {

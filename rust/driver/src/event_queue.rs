@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_descriptor_is_readable_exactly_while_something_waits() {
+    fn the_descriptor_is_readable_exactly_while_events_are_queued() {
         let queue = EventQueue::new(4).unwrap();
         assert!(!readable(&queue));
         queue.push(DriverEvent::Engine(Event::Joined));
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn gossiped_broadcasts_beyond_the_room_of_their_lane_are_counted_as_lost() {
+    fn gossiped_broadcasts_beyond_the_lane_capacity_are_counted_as_lost() {
         let queue = EventQueue::new(3).unwrap();
         for number in 0..5 {
             queue.push(broadcast(number, false)); // 3 and 4 are dropped
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn held_messages_keep_their_room_until_they_are_released_in_order() {
+    fn drained_messages_occupy_queue_capacity_until_released_in_order() {
         let queue = EventQueue::new(3).unwrap();
         let message = |size| DriverEvent::Engine(Event::Message { origin: id(1), payload: vec![0; size] });
         let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new() });

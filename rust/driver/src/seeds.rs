@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stands_for_all_foreign_addresses_of_the_sockets_family() {
+    fn a_seed_name_resolves_to_all_remote_addresses_of_the_socket_family() {
         let (resolver, answers) = scripted();
         let mut list = list(resolver, &["seeds:7", "127.0.0.9:7"]);
         assert_eq!(list.addresses(false), parse(&["127.0.0.9:7"]));
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn another_order_or_a_failed_lookup_changes_no_address() {
+    fn reordered_dns_answers_and_failed_lookups_keep_the_seed_addresses() {
         let (resolver, answers) = scripted();
         let mut list = list(resolver, &["seeds:7"]);
         for (now, answer, has_changed) in [

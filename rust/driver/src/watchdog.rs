@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_heartbeat_arms_reports_of_blocked_unblocked_and_expired() {
+    fn the_watchdog_reports_blocked_unblocked_and_expired_after_the_first_heartbeat() {
         let mut watchdog = LoopWatchdog::new(3.0, 10.0);
         assert_eq!(watchdog.check(0, 100.0), None);
         assert_eq!(watchdog.check(1, 100.5), None);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_the_whole_process_is_not_held_against_the_application() {
+    fn the_watchdog_ignores_a_stall_of_the_whole_process() {
         let mut watchdog = LoopWatchdog::new(3.0, 10.0);
         watchdog.check(1, 5.0);
         assert_eq!(watchdog.check(1, 3_600.0), None);

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_change_of_a_burst_is_synced_without_another() {
+    fn the_last_change_of_a_burst_is_synced_without_a_further_write() {
         let scratch = Scratch::new("burst");
         let log = scratch.log(Duration::from_millis(20));
         for burst in 0..3 {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_dropped_can_be_opened_at_once_and_has_everything() {
+    fn a_dropped_log_reopens_immediately_with_all_changes() {
         let scratch = Scratch::new("dropped");
         let log = scratch.log(Duration::from_secs(3_600));
         log.with(|log| log.append(&[b"one"], 0)).unwrap();

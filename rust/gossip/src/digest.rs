@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn hashing_side_by_side_gives_the_keyed_hash_of_each() {
+    fn parallel_hashing_matches_the_keyed_hash_of_each_block() {
         let blocks: [HashInput; LANES] = std::array::from_fn(|lane| [lane as u8 * 7; 64]);
         for count in 0..=LANES {
             let expected = blocks[..count].iter().map(naive);

@@ -198,21 +198,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_reads_back_to_the_same_id() {
+    fn node_ids_round_trip_through_text() {
         for text in ["a", "node-1", "eu.west:1_b-234", "00112233445566778899aabbccddeeff"] {
             assert_eq!(text.parse::<NodeId>().unwrap().to_string(), text);
         }
     }
 
     #[test]
-    fn hex_that_spells_a_name_is_that_name() {
+    fn the_hex_form_of_a_short_name_parses_to_the_same_id() {
         let hex: NodeId = "61000000000000000000000000000000".parse().unwrap();
         assert_eq!(hex, "a".parse().unwrap());
         assert_eq!(hex.to_string(), "a");
     }
 
     #[test]
-    fn a_long_name_is_no_keys_id_and_no_other_names() {
+    fn the_id_of_a_long_name_collides_with_no_key_or_other_name() {
         let id = NodeId::of_long_name("signaling-node-eu-west-1").unwrap();
         assert_eq!(id.to_string().len(), 32);
         assert_ne!(id, NodeId::of_long_name("signaling-node-eu-west-2").unwrap());
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_another_form_is_refused() {
+    fn malformed_node_ids_are_rejected() {
         let long = "g".repeat(32);
         for text in [
             "",

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_old_key_signed_stays_valid_for_a_while_after_rotation() {
+    fn signatures_of_a_retired_key_stay_valid_for_four_rotations() {
         let mut manager = manager(1);
         let (old_id, signature) = (manager.node_id(), manager.sign(b"x"));
         for n in 2..6 {
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revoked_key_signs_nothing_valid_and_is_never_trusted_again() {
+    fn a_revoked_key_fails_verification_and_cannot_be_trusted_again() {
         let (mut verifier, signer) = (manager(1), manager(2));
         let key = signer.public_key().as_bytes();
         assert!(holds(&verifier, &signer));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lists_of_keys_are_bounded_and_refusing_one_more_changes_nothing() {
+    fn full_key_lists_reject_another_key_and_stay_unchanged() {
         use curve25519_dalek::constants::ED25519_BASEPOINT_POINT as BASE;
 
         let mut manager = manager(1);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_key_can_be_trusted() {
+    fn an_invalid_public_key_cannot_be_trusted() {
         assert!(matches!(manager(1).trust(b"short"), Err(Error::Length { .. })));
         assert_eq!(manager(1).trust(&[0; 32]), Err(Error::PublicKey));
     }

@@ -326,7 +326,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn messages_come_out_whatever_the_sockets_take_and_bring(
+        fn messages_survive_arbitrary_partial_reads_and_writes(
             sizes in prop::collection::vec(prop::sample::select(vec![0, 1, 3, 100, 65_300, 65_471, 65_472, 65_476, 70_000, MAX]), 0..8),
             rooms in prop::collection::vec(0_usize..200_000, 8),
             pieces in prop::collection::vec(1_usize..200_000, 0..12),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_leaves_at_once_if_it_comes_alone_or_fills_a_packet() {
+    fn a_message_is_flushed_immediately_on_an_idle_link_or_with_a_full_packet() {
         let ((mut from, _), now) = (pair(), Instant::now());
         let mut writer = LinkWriter::new(id(2), 0, now);
         assert!(!writer.put(&[b"small"]));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_that_is_missing_repeated_or_of_another_connection_is_noticed() {
+    fn missing_replayed_and_foreign_packets_are_detected() {
         let (mut from, mut to) = pair();
         let mut packet = |number| {
             let mut writer = LinkWriter::new(id(2), number, Instant::now());
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_too_long_is_refused_before_it_has_come() {
+    fn an_oversized_message_is_rejected_before_it_is_fully_received() {
         let (mut from, mut to) = pair();
         let mut writer = LinkWriter::new(id(2), 0, Instant::now());
         writer.put(&[&vec![0; MAX + 1]]);

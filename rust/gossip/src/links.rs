@@ -359,7 +359,7 @@ pub(crate) mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn what_is_sealed_is_opened_by_the_peer_alone(kind: u8, payload in prop::collection::vec(any::<u8>(), 0..1200)) {
+        fn only_the_addressed_peer_decrypts_a_packet(kind: u8, payload in prop::collection::vec(any::<u8>(), 0..1200)) {
             let (mut a, mut b) = pair();
             let packet = a.seal(&id(2), kind, &payload).unwrap();
             let opened = b.open(&packet).unwrap().unwrap();
@@ -372,7 +372,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn no_flipped_bit_is_opened_and_none_uses_up_a_number(bit in 0_usize..8 * 100) {
+        fn a_corrupted_packet_is_rejected_without_consuming_its_sequence_number(bit in 0_usize..8 * 100) {
             let (mut a, mut b) = pair();
             let good = a.seal(&id(2), 1, &[9; 36]).unwrap();
             let mut packet = good.clone();
@@ -383,7 +383,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn each_packet_is_taken_once_as_a_naive_set_would(order in prop::collection::vec(0_usize..1_500, 1..200)) {
+        fn the_replay_window_matches_a_naive_set(order in prop::collection::vec(0_usize..1_500, 1..200)) {
             let (mut a, mut b) = pair();
             let packets: Vec<Vec<u8>> = (0..1_500).map(|_| a.seal(&id(2), 1, b"x").unwrap()).collect();
             let (mut taken, mut newest) = (HashSet::new(), 0);
@@ -395,7 +395,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_in_a_greeting_is_refused(bit in 0_usize..8 * Hello::LENGTH) {
+        fn a_hello_with_a_flipped_bit_is_rejected(bit in 0_usize..8 * Hello::LENGTH) {
             let mut bytes = *links(1, 5, 11).hello().as_bytes();
             bytes[bit / 8] ^= 1 << (bit % 8);
             let established =
@@ -419,7 +419,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_same_greeting_again_changes_nothing() {
+    fn a_repeated_hello_does_not_reset_the_replay_window() {
         let (mut a, mut b) = pair();
         let packet = a.seal(&id(2), 1, b"x").unwrap();
         assert!(b.open(&packet).unwrap().is_some());
@@ -438,7 +438,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn neither_oneself_nor_one_too_many_is_linked() {
+    fn links_to_the_local_node_or_beyond_the_limit_are_rejected() {
         let mut a = links(1, 5, 11);
         let own = a.hello().clone();
         assert_eq!(a.establish(&own), Err(Error::StaleHello));
@@ -451,13 +451,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_payload_is_bounded() {
+    fn an_oversized_link_payload_is_rejected() {
         let (mut a, _) = pair();
         assert!(matches!(a.seal(&id(2), 1, &vec![0; (1 << 20) + 1]), Err(Error::TooLong { .. })));
     }
 
     #[test]
-    fn what_was_taken_before_a_link_was_dropped_is_not_taken_again() {
+    fn replay_protection_survives_a_dropped_link() {
         let (mut a, mut b) = pair();
         let (old, packet) = (a.hello().clone(), a.seal(&id(2), 1, b"x").unwrap());
         assert!(b.open(&packet).unwrap().is_some());
@@ -472,7 +472,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_link_is_confirmed_by_a_packet_and_not_by_a_greeting() {
+    fn a_link_is_confirmed_by_a_packet_and_not_by_a_hello() {
         let (mut a, mut b) = pair();
         assert!(!b.is_confirmed(&id(1)));
         b.open(&a.seal(&id(2), 1, b"x").unwrap()).unwrap();
@@ -498,7 +498,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn too_many_forgeries_end_a_key_until_a_later_epoch_whatever_is_forgotten() {
+    fn too_many_forgeries_disable_a_link_key_until_a_later_epoch() {
         let (mut a, mut b) = pair();
         let mut forged = a.seal(&id(2), 1, b"x").unwrap();
         *forged.last_mut().unwrap() ^= 1;

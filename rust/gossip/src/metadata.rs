@@ -51,14 +51,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_places_are_bounded() {
+    fn overlong_or_malformed_region_and_zone_names_are_rejected() {
         assert!(NodeMetadata::new("r".repeat(64), "").is_ok());
         assert!(NodeMetadata::new("r".repeat(65), "").is_err());
         assert!(NodeMetadata::new("eu", "a\n").is_err());
     }
 
     #[test]
-    fn places_are_told_apart_by_region_and_zone() {
+    fn the_zone_hash_depends_on_region_and_zone() {
         let zone_hash = |region: &str, zone: &str| NodeMetadata::new(region, zone).expect("short names").zone_hash();
         assert_eq!(zone_hash("", ""), 0);
         assert_ne!(zone_hash("eu", "a"), zone_hash("eu", "b"));

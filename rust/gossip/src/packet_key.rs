@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_write_the_same_and_refuse_the_same(
+        fn both_cipher_implementations_produce_and_reject_the_same_packets(
             key: [u8; 32],
             number: u64,
             head in prop::collection::vec(any::<u8>(), 0..50),

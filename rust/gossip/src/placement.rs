@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_in_which_members_are_listed_does_not_matter() {
+    fn placement_is_independent_of_member_order() {
         let (all, mut reversed) = (nodes(20), nodes(20));
         reversed.reverse();
         for key in 0..200_u32 {
@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn nobody_owns_a_key_where_nobody_has_weight() {
+    fn a_key_has_no_owner_if_all_weights_are_zero() {
         assert!(rendezvous(b"room", &[], 1).is_empty());
         assert!(rendezvous(b"room", &[(NodeId::from_bytes([1; 16]), 0)], 1).is_empty());
     }
 
     /// Nodes of different versions must agree: this may only change together with the protocol version.
     #[test]
-    fn the_owner_of_a_known_key_stays_the_same() {
+    fn rendezvous_order_matches_a_known_answer() {
         let order: Vec<String> = rendezvous(b"room", &["a", "b", "c"].map(|name| (name.parse().unwrap(), 1)), 3)
             .iter()
             .map(ToString::to_string)

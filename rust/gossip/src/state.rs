@@ -93,7 +93,7 @@ mod tests {
     use crate::record::damaged;
 
     #[test]
-    fn a_saved_state_is_read_back_and_no_flipped_bit_or_cut_goes_unnoticed() {
+    fn a_saved_state_round_trips_and_corruption_is_detected() {
         let state = SavedState { snapshot: b"records".to_vec(), seq: 9 };
         let file = state.encode();
         assert_eq!(SavedState::decode(&file), Ok(state));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ceiling_is_read_back_and_no_flipped_bit_goes_unnoticed() {
+    fn the_incarnation_ceiling_round_trips_and_corruption_is_detected() {
         let file = encode_ceiling(77);
         assert_eq!(decode_ceiling(&file), Ok(77));
         for bad in damaged(&file) {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn incarnations_rise_over_any_script_of_crashes_and_clocks() {
+    fn incarnations_increase_across_any_crashes_and_clock_changes() {
         let mut written = None;
         let mut last = None;
         let mut rng = crate::rng::Rng::new(3);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_disk_is_made_up_for_by_the_clock() {
+    fn the_first_incarnation_without_saved_state_comes_from_the_clock() {
         assert_eq!(first_incarnation(None, 1_700_000_000), Ok(1_700_000_000 << 16));
         assert_eq!(first_incarnation(None, MAX_INCARNATION >> 16), Ok((MAX_INCARNATION >> 16) << 16));
         assert_eq!(first_incarnation(None, (MAX_INCARNATION >> 16) + 1), Err(Error::UnixTime));

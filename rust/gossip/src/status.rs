@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incarnation_goes_before_rank() {
+    fn a_higher_incarnation_takes_precedence_over_status_rank() {
         let dead = VersionedStatus::new(4, Status::Dead).unwrap();
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         assert!(alive > dead);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_are_read_back_and_ranks_without_a_status_refused() {
+    fn status_bits_round_trip_and_unknown_ranks_are_rejected() {
         for status in Status::ALL {
             let precedence = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();
             assert_eq!(VersionedStatus::from_bits(precedence.bits()), Ok(precedence));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_be_accused_at_the_last_incarnation() {
+    fn accusations_at_the_maximum_incarnation_are_rejected() {
         for status in [Status::Suspect, Status::Unreachable, Status::Dead, Status::Left] {
             assert_eq!(VersionedStatus::new(MAX_INCARNATION, status), Err(Error::Incarnation));
             let last = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();

@@ -68,7 +68,7 @@ fn bytes_for_each(news: &[Vec<u8>]) -> usize {
 }
 
 #[test]
-fn filling_a_packet_takes_nothing_from_the_heap() {
+fn filling_a_packet_does_not_allocate() {
     const CHANGES: usize = 10_000;
     let mut buffer = BroadcastBuffer::new(1 << 16, IdHashBuilder::new(1)).unwrap();
     buffer.set_members(CHANGES);

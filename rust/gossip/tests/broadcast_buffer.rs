@@ -47,7 +47,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn the_buffer_does_what_a_sorted_list_does(script in steps(), capacity in 1_usize..10) {
+    fn the_broadcast_buffer_matches_a_sorted_list_model(script in steps(), capacity in 1_usize..10) {
         let mut buffer = buffer(capacity);
         let mut model: Vec<Waiting> = Vec::new();
         for (clock, step) in script.into_iter().enumerate() {
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn each_change_is_told_four_times_per_digit_of_the_cluster() {
+fn each_change_is_sent_four_times_per_digit_of_the_cluster_size() {
     for (members, limit) in [(0, 4), (1, 4), (9, 4), (10, 8), (99, 8), (100, 12), (1_000_000, 28), (usize::MAX, 63)] {
         let mut buffer = buffer(4);
         buffer.set_members(members);
@@ -112,7 +112,7 @@ fn each_change_is_told_four_times_per_digit_of_the_cluster() {
 }
 
 #[test]
-fn a_status_does_not_replace_an_address() {
+fn a_status_change_does_not_replace_a_queued_address_change() {
     let mut buffer = buffer(10);
     buffer.add_change(key(1), Priority::Alive, b"status").unwrap();
     buffer.add_change(ChangeKey { kind: 2, ..key(1) }, Priority::Alive, b"address").unwrap();

@@ -226,7 +226,7 @@ fn mutate(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], rng: &mut Xoshiro256PlusPlus)
 }
 
 #[test]
-fn whatever_comes_is_taken_or_refused() {
+fn gossip_decoders_never_panic_on_mutated_input() {
     let corpus = corpus();
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(setting("PALAVER_FUZZ_SEED", 1));
     let mut node = Node::new();
@@ -245,7 +245,7 @@ fn whatever_comes_is_taken_or_refused() {
 
 /// Found by fuzzing: such an accusation led to endless recursion.
 #[test]
-fn a_members_word_against_itself_is_none() {
+fn a_member_that_accuses_itself_stays_alive() {
     let Node { mut engine, mut member, mut output, .. } = Node::new();
     let keys = KeyManager::from_seed(&[8; 32]);
     let mut records = Vec::new();

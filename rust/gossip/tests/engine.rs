@@ -28,7 +28,7 @@ fn engine(seed: u8, now: ClockReading) -> Engine {
 }
 
 #[test]
-fn a_pause_of_the_process_is_not_taken_out_of_what_is_told() {
+fn reported_heartbeat_times_use_the_callers_clock_after_a_stall() {
     let mut engine = engine(1, at(1.0));
     for now in [2.0, 3_600.0] {
         engine.handle(Input::Deadline, at(now), &mut Output::default()).unwrap();
@@ -37,7 +37,7 @@ fn a_pause_of_the_process_is_not_taken_out_of_what_is_told() {
 }
 
 #[test]
-fn newcomers_believe_a_node_that_has_slept() {
+fn a_new_node_accepts_the_record_of_a_node_that_was_suspended() {
     let morning = |seconds| ClockReading { unix_millis: 10 * 3_600_000, ..at(seconds) };
     let (mut sleeper, mut newcomer) = (engine(1, at(1.0)), engine(2, morning(1.0)));
     let mut output = Output::default();
@@ -49,7 +49,7 @@ fn newcomers_believe_a_node_that_has_slept() {
 }
 
 #[test]
-fn a_new_ticket_is_shown_from_the_moment_it_is_given() {
+fn a_renewed_ticket_is_published_immediately_without_a_new_incarnation() {
     let authority = KeyManager::from_seed(&[1; 32]);
     let admission = AdmissionPolicy::Authorities(vec![*authority.public_key().as_bytes()]);
     let own = identity(2);
@@ -67,7 +67,7 @@ fn a_new_ticket_is_shown_from_the_moment_it_is_given() {
 }
 
 #[test]
-fn authorities_decide_alone_and_there_is_one() {
+fn admission_by_authorities_requires_one_and_excludes_key_lists() {
     let key = [1; 32];
     let of = |authorities, members: Option<[_; 1]>, administrators| {
         AdmissionPolicy::of(authorities, members.map(Into::into), administrators)

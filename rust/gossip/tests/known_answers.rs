@@ -17,7 +17,7 @@ fn links(n: u8) -> PairwiseLinks {
 }
 
 #[test]
-fn a_stored_key_is_the_same_node() {
+fn a_stored_key_yields_the_known_public_key_and_node_id() {
     let keys = keys(1);
     assert_eq!(keys.private_key(), &[1; 32]);
     assert_eq!(hex(keys.public_key().as_bytes()), "8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c");
@@ -25,7 +25,7 @@ fn a_stored_key_is_the_same_node() {
 }
 
 #[test]
-fn a_greeting_is_the_same() {
+fn hello_encoding_matches_known_bytes() {
     assert_eq!(
         hex(links(1).hello().as_bytes()),
         "50480100000000004878ca0425c739fa0500000000000000a4e09292b651c278b9772c569f5fa9bb13d906b46ab68c9df9dc2b4409f8a2098a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5ccfdfba29808dd8632df83b03cf6a7e64ee49d196ed1365a70441dea22757a6bb2e6921715b24ea181ae85b1522caa66460d12faa50220c12e79612e8ac2d790d"
@@ -33,7 +33,7 @@ fn a_greeting_is_the_same() {
 }
 
 #[test]
-fn encrypted_gossip_is_the_same() {
+fn encrypted_gossip_matches_known_bytes() {
     let (mut one, other) = (links(1), links(2));
     one.establish(other.hello()).unwrap();
     assert_eq!(
@@ -43,7 +43,7 @@ fn encrypted_gossip_is_the_same() {
 }
 
 #[test]
-fn a_stored_view_is_the_same() {
+fn saved_state_encoding_matches_known_bytes() {
     assert_eq!(
         hex(&SavedState { snapshot: b"view".to_vec(), seq: 3 }.encode()),
         "505653544154450103000000000000000400000000000000766965777c47a062d23223110c2eb866103f117c90299526260bbfb1618a4b735608229f"

@@ -76,7 +76,7 @@ proptest! {
     }
 
     #[test]
-    fn merging_what_is_known_is_no_news(all in entries()) {
+    fn merging_known_entries_reports_no_changes(all in entries()) {
         let mut table = merged(&[&all]);
         let before = view(&table);
         prop_assert_eq!(table.merge(&before, now()).unwrap(), []);
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn the_news_is_all_that_another_view_lacks(first in entries(), second in entries()) {
+    fn the_changes_of_a_merge_bring_an_equal_view_up_to_date(first in entries(), second in entries()) {
         let (mut a, mut b) = (merged(&[&first]), merged(&[&first]));
         let news = a.merge(&second, now()).unwrap();
         b.merge(&news, now()).unwrap();
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn precedences_never_go_down(batches in prop::collection::vec(entries(), 1..5)) {
+    fn member_precedence_never_decreases(batches in prop::collection::vec(entries(), 1..5)) {
         let mut table = table();
         for batch in &batches {
             let before = view(&table);
@@ -104,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn a_running_node_never_says_that_it_is_accused(all in entries()) {
+    fn the_local_status_is_always_alive_or_banned_after_a_merge(all in entries()) {
         let own = merged(&[&all]).get(&id(0)).unwrap().precedence.status();
         prop_assert!(matches!(own, Status::Alive | Status::Banned));
     }
@@ -119,7 +119,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn expiry_forgets_exactly_the_old_tombstones(
+    fn expiry_removes_exactly_the_old_tombstones(
         batches in prop::collection::vec(entries(), 1..6),
         age in 0_u8..4,
     ) {
@@ -158,7 +158,7 @@ proptest! {
 
 /// The node's own statements, statements of others about it, and its answer.
 #[test]
-fn a_node_answers_what_it_hears_of_itself() {
+fn a_node_refutes_accusations_against_itself() {
     use Status::{Alive, Dead, Left, Suspect};
     for (case, local, received, answer) in [
         ("a suspicion raises the incarnation", &[][..], &[(3, Suspect)][..], (4, Alive)),
@@ -182,7 +182,7 @@ fn a_node_answers_what_it_hears_of_itself() {
 }
 
 #[test]
-fn a_dead_node_that_was_unknown_is_kept() {
+fn a_tombstone_is_kept_for_a_previously_unknown_node() {
     let mut table = table();
     assert_eq!(table.merge(&[entry(1, 2, Status::Dead, 0.0)], now()).unwrap().len(), 1);
     assert_eq!(table.merge(&[entry(1, 2, Status::Alive, 0.0)], now()).unwrap(), []);

@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn any_order_repetition_and_partition_gives_the_same_bytes(
+    fn merging_in_any_order_repetition_and_partition_gives_the_same_snapshot(
         (all, shuffled) in records().prop_flat_map(|r| (Just(r.clone()), Just(r).prop_shuffle())),
         cut in 0_usize..12,
     ) {
@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn the_news_is_all_that_another_view_lacks(first in records(), second in records()) {
+    fn the_changed_records_of_a_merge_bring_an_equal_view_up_to_date(first in records(), second in records()) {
         let (mut a, mut b) = (table(), table());
         a.merge_bytes(&first.concat(), now()).unwrap();
         b.merge_bytes(&first.concat(), now()).unwrap();
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn the_differing_buckets_are_enough_to_agree(first in records(), second in records()) {
+    fn exchanging_only_differing_buckets_makes_views_converge(first in records(), second in records()) {
         let (mut a, mut b) = (table(), table());
         a.merge_bytes(&first.concat(), now()).unwrap();
         b.merge_bytes(&second.concat(), now()).unwrap();
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_joined_or_refused_whole(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn a_failed_merge_of_arbitrary_bytes_leaves_the_table_unchanged(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut table = table();
         let before = table.snapshot_bytes();
         if table.merge_bytes(&bytes, now()).is_err() {
@@ -110,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_in_a_node_record_is_never_joined(bit in 0_usize..8 * 150) {
+    fn a_node_record_with_a_flipped_bit_is_never_merged(bit in 0_usize..8 * 150) {
         let mut body = signed(1, 1, 1, Status::Alive, "name").as_bytes().to_vec();
         let bit = bit % (8 * body.len());
         body[bit / 8] ^= 1 << (bit % 8);
@@ -121,7 +121,7 @@ proptest! {
 }
 
 #[test]
-fn a_node_record_tells_who_and_where() {
+fn a_merged_node_record_provides_name_address_and_zone() {
     let mut table = table();
     let record = signed(1, 3, 5, Status::Alive, "beta");
     let merged = table.merge_bytes(&record.framed(), now()).unwrap();
@@ -133,7 +133,7 @@ fn a_node_record_tells_who_and_where() {
 }
 
 #[test]
-fn of_two_records_the_later_one_holds() {
+fn the_later_of_two_node_records_wins() {
     let mut table = table();
     for (issued_at, name) in [(5, "new"), (4, "old")] {
         table.merge_bytes(&signed(1, 0, issued_at, Status::Alive, name).framed(), now()).unwrap();
@@ -142,7 +142,7 @@ fn of_two_records_the_later_one_holds() {
 }
 
 #[test]
-fn two_records_for_one_moment_are_proof_of_a_lie() {
+fn two_different_records_with_the_same_timestamp_are_reported_as_equivocation() {
     let (x, y) = (signed(1, 0, 5, Status::Alive, "x"), signed(1, 0, 5, Status::Alive, "y"));
     for (first, second) in [(&x, &y), (&y, &x)] {
         let mut table = table();
@@ -153,7 +153,7 @@ fn two_records_for_one_moment_are_proof_of_a_lie() {
 }
 
 #[test]
-fn one_false_signature_refuses_the_whole_packet() {
+fn one_invalid_signature_rejects_the_whole_packet() {
     let bytes = [status(1, 0, Status::Alive), forged(&signed(2, 0, 0, Status::Alive, "x"))].concat();
     let mut table = table();
     assert_eq!(table.merge_bytes(&bytes, now()), Err(Error::Signature));
@@ -161,7 +161,7 @@ fn one_false_signature_refuses_the_whole_packet() {
 }
 
 #[test]
-fn a_stale_record_is_dropped_before_its_signature_is_looked_at() {
+fn a_stale_record_is_dropped_before_signature_verification() {
     let mut table = table();
     table.merge_bytes(&signed(1, 5, 5, Status::Alive, "x").framed(), now()).unwrap();
     let stale = forged(&signed(1, 4, 4, Status::Alive, "x"));
@@ -169,7 +169,7 @@ fn a_stale_record_is_dropped_before_its_signature_is_looked_at() {
 }
 
 #[test]
-fn a_forged_goodbye_that_is_older_than_the_record_held_changes_nothing() {
+fn a_forged_leave_record_older_than_the_stored_record_is_ignored() {
     let mut table = table();
     table.merge_bytes(&signed(1, 3, 100, Status::Alive, "x").framed(), now()).unwrap();
     let left = signed(1, 3, 50, Status::Left, "x");
@@ -182,7 +182,7 @@ fn a_forged_goodbye_that_is_older_than_the_record_held_changes_nothing() {
 }
 
 #[test]
-fn what_others_join_while_signatures_are_checked_is_not_lost() {
+fn concurrent_merges_during_signature_verification_are_not_lost() {
     let later = signed(1, 0, 9, Status::Alive, "later");
     let bytes = [signed(1, 0, 5, Status::Left, "x").framed(), status(2, 4, Status::Dead)].concat();
     let (mut table, mut at_once) = (table(), table());
@@ -219,7 +219,7 @@ fn unknown_fields_survive_with_their_signature() {
 }
 
 #[test]
-fn only_alive_and_left_are_a_nodes_own_to_say() {
+fn a_node_record_rejects_a_dead_status_and_an_overlong_name() {
     let sign = |status, name: &str| {
         let precedence = VersionedStatus::new(0, status).unwrap();
         NodeRecord::sign(&keys(1), precedence, 0, name, "", &NodeMetadata::default())
@@ -229,7 +229,7 @@ fn only_alive_and_left_are_a_nodes_own_to_say() {
 }
 
 #[test]
-fn a_beat_tells_how_a_node_is_doing_and_that_it_lives() {
+fn a_heartbeat_updates_vitals_and_liveness() {
     let mut table = table();
     table.merge_bytes(&beat(1, 2, 1, 9).framed(), now()).unwrap();
     let id = keys(1).node_id();
@@ -240,7 +240,7 @@ fn a_beat_tells_how_a_node_is_doing_and_that_it_lives() {
 }
 
 #[test]
-fn an_old_beat_is_no_sign_of_life() {
+fn a_stale_heartbeat_does_not_refresh_liveness() {
     let mut table = table();
     table.merge_bytes(&beat(1, 0, 5, 0).framed(), now()).unwrap();
     let later = Time::new(9.0).unwrap();
@@ -250,7 +250,7 @@ fn an_old_beat_is_no_sign_of_life() {
 }
 
 #[test]
-fn a_beat_does_not_change_the_digest() {
+fn a_heartbeat_does_not_change_the_digest() {
     let mut table = table();
     table.merge_bytes(&beat(1, 0, 1, 0).framed(), now()).unwrap();
     let root = table.root();
@@ -259,7 +259,7 @@ fn a_beat_does_not_change_the_digest() {
 }
 
 #[test]
-fn a_forged_beat_is_refused() {
+fn a_forged_heartbeat_is_rejected() {
     let mut bytes = beat(1, 0, 1, 0).framed();
     bytes[3 + 48] ^= 1; // the load
     assert_eq!(table().merge_bytes(&bytes, now()), Err(Error::Signature));

@@ -19,7 +19,7 @@ fn seqs() -> impl Strategy<Value = u64> {
 
 proptest! {
     #[test]
-    fn each_packet_is_taken_once_within_the_window(script in prop::collection::vec((0_u64..3, seqs()), 0..300)) {
+    fn each_packet_is_accepted_once_within_the_replay_window(script in prop::collection::vec((0_u64..3, seqs()), 0..300)) {
         let mut guard = guard();
         let (mut epoch, mut newest, mut taken): (u64, u64, HashSet<u64>) = (0, 0, HashSet::new());
         for (index, (e, seq)) in script.into_iter().enumerate() {
@@ -42,7 +42,7 @@ proptest! {
 }
 
 #[test]
-fn senders_have_windows_of_their_own_and_their_number_is_bounded() {
+fn replay_windows_are_per_sender_and_bounded_in_number() {
     let (mut guard, other) = (guard(), NodeId::from_bytes([2; 16]));
     assert!(guard.accept(SENDER, 1, 1).unwrap());
     assert!(guard.accept(other, 1, 1).unwrap());

@@ -10,7 +10,7 @@ fn manager(n: u8) -> KeyManager {
 }
 
 #[test]
-fn the_first_test_vector_of_rfc_8032_holds() {
+fn signing_matches_the_first_test_vector_of_rfc_8032() {
     let hex = |text: &str| -> Vec<u8> {
         (0..text.len()).step_by(2).map(|i| u8::from_str_radix(&text[i..i + 2], 16).unwrap()).collect()
     };
@@ -34,7 +34,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_batch_finds_exactly_the_false_signatures(damage in prop::collection::vec(0_u8..4, 0..20)) {
+    fn batch_verification_finds_exactly_the_invalid_signatures(damage in prop::collection::vec(0_u8..4, 0..20)) {
         let keys: Vec<_> = (0..3).map(manager).collect();
         let data: Vec<[u8; 2]> = (0..damage.len()).map(|i| [i as u8, damage[i]]).collect();
         let signatures: Vec<[u8; 64]> = damage.iter().enumerate().map(|(i, &kind)| {
@@ -57,7 +57,7 @@ proptest! {
 }
 
 #[test]
-fn an_s_above_the_group_order_is_refused() {
+fn a_signature_scalar_above_the_group_order_is_rejected() {
     let manager = manager(1);
     let mut signature = manager.sign(b"x");
     // s + L satisfies the same equation with other bytes, which would make signatures malleable
@@ -75,7 +75,7 @@ fn an_s_above_the_group_order_is_refused() {
 }
 
 #[test]
-fn keys_of_small_order_or_in_another_form_are_refused() {
+fn small_order_and_non_canonical_keys_are_rejected() {
     for point in EIGHT_TORSION {
         assert!(PublicKey::from_bytes(point.compress().as_bytes()).is_err());
     }

@@ -20,7 +20,7 @@ fn changes() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_log_cut_anywhere_keeps_every_whole_frame_and_says_what_is_torn() {
+fn a_truncated_log_keeps_all_complete_frames_and_reports_a_torn_tail() {
     let (bytes, ends) = log(0, &changes());
     for length in 0..=bytes.len() {
         if length < LOG_HEAD {
@@ -37,7 +37,7 @@ fn a_log_cut_anywhere_keeps_every_whole_frame_and_says_what_is_torn() {
 }
 
 #[test]
-fn no_flipped_bit_gives_a_wrong_change_and_one_before_the_last_frame_is_corruption() {
+fn a_flipped_bit_is_reported_as_corruption_or_in_the_last_frame_as_a_torn_tail() {
     let (bytes, ends) = log(0, &changes());
     for bit in 0..8 * bytes.len() {
         let mut bad = bytes.clone();
@@ -66,7 +66,7 @@ fn a_tail_of_zeros_is_torn_and_not_a_frame() {
 }
 
 #[test]
-fn a_frame_of_another_log_is_not_taken_for_a_later_one() {
+fn an_embedded_frame_of_another_log_is_not_mistaken_for_a_later_frame() {
     let mut inner = Vec::new();
     LogWriter::new(1, 1).frame(&mut inner, 0, b"planted").unwrap();
     let (bytes, ends) = log(0, &[inner]);
@@ -75,7 +75,7 @@ fn a_frame_of_another_log_is_not_taken_for_a_later_one() {
 }
 
 #[test]
-fn a_change_is_bounded() {
+fn an_oversized_change_is_rejected() {
     let long = vec![0; LogWriter::MAX_CHANGE + 1];
     let mut writer = LogWriter::new(0, 0);
     let mut out = Vec::new();
@@ -85,7 +85,7 @@ fn a_change_is_bounded() {
 }
 
 #[test]
-fn numbers_end_and_do_not_begin_again() {
+fn log_sequence_numbers_never_wrap_around() {
     let mut writer = LogWriter::new(0, u64::MAX);
     let mut out = Vec::new();
     assert!(matches!(writer.frame(&mut out, 0, b"x"), Err(Error::Full { .. })));
@@ -94,7 +94,7 @@ fn numbers_end_and_do_not_begin_again() {
 
 proptest! {
     #[test]
-    fn any_bytes_after_a_good_head_are_frames_or_a_bad_end(tail in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn trailing_garbage_keeps_valid_frames_and_marks_the_log_end_unclean(tail in prop::collection::vec(any::<u8>(), 0..200)) {
         let (mut bytes, _) = log(0, &changes());
         bytes.extend_from_slice(&tail);
         let found = replay(&bytes).unwrap();
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn any_changes_are_found_again(changes in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..60), 0..20)) {
+    fn arbitrary_changes_round_trip_through_the_log(changes in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..60), 0..20)) {
         let (bytes, _) = log(3, &changes);
         let found = replay(&bytes).unwrap();
         prop_assert!(found.frames.iter().map(|frame| frame.seq).eq(3..found.writer.next_seq()));

@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_connections_replace_each_other_and_no_peer() {
+    fn pending_connections_evict_each_other_but_never_a_peer() {
         let mut port = Port::new();
         let _peer = port.connect(true, &[0, 1, 128]);
         while port.turn().is_empty() {}

@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_of_a_receiver_may_start_again_at_zero() {
+    fn bandwidth_estimation_survives_a_wraparound_of_the_receiver_clock() {
         for clock in [0, CLOCK_PERIOD - SECOND, CLOCK_PERIOD - 2 * SECOND - 50_000] {
             let estimator = carry(clock);
             let rate = estimator.estimate.rate;

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_seen_before_anybody_is_seen_better() {
+    fn every_video_gets_its_lowest_layer_before_any_gets_a_higher_one() {
         let people = [demand(128, 0), demand(128, 0), demand(192, 0)];
         assert_eq!(counts(550e3, true, &people), [1, 1, 1]);
         assert_eq!(counts(1e6, true, &people), [1, 1, 2], "then the one that matters most");
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_left_out_where_a_line_has_no_room_but_never_all() {
+    fn low_priority_videos_are_paused_on_low_bandwidth_but_never_all() {
         assert_eq!(counts(200e3, true, &[demand(1, 1), demand(2, 1)]), [0, 1]);
         assert_eq!(counts(50e3, true, &[demand(1, 1)]), [1]);
         let camera = VideoDemand { rank: 1, steps: vec![60e3], lowest_layer_steps: 1, present: 1 };
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_stays_until_there_is_less_room_and_more_needs_some_to_spare() {
+    fn a_layer_is_kept_while_it_fits_and_an_upgrade_needs_headroom() {
         assert_eq!(counts(500e3, true, &[demand(1, 2)]), [2]);
         assert_eq!(counts(510e3, true, &[demand(1, 1)]), [1]);
         assert_eq!(counts(600e3, true, &[demand(1, 1)]), [2]);
@@ -110,13 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn the_next_step_is_that_of_the_one_that_matters_most() {
+    fn the_next_upgrade_belongs_to_the_video_with_the_highest_priority() {
         let allocation = allocate(BitrateBudget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
         assert_eq!(allocation, Allocation { counts: vec![1, 2], next: Some(1850e3) });
     }
 
     #[test]
-    fn everybody_gets_few_frames_before_anybody_gets_all() {
+    fn every_video_gets_a_low_frame_rate_before_any_gets_the_full_rate() {
         let camera =
             |rank| VideoDemand { rank, steps: vec![60e3, 90e3, 150e3, 500e3], lowest_layer_steps: 3, present: 0 };
         let people = [camera(1), camera(2), camera(3)];

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_no_packet() {
+    fn a_truncated_vp8_descriptor_is_rejected() {
         let whole = [0x90, 0xf0, 0x81, 0x02, 7, 0x60, 0];
         assert!(PayloadDescriptor::vp8(&whole).is_some());
         assert!((0..whole.len()).all(|length| PayloadDescriptor::vp8(&whole[..length]).is_none()));

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_is_cached_only_after_it_has_ignored_a_request() {
+    fn key_frames_of_a_browser_are_cached_only_after_it_ignores_a_request() {
         let (mut cache, now) = (KeyframeCache::default(), Instant::now());
         let frame = |number| Packet { has_congestion_control: true, ..Packet::frame(number, 3_000 * number, now) };
         assert!(!cache.wants(&frame(0)));

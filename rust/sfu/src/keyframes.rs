@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_frame_of_h264_begins_with_its_parameters_or_itself() {
+    fn an_h264_key_frame_is_detected_by_its_parameter_sets_or_first_idr_fragment() {
         assert!(starts_h264(&[0x67, 1]) && starts_h264(&[0x65, 1]));
         assert!(starts_h264(&[0x78, 0, 2, 0x67, 1, 0, 2, 0x68, 1]), "together with others");
         assert!(starts_h264(&[0x78, 0, 1, 0x09, 0, 2, 0x67, 1]), "behind a delimiter");
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_frame_of_h265_begins_with_its_parameters_or_itself() {
+    fn an_h265_key_frame_is_detected_by_its_parameter_sets_or_first_irap_fragment() {
         assert!(starts_h265(&[0x40, 1, 7]) && starts_h265(&[0x42, 1, 7]) && starts_h265(&[0x26, 1, 7]));
         assert!(starts_h265(&[0x60, 1, 0, 2, 0x46, 1, 0, 2, 0x40, 1]), "behind a delimiter");
         assert!(starts_h265(&[0x62, 1, 0x93, 7]) && !starts_h265(&[0x62, 1, 0x13, 7]), "the first part alone");

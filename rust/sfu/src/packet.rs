@@ -193,14 +193,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_stands_behind_its_copies() {
+    fn the_primary_red_payload_follows_the_redundant_blocks() {
         assert_eq!(red_primary_offset(&[111, 7, 7], 111), Some(1));
         assert_eq!(red_primary_offset(&[0xef, 0, 0, 2, 111, 1, 1, 7], 111), Some(7));
         assert_eq!(red_primary_offset(&[0xef, 0, 0, 1, 0xef, 0, 0, 1, 111, 1, 2], 111), Some(11), "silence");
     }
 
     #[test]
-    fn what_is_malformed_is_no_packet() {
+    fn a_malformed_red_payload_is_rejected() {
         for payload in
             [&[][..], &[0xef], &[0xef, 0, 0, 9, 111, 1], &[0xef, 0, 0, 0], &[8, 7], &[0xef, 0, 0, 1, 8, 1, 7]]
         {

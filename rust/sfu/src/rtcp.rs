@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn losses_and_requests_are_read_from_one_datagram() {
+    fn reports_nacks_and_key_frame_requests_are_parsed_from_a_compound_packet() {
         let mut bytes = vec![0x81, 201, 0, 7, 0, 0, 0, 9, 0, 0, 0, 7, 64, 0, 0, 1, 0, 1, 0, 2];
         bytes.extend([0; 12]);
         bytes.extend([0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0xff, 0xff, 0, 5]);
@@ -233,14 +233,14 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_of_a_receiver_is_read() {
+    fn a_remb_estimate_is_parsed() {
         let mut bytes = vec![0x8f, 206, 0, 5, 0, 0, 0, 9, 0, 0, 0, 0];
         bytes.extend([b'R', b'E', b'M', b'B', 1, 3 << 2 | 1, 0x86, 0xa0, 0, 0, 0, 7]);
         assert_eq!(reports(&bytes), [RtcpFeedbackItem::Remb(800_000.0)]);
     }
 
     #[test]
-    fn arrivals_are_read_from_all_kinds_of_chunks() {
+    fn transport_feedback_is_parsed_from_all_chunk_types() {
         let head = |length, count, reference| {
             vec![0x8f, 205, 0, length, 0, 0, 0, 9, 0, 0, 0, 7, 0, 250, 0, count, 0, 0, reference, 0]
         };
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_comes_is_read_or_left() {
+    fn rtcp_parsing_never_panics_on_arbitrary_bytes() {
         let mut noise: u32 = 7;
         for length in 0..2_000 {
             let mut bytes: Vec<u8> = (0..length % 200)

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_speaker_is_named_until_a_second_of_silence() {
+    fn a_speaker_stays_active_until_a_second_of_silence() {
         let mut talk = Talk::new(3);
         talk.go_on(2000, &[(1, -25)]);
         talk.go_on(700, &[]);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_reported_twice_a_second_while_somebody_speaks() {
+    fn audio_levels_are_reported_twice_a_second_during_speech() {
         let mut talk = Talk::new(3);
         talk.go_on(1000, &[(0, -30), (1, -10)]);
         talk.levels.clear();
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cough_is_no_speech() {
+    fn a_short_noise_does_not_activate_a_speaker() {
         let mut talk = Talk::new(3);
         for _ in 0..5 {
             talk.go_on(80, &[(1, -10)]);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loudest_is_named_first_and_two_alike_keep_their_order() {
+    fn speakers_are_ordered_by_loudness_and_similar_levels_keep_their_order() {
         let mut talk = Talk::new(3);
         talk.go_on(1000, &[(0, -30)]);
         talk.go_on(1000, &[(0, -30), (1, -15)]);
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_muted_speaker_is_named_no_more() {
+    fn a_muted_speaker_is_removed_from_the_active_speakers() {
         let mut talk = Talk::new(2);
         talk.go_on(1000, &[(0, -30)]);
         talk.speakers.remove_microphone(section(0));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn all_voices_of_a_small_room_are_passed_on() {
+    fn all_audio_of_a_small_room_is_forwarded() {
         let mut talk = Talk::new(MAX_FORWARDED as u64);
         talk.go_on(1000, &[(0, -30)]);
         for other in 0..MAX_FORWARDED as u64 {
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_speaks_up_in_a_large_room_is_heard_from_the_first_word() {
+    fn a_new_speaker_in_a_large_room_is_forwarded_from_the_first_word() {
         let mut talk = Talk::new(30);
         talk.go_on(3000, &[(0, -20), (1, -20), (2, -20), (3, -20), (4, -20)]);
         talk.go_on(1000, &[(0, -20), (1, -20), (2, -20), (3, -20)]);
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_in_many_rooms_behind_microphones_changes_nothing() {
+    fn background_noise_on_many_microphones_does_not_change_the_speakers() {
         let mut talk = Talk::new(30);
         talk.go_on(1000, &[]);
         talk.decisions.clear();

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn one_side_opens_what_the_other_has_sealed_and_nothing_else() {
+    fn srtcp_round_trips_and_rejects_corrupted_or_truncated_packets() {
         for profile in PROFILES {
             let (mut encryptor, _) = ciphers(&keys(profile, true)).expect("a known profile");
             let (_, mut decryptor) = ciphers(&keys(profile, false)).expect("a known profile");

@@ -264,7 +264,7 @@ impl Client {
 }
 
 #[test]
-fn numbers_go_on_when_a_section_gets_another_source() {
+fn sequence_numbers_stay_continuous_when_a_media_section_switches_source() {
     let mut world = World::new(&[Some((60_000, 4_000_000_000)), Some((7, 100)), None]);
     world.go_on(Duration::from_secs(2));
     world.subscribe(0, &[2]);
@@ -285,7 +285,7 @@ fn numbers_go_on_when_a_section_gets_another_source() {
 }
 
 #[test]
-fn media_leave_from_the_address_behind_nat_that_a_peer_has_reached() {
+fn media_behind_nat_are_sent_from_the_local_address_that_the_peer_reached() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.local = SocketAddr::from(([192, 168, 0, 6], 7883));
     world.go_on(Duration::from_secs(1));
@@ -303,7 +303,7 @@ fn media_leave_from_the_address_behind_nat_that_a_peer_has_reached() {
 }
 
 #[test]
-fn copies_of_earlier_sound_go_to_those_who_take_them() {
+fn red_audio_is_forwarded_only_to_subscribers_that_negotiated_it() {
     let mut world = World::new(&[Some((1, 1)), None, None]);
     world.clients[0].copies = true;
     world.go_on(Duration::from_secs(1));
@@ -330,7 +330,7 @@ fn dtls_starts_before_the_client_nominates_an_address() {
 }
 
 #[test]
-fn publishers_rotate_their_frames_themselves() {
+fn the_video_orientation_extension_is_never_negotiated() {
     let mut world = World::new(&[None]);
     let mut changes = world.clients[0].rtc.sdp_api();
     changes.add_media(MediaKind::Video, Direction::SendOnly, None, None, None);
@@ -342,7 +342,7 @@ fn publishers_rotate_their_frames_themselves() {
 }
 
 #[test]
-fn a_receiver_without_the_codec_is_told_so_and_the_others_get_it() {
+fn a_codec_mismatch_is_reported_for_one_subscriber_and_does_not_affect_others() {
     let telephone = || Rtc::builder().clear_codecs().enable_pcmu(true, false);
     let mut world = World::new(&[None, Some((1, 1))]);
     world.join(Some((1, 1)), telephone());
@@ -362,7 +362,7 @@ fn a_receiver_without_the_codec_is_told_so_and_the_others_get_it() {
 }
 
 #[test]
-fn the_node_connects_to_a_client_that_only_answers_checks() {
+fn the_node_connects_to_an_ice_lite_client() {
     let mut world = World::new(&[Some((1, 1))]);
     world.join(None, Rtc::builder().enable_opus(true, false).set_ice_lite(true));
     world.subscribe(0, &[1]);
@@ -371,7 +371,7 @@ fn the_node_connects_to_a_client_that_only_answers_checks() {
 }
 
 #[test]
-fn many_receivers_are_served_in_parts_and_miss_nothing() {
+fn fan_out_to_many_subscribers_runs_in_batches_without_loss() {
     let voices: Vec<Option<(u64, u32)>> = (0..61).map(|client| (client == 0).then_some((1, 1))).collect();
     let mut world = World::new(&voices);
     world.go_on(Duration::from_secs(1));
@@ -386,7 +386,7 @@ fn many_receivers_are_served_in_parts_and_miss_nothing() {
 }
 
 #[test]
-fn what_one_peer_sends_ends_that_one_at_most() {
+fn malformed_input_of_a_peer_fails_at_most_that_peer() {
     let mut world = World::new(&[Some((1, 1)), Some((1, 1)), None]);
     world.subscribe(0, &[2]);
     world.go_on(Duration::from_secs(2));
@@ -566,7 +566,7 @@ fn a_sender_adapts_to_the_slowest_reader() {
 }
 
 #[test]
-fn the_channel_of_a_peer_that_reads_nothing_is_closed_and_other_peers_go_on() {
+fn the_channel_of_a_stalled_reader_is_closed_without_affecting_other_peers() {
     let mut world = World::new(&[None, None]);
     world.open(0, vec![reliable("file")]);
     world.open(1, vec![reliable("file")]);
@@ -627,7 +627,7 @@ fn a_fast_sender_is_slowed_down_and_loses_nothing() {
 }
 
 #[test]
-fn a_busy_application_pauses_the_sender_of_its_backlog_and_nobody_else() {
+fn a_busy_application_pauses_only_the_sender_of_its_backlog() {
     let mut world = World::new(&[None, None]);
     let [flood, chat] = [0, 1].map(|client| world.open(client, vec![reliable("chat")])[0]);
     world.is_busy = true;
@@ -669,7 +669,7 @@ fn a_sender_to_many_receivers_has_a_lower_rate() {
 }
 
 #[test]
-fn of_a_flood_of_lossy_messages_some_are_taken() {
+fn a_flood_of_lossy_messages_is_rate_limited() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![lossy("cursor")])[0];
     for _ in 0..400 {
@@ -714,7 +714,7 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
 }
 
 #[test]
-fn after_a_fault_all_begin_anew() {
+fn an_engine_fault_fails_and_removes_all_peers() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.go_on(Duration::from_secs(1));
     world.sfu.reset();
@@ -727,7 +727,7 @@ fn after_a_fault_all_begin_anew() {
 }
 
 #[test]
-fn of_many_voices_those_who_speak_are_named_and_heard() {
+fn active_speakers_of_a_large_room_are_reported_and_forwarded() {
     let voices: Vec<Option<(u64, u32)>> = (0..7).map(|client| (client < 6).then_some((1, 1))).collect();
     let mut world = World::new(&voices);
     for client in 0..6 {
@@ -758,7 +758,7 @@ fn of_many_voices_those_who_speak_are_named_and_heard() {
 }
 
 #[test]
-fn strangers_get_no_answer_and_leave_nothing() {
+fn packets_from_unknown_addresses_cause_no_reply_or_event() {
     let mut world = World::new(&[None]);
     world.deliver();
     let stranger = SocketAddr::from(([10, 9, 9, 9], 9));
@@ -771,7 +771,7 @@ fn strangers_get_no_answer_and_leave_nothing() {
 }
 
 #[test]
-fn a_name_without_its_password_takes_no_address_from_a_peer() {
+fn ice_checks_with_a_wrong_password_do_not_evict_the_address_of_a_peer() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.subscribe(0, &[1]);
     world.go_on(Duration::from_secs(1));
@@ -914,7 +914,7 @@ fn a_pipe_keeps_redundancy_and_levels_and_adds_little_to_audio() {
 }
 
 #[test]
-fn only_the_loudest_voices_are_piped_and_only_their_own_node_reports_them() {
+fn only_the_loudest_audio_is_piped_and_only_the_origin_reports_speakers() {
     let (mut origin, mut edge) = (World::new(&[Some((1, 1)); 6]), World::new(&[None; 6]));
     (0..6).for_each(|client| pipe_voice(&mut origin, client, &mut edge, client));
     let mut heard = Vec::new();

@@ -25,7 +25,7 @@ fn shown(pictures: &[Picture]) {
 }
 
 #[test]
-fn a_receiver_gets_one_layer_and_changes_at_key_frames() {
+fn a_subscriber_receives_one_simulcast_layer_and_switches_at_key_frames() {
     let mut studio = Studio::settled(SIZES);
     let mut seen = studio.go_on(1.0);
     assert_eq!(layers(&seen), [2], "the best that there is");
@@ -41,7 +41,7 @@ fn a_receiver_gets_one_layer_and_changes_at_key_frames() {
 }
 
 #[test]
-fn temporal_layers_are_left_out_without_a_gap() {
+fn temporal_layers_are_dropped_without_sequence_gaps() {
     let mut studio = Studio::settled(SIZES);
     for (temporal, least, most) in [(0, 7, 10), (2, 30, 34), (1, 15, 18)] {
         studio.wish(0, temporal);
@@ -54,7 +54,7 @@ fn temporal_layers_are_left_out_without_a_gap() {
 }
 
 #[test]
-fn a_layer_that_its_publisher_ends_is_replaced_by_the_next_and_comes_back() {
+fn a_subscriber_falls_back_while_the_publisher_stops_a_layer_and_then_returns() {
     let mut studio = Studio::settled(SIZES);
     let mut seen = studio.go_on(1.0);
     studio.encodings[2].is_on = false;
@@ -70,7 +70,7 @@ fn a_layer_that_its_publisher_ends_is_replaced_by_the_next_and_comes_back() {
 }
 
 #[test]
-fn a_publisher_is_asked_for_key_frames_of_what_is_watched_and_no_more() {
+fn key_frames_are_requested_only_for_the_subscribed_layer() {
     let mut studio = Studio::settled(SIZES);
     let before = studio.encodings.each_ref().map(|encoding| encoding.asked);
     studio.wish(1, 7);
@@ -80,7 +80,7 @@ fn a_publisher_is_asked_for_key_frames_of_what_is_watched_and_no_more() {
 }
 
 #[test]
-fn a_receiver_that_sees_another_layer_costs_a_key_frame_a_second_at_most() {
+fn layer_switches_request_at_most_one_key_frame_per_second_and_layer() {
     let mut studio = Studio::settled(SIZES);
     let before = studio.encodings.each_ref().map(|encoding| encoding.asked);
     for step in 0..40 {
@@ -122,7 +122,7 @@ fn encodings_may_be_described_in_any_order() {
 }
 
 #[test]
-fn the_resolution_of_an_encoding_counts_more_than_its_bytes() {
+fn encodings_are_ranked_by_resolution_before_bitrate() {
     let mut studio = Studio::new([600, 2_000, 6_000]);
     for (encoding, lines) in studio.encodings.iter_mut().zip([720, 360, 180]) {
         (encoding.lines, encoding.needs_key) = (Some(lines), true);
@@ -289,7 +289,7 @@ fn join_late(studio: &mut Studio, seconds: f64) -> Vec<Picture> {
 }
 
 #[test]
-fn a_late_viewer_of_an_encoder_gets_a_picture_at_once_and_catches_up_with_live() {
+fn a_late_viewer_of_an_encoder_gets_video_immediately_and_catches_up_with_live() {
     for is_viewer_plain in [false, true] {
         let mut studio = Studio::with_encoder(ENCODER_SIZE, LONG_KEY_INTERVAL, is_viewer_plain);
         (studio.line.rate, studio.line.delay) = (Some(50e6), Duration::from_millis(20));
@@ -313,7 +313,7 @@ fn a_late_viewer_of_an_encoder_gets_a_picture_at_once_and_catches_up_with_live()
 }
 
 #[test]
-fn a_late_viewer_on_a_narrow_link_gets_a_picture_at_once_and_is_live_from_the_next_key_frame() {
+fn a_late_viewer_on_a_slow_link_gets_a_cached_frame_and_is_live_from_the_next_key_frame() {
     let mut studio = Studio::with_encoder(ENCODER_SIZE, LONG_KEY_INTERVAL, false);
     (studio.line.rate, studio.line.delay) = (Some(3.5e6), Duration::from_millis(20));
     studio.go_on(4.0);

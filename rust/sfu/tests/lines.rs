@@ -16,7 +16,7 @@ fn millis(millis: u64) -> Duration {
 }
 
 #[test]
-fn a_line_that_falls_and_comes_back_costs_one_short_freeze() {
+fn a_bandwidth_drop_and_recovery_cause_one_short_freeze() {
     let mut studio = Studio::new(SIZES);
     studio.line.rate = Some(3e6);
     studio.go_on(10.0);
@@ -39,7 +39,7 @@ fn a_line_that_falls_and_comes_back_costs_one_short_freeze() {
 }
 
 #[test]
-fn layers_do_not_flap_on_a_line_between_two_of_them() {
+fn layers_do_not_flap_when_the_bandwidth_lies_between_two_layers() {
     let mut studio = Studio::new(SIZES);
     studio.line.rate = Some(1e6);
     studio.go_on(10.0);
@@ -49,7 +49,7 @@ fn layers_do_not_flap_on_a_line_between_two_of_them() {
 }
 
 #[test]
-fn a_key_frame_does_not_fill_the_queue_of_a_line() {
+fn a_paced_key_frame_does_not_fill_the_bottleneck_queue() {
     let mut studio = Studio::new(SIZES);
     studio.line.rate = Some(2.5e6);
     studio.go_on(15.0);
@@ -64,7 +64,7 @@ fn a_key_frame_does_not_fill_the_queue_of_a_line() {
 }
 
 #[test]
-fn a_line_that_drops_packets_and_delays_none_is_not_filled_for_long() {
+fn packet_loss_without_queueing_delay_lowers_the_layer() {
     let mut studio = Studio::new(SIZES);
     (studio.line.rate, studio.line.queue) = (Some(3e6), millis(30));
     studio.go_on(10.0);
@@ -76,7 +76,7 @@ fn a_line_that_drops_packets_and_delays_none_is_not_filled_for_long() {
 }
 
 #[test]
-fn other_threads_send_what_has_waited_for_its_line_too() {
+fn paced_packets_are_also_sent_by_helper_threads() {
     let mut studio = Studio::settled(SIZES);
     (studio.has_help, studio.alone) = (true, 0);
     let seen = studio.go_on(5.0);
@@ -85,7 +85,7 @@ fn other_threads_send_what_has_waited_for_its_line_too() {
 }
 
 #[test]
-fn packets_that_are_lost_come_again() {
+fn lost_packets_are_retransmitted_without_lowering_the_layer() {
     let mut studio = Studio::new(SIZES);
     studio.go_on(3.0);
     studio.line.loses = 25;
@@ -121,7 +121,7 @@ fn quality_is_reported_once_and_then_after_loss_or_delay_in_either_direction() {
 }
 
 #[test]
-fn what_a_camera_loses_on_its_way_says_nothing_of_those_who_watch() {
+fn uplink_loss_of_a_publisher_does_not_lower_the_layer_of_subscribers() {
     let mut studio = Studio::settled(SIZES);
     studio.camera_loses = 8;
     let seen = studio.go_on(20.0);
@@ -130,7 +130,7 @@ fn what_a_camera_loses_on_its_way_says_nothing_of_those_who_watch() {
 }
 
 #[test]
-fn a_camera_that_was_cut_off_is_seen_again_at_once() {
+fn video_resumes_quickly_after_an_uplink_outage_of_the_publisher() {
     let mut studio = Studio::settled(SIZES);
     studio.is_silent = true; // a browser requests a key frame only after seconds
     studio.camera_loses = 1;
@@ -142,7 +142,7 @@ fn a_camera_that_was_cut_off_is_seen_again_at_once() {
 }
 
 #[test]
-fn a_late_joiner_sees_a_picture_at_once() {
+fn a_late_joiner_receives_video_immediately() {
     let mut studio = Studio::new(SIZES);
     let joined = studio.now;
     let seen = studio.go_on(2.0);
@@ -152,7 +152,7 @@ fn a_late_joiner_sees_a_picture_at_once() {
 }
 
 #[test]
-fn a_receiver_that_reports_nothing_more_is_not_sent_more_than_its_pictures() {
+fn probing_stops_when_a_subscriber_sends_no_more_feedback() {
     let mut studio = Studio::new(SIZES);
     studio.go_on(0.3);
     studio.is_silent = true;
@@ -175,7 +175,7 @@ fn steady(rate: f64, delay: Duration, jitter: Duration) -> (Studio, u8) {
 }
 
 #[test]
-fn a_longer_route_costs_one_short_step_down_at_most() {
+fn a_step_increase_in_delay_causes_at_most_one_short_downgrade() {
     for rate in RATES {
         for (step, jitter) in [(30, 0), (80, 0), (150, 0), (30, 10), (80, 10), (150, 10)] {
             let case = format!("{step} ms more at {rate} bit/s with {jitter} ms of jitter");
@@ -192,7 +192,7 @@ fn a_longer_route_costs_one_short_step_down_at_most() {
 }
 
 #[test]
-fn a_shorter_route_changes_nothing() {
+fn a_step_decrease_in_delay_keeps_the_layer() {
     for rate in RATES {
         for step in [30, 80, 150] {
             let (mut studio, layer) = steady(rate, millis(20 + step), millis(5));
@@ -205,7 +205,7 @@ fn a_shorter_route_changes_nothing() {
 }
 
 #[test]
-fn a_delay_that_grows_slowly_is_not_taken_for_a_queue() {
+fn slowly_growing_delay_is_not_mistaken_for_congestion() {
     for rate in RATES {
         for millis_per_second in [5, 15, 30] {
             let (mut studio, layer) = steady(rate, millis(20), millis(5));
@@ -220,7 +220,7 @@ fn a_delay_that_grows_slowly_is_not_taken_for_a_queue() {
 }
 
 #[test]
-fn a_line_that_becomes_narrow_is_noticed_within_moments() {
+fn a_bandwidth_drop_lowers_the_layer_within_a_second() {
     for (before, after) in [(3e6, 1.5e6), (3e6, 1e6), (3e6, 0.5e6), (1e6, 0.4e6)] {
         for jitter in [0, 10] {
             let case = format!("from {before} to {after} bit/s with {jitter} ms of jitter");
@@ -237,7 +237,7 @@ fn a_line_that_becomes_narrow_is_noticed_within_moments() {
 }
 
 #[test]
-fn a_camera_on_a_line_below_its_smallest_encoding_shows_fewer_frames() {
+fn bandwidth_below_the_lowest_encoding_reduces_the_frame_rate() {
     for rate in [120e3, 160e3, 200e3] {
         let (mut studio, _) = steady(rate, millis(20), millis(5));
         studio.events.clear();
@@ -253,7 +253,7 @@ fn a_camera_on_a_line_below_its_smallest_encoding_shows_fewer_frames() {
 }
 
 #[test]
-fn two_videos_share_a_narrow_line_and_none_stands_still() {
+fn two_videos_share_a_slow_link_without_freezing() {
     for rate in [160e3, 200e3, 300e3, 500e3] {
         let (mut studio, _) = steady(rate, millis(20), millis(5));
         studio.watch_twice();
@@ -268,7 +268,7 @@ fn two_videos_share_a_narrow_line_and_none_stands_still() {
 }
 
 #[test]
-fn large_key_frames_get_through_a_slow_line() {
+fn large_key_frames_are_delivered_over_a_slow_link() {
     for (rate, key_size) in [(500e3, 60), (500e3, 100), (300e3, 60)] {
         let mut studio = Studio::new(SIZES);
         studio.encodings.iter_mut().for_each(|encoding| encoding.key_size = key_size);
@@ -299,7 +299,7 @@ fn the_large_key_frame_of_one_video_does_not_hold_up_another() {
 }
 
 #[test]
-fn a_receiver_without_transport_feedback_gets_what_its_line_carries() {
+fn a_subscriber_without_transport_feedback_gets_the_best_layer_that_fits() {
     for (rate, best) in [(3e6, 2), (1e6, 1), (0.3e6, 0)] {
         let mut studio = Studio::with_plain_viewer(SIZES);
         (studio.line.rate, studio.line.delay) = (Some(rate), millis(20));
@@ -312,7 +312,7 @@ fn a_receiver_without_transport_feedback_gets_what_its_line_carries() {
 }
 
 #[test]
-fn the_estimate_of_a_receiver_without_transport_feedback_is_respected() {
+fn remb_limits_a_subscriber_without_transport_feedback() {
     let mut studio = Studio::with_plain_viewer(SIZES);
     studio.go_on(5.0);
     assert_eq!(layers(&studio.go_on(2.0)), [2]);

@@ -52,7 +52,7 @@ fn a_viewer_behind_a_pipe_chooses_among_simulcast_and_spatial_layers() {
 }
 
 #[test]
-fn a_pipe_carries_media_only_while_they_are_wanted_and_adds_little_to_them() {
+fn a_pipe_carries_media_only_on_demand_and_with_little_overhead() {
     let mut studio = settled(20);
     let sent_during = |studio: &mut Studio, seconds| {
         let before = studio.origin().sfu.pipe_traffic().sent;
@@ -197,7 +197,7 @@ fn the_first_viewer_at_a_node_starts_with_the_cached_frames_of_an_encoder() {
 }
 
 #[test]
-fn silence_is_reported_once_and_closes_both_ends_after_half_a_minute() {
+fn a_silent_pipe_is_reported_once_and_closed_at_both_ends_after_30_seconds() {
     let mut studio = settled(20);
     studio.encodings.iter_mut().for_each(|encoding| encoding.is_on = false);
     let pipe_events = |studio: &mut Studio, seconds| {

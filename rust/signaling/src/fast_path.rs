@@ -73,7 +73,7 @@ mod tests {
     use crate::{GlareRole, RelayMethod};
 
     #[test]
-    fn the_next_message_of_an_exchange_is_taken_and_no_other() {
+    fn the_fast_path_accepts_only_the_next_message_of_a_negotiation() {
         let mut exchange = PeerNegotiationState::default();
         for (method, by, generation, is_taken) in [
             (RelayMethod::Candidates, GlareRole::Smaller, 1, false), // before any offer
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn descriptions_that_somebody_looks_at_are_left_and_candidates_are_not() {
+    fn inspected_descriptions_need_the_slow_path_but_candidates_do_not() {
         let mut exchange = PeerNegotiationState::default();
         exchange.progress = exchange.after(RelayMethod::Offer, GlareRole::Smaller, 1).unwrap();
         let guarded = PeerNegotiationState { is_guarded: true, ..exchange };
@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn both_peers_name_their_exchange_alike() {
+    fn both_peers_derive_the_same_negotiation_key() {
         assert_eq!(negotiation_key("t", "a", "b"), (GlareRole::Smaller, "t\na\nb".to_owned()));
         assert_eq!(negotiation_key("t", "b", "a"), (GlareRole::Larger, "t\na\nb".to_owned()));
     }
 
     #[test]
-    fn a_client_that_has_seen_all_that_was_for_it_is_done_with_the_log() {
+    fn an_acknowledged_position_covers_only_log_positions_that_it_already_includes() {
         let known = AcknowledgedPosition { seen: 5, done: 8 };
         assert!(known.covers(5, 5, 8));
         assert!(!known.covers(5, 5, 9), "the log has gone on");

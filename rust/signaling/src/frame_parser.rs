@@ -435,7 +435,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn a_good_stream_is_read_however_it_is_cut(
+        fn a_valid_stream_parses_identically_in_any_chunking(
             (stream, parsed) in conversation(),
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
@@ -446,7 +446,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused_and_cuts_change_nothing(
+        fn arbitrary_bytes_give_the_same_result_in_any_chunking(
             stream in anything(),
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
@@ -457,7 +457,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn fragments_are_their_message_unless_it_is_text_that_is_not_utf8(
+        fn fragments_are_reassembled_and_invalid_utf8_text_is_rejected(
             binary: bool,
             pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..4), 1..8),
         ) {
@@ -469,7 +469,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn the_fast_path_takes_what_the_parser_finds(stream in anything()) {
+        fn the_fast_path_and_the_parser_yield_the_same_message(stream in anything()) {
             if let Some((frame, consumed)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
                 let mut into = vec![0; frame.size()];
                 frame.unmask(&mut into);
@@ -486,7 +486,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_large_message_leaves_no_memory_behind() {
+    fn buffers_are_released_after_a_large_message() {
         let (mut parser, limits) = (FrameParser::default(), MessageLimits { bytes: 200_000, ..LIMITS });
         let stream = frame(0x82, &[b'x'; 200_000]);
         let parsed = parse_with(&mut parser, &stream.chunks(16_384).collect::<Vec<_>>(), limits);
@@ -495,7 +495,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_frame_that_breaks_a_rule_is_refused_behind_the_good_one_before() {
+    fn a_protocol_violation_is_rejected_after_preceding_valid_frames_are_delivered() {
         let good = || frame(0x81, b"good");
         let unmasked = || vec![0x81, 1, b'x'];
         for broken in [
@@ -534,14 +534,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn text_that_is_not_utf8_is_refused_with_its_fragment() {
+    fn invalid_utf8_is_rejected_at_the_offending_fragment() {
         for bad in [&b"\xFF"[..], b"\xC0\xAF", b"\xED\xA0\x80", b"\xF4\x90\x80\x80", b"\xE2\x28"] {
             assert_eq!(refused(&[frame(0x01, b"good"), frame(0x00, bad)], &[]), 1007, "{bad:x?}");
         }
     }
 
     #[test]
-    fn neither_size_nor_fragments_go_beyond_the_limits() {
+    fn messages_beyond_the_size_or_fragment_limit_are_rejected() {
         assert_eq!(refused(&[frame(0x81, &[b'x'; 1001])], &[]), 1009);
         assert_eq!(refused(&[frame(0x01, &[b'x'; 600]), frame(0x00, &[b'x'; 401])], &[]), 1009);
         let mut empty = vec![frame(0x01, b"")];

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_frames_go_in_one_piece_that_ends_with_a_frame() {
+    fn take_oldest_returns_whole_frames_in_order() {
         let mut queue = queue(&["one", "two", "three"]);
         assert_eq!(queue.take_oldest(4, |frame| frame.len()), (vec!["one", "two"], 6));
         assert_eq!(queue.bytes(), 5);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_frame_is_not_joined() {
+    fn take_all_returns_a_single_frame_without_joining() {
         let mut joined = String::new();
         assert_eq!(queue(&["one"]).take_all(|_| panic!("there is nothing to join")), Some("one"));
         let mut several = queue(&["one", "two"]);

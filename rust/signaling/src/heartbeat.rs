@@ -1,6 +1,6 @@
 //! Fast path for client heartbeats whose parameters are all integers.
 //!
-//! The fields and their limits are those of `palaver/protocol/methods/session.py`; `tests/unit/signaling/test_relayed_fields.py` compares
+//! The fields and their limits are those of `palaver/protocol/methods/session.py`; a test in `tests/unit/signaling` compares
 //! the two.
 
 use crate::fast_path_parser::{Encoding, FastPathParser};
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_plain_needs_the_slow_path() {
+    fn unusual_heartbeats_need_the_slow_path() {
         let good = r#"{"jsonrpc":"2.0","id":7,"method":"heartbeat","params":{"t":5}}"#;
         assert_eq!(json(good).unwrap().id, Some(RequestId::Number(7)));
         for (before, after) in [

@@ -31,7 +31,7 @@ mod tests {
     use super::Histogram;
 
     #[test]
-    fn a_value_counts_where_it_is_not_above_the_bound() {
+    fn histogram_bucket_bounds_are_inclusive() {
         let mut histogram = Histogram::new(vec![1.0, 2.0]);
         [0.5, 1.0, 1.5, 2.5].into_iter().for_each(|value| histogram.observe(value));
         assert_eq!((histogram.counts, histogram.sum), (vec![2, 1, 1], 5.5));

@@ -23,7 +23,7 @@ pub fn hs256(signed: &[u8], secret: &[u8]) -> [u8; 32] {
 mod tests {
     /// Nodes of all releases must accept each other's tokens.
     #[test]
-    fn the_signature_of_a_token_is_the_same() {
+    fn hs256_matches_a_known_answer() {
         let hex: String = super::hs256(b"x", b"secret").iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "117eca332f7e13ccb8e4574e4f33daa212a9231353670c2b8b4797df0bb77afa");
     }

@@ -79,7 +79,7 @@ mod tests {
     use super::{Encoding, replace_lone_surrogates};
 
     #[test]
-    fn halves_of_pairs_are_replaced_in_json() {
+    fn lone_surrogates_are_replaced_in_json() {
         for (text, repaired) in [
             (r"see you \ud83d", r"see you \ufffd"),
             (r"\uDE00!", r"\ufffd!"),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn halves_are_replaced_in_texts_of_messagepack_alone() {
+    fn lone_surrogates_are_replaced_only_in_messagepack_strings() {
         let half = [0xed, 0xa0, 0xbd];
         for head in [&[0x92, 0xa3][..], &[0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0xd9, 3], &[0xda, 0, 3], &[0xdb, 0, 0, 0, 3]] {
             let repaired = [head, "\u{fffd}".as_bytes(), &[7]].concat();
@@ -108,7 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_keep_their_length_and_are_mended_once(bytes in prop::collection::vec(prop_oneof![
+        fn surrogate_replacement_preserves_length_and_is_idempotent(bytes in prop::collection::vec(prop_oneof![
             any::<u8>(), Just(b'\\'), Just(b'u'), Just(b'd'), Just(b'8'), Just(0xed), Just(0xa0), Just(0xbf),
         ], 0..40)) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {

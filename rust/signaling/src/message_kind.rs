@@ -94,7 +94,7 @@ mod tests {
     use super::{ClientMessageKind, ServerMessageKind, classify_frames, next_frame};
 
     #[test]
-    fn requests_and_what_they_get() {
+    fn requests_replies_and_events_are_classified() {
         let request = br#"{"jsonrpc":"2.0","id":17,"method":"sdpOffer"}"#;
         assert_eq!(ClientMessageKind::read(request), Some(ClientMessageKind::Request(17)));
         assert_eq!(ClientMessageKind::read(br#"{"method":"heartbeat"}"#), Some(ClientMessageKind::Notification));
@@ -131,7 +131,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(
+        fn message_classification_never_panics_on_arbitrary_bytes(
             head in prop::sample::select(vec!["", r#"{"jsonrpc":"2.0","#, r#"{"jsonrpc":"2.0","id":"#]),
             rest in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'"'), Just(b'1'), Just(0x81), Just(127)], 0..40),
         ) {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_taken_one_by_one() {
+    fn concatenated_frames_are_split_and_classified() {
         let long = [&[0x81, 126, 1, 0][..], &[7; 256]].concat();
         let longest = [&[0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0][..], &[7; 65536]].concat();
         let all = [&[0x81, 2, 5, 6][..], &long, &longest, &[0x81, 3, 5]].concat();

@@ -2,7 +2,7 @@
 //! relayed events for a room's replica.
 //!
 //! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `MessagesFromClient` and
-//! `FramesToClient` of `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the codecs.
+//! `FramesToClient` of `palaver/sharing/wire.py` as MessagePack arrays; a test in `tests/unit/sharing` compares the codecs.
 
 use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::frame_writer::MessageEncoder;
@@ -70,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn node_messages_round_trip(
             is_client_message: bool,
             bits in 0..64_u32,
             client: u64,
@@ -88,7 +88,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
+        fn node_message_parsing_never_panics_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
             for name in [b"Said", b"Told"] {
                 let _ = NodeMessage::read(&[&[0x93, 0xa4], &name[..], &bytes].concat());
             }

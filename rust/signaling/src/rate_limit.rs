@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_behind_one_without_room_are_not_read() {
+    fn accounts_after_an_exhausted_one_are_not_read() {
         let limit = RateLimit::new(&[(1.0, 1.0), (1.0, 1.0)]).unwrap();
         assert_eq!(limit.admit([Ok(99.0), Err("unread")], 10.0, 1), Ok(None));
         assert_eq!(limit.admit([Ok(0.0), Err("read")], 10.0, 1), Err("read"));

@@ -2,7 +2,7 @@
 //! and validates the rest, which is then forwarded unchanged.
 //!
 //! The fields and their limits are those of `palaver/protocol/methods/transport.py`, which handles all other messages;
-//! `tests/unit/signaling/test_relayed_fields.py` compares the two.
+//! a test in `tests/unit/signaling` compares the two.
 
 use std::ops::Range;
 
@@ -262,7 +262,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(place in 0..100_usize, strange in prop::collection::vec(any::<u8>(), 0..9)) {
+        fn relay_parsing_never_panics_on_arbitrary_bytes(place in 0..100_usize, strange in prop::collection::vec(any::<u8>(), 0..9)) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {
                 let mut message = OFFER.as_bytes().to_vec();
                 message.splice(place..place + strange.len(), strange.iter().copied());
@@ -290,13 +290,13 @@ mod tests {
     }
 
     #[test]
-    fn white_space_does_not_matter() {
+    fn whitespace_does_not_change_the_relayed_event() {
         let spaced = OFFER.replace([','], " ,\n ").replace(':', "\t: ").replace("}}", "}\r} ");
         assert_eq!(event_text(&spaced), event_text(OFFER));
     }
 
     #[test]
-    fn unknown_fields_do_not_matter() {
+    fn unknown_fields_do_not_change_the_relayed_event() {
         for more in [r#""type":"offer""#, r#""more":7"#, r#""more":null"#, r#""more":true,"more":"twice""#] {
             for before in [r#""id":7"#, r#""to":"b""#] {
                 assert_eq!(
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_plain_needs_the_slow_path() {
+    fn unusual_relay_messages_need_the_slow_path() {
         let changes = [
             (r#""id":7"#, r#""id":7.0"#),
             (r#""id":7"#, r#""id":-7"#),

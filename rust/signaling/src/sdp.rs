@@ -1,7 +1,7 @@
 //! Syntax check of an SDP (RFC 8866 § 5) before it is relayed or applied.
 //!
 //! `palaver/signaling/media.py` reports errors to clients. `palaver/sdp/text.py` splits an SDP that is applied on this node into the
-//! same lines; `tests/properties/test_sdp.py` compares the two.
+//! same lines; a test in `tests/properties` compares the two.
 
 use memchr::{memchr, memchr2, memchr3};
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sound_as_it_stands_is_sound_when_decoded() {
+    fn json_escaped_sdp_is_accepted_only_if_valid_after_decoding() {
         let good = [
             r#""v=0\na=\u00fc\ud83d\uDE00\u2028""#,
             r#""v=0\r\na=x\r\n""#,
@@ -171,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_found_at_once_is_what_the_general_check_finds(
+        fn the_vectorized_check_agrees_with_the_general_check(
             text in r#"v=0(\\r)?\\n([a-b]=|(\\r)?\\n[a-b]=|\\r|\\n|[a-cnrA=ü"\\\t]){0,9}"}}"#,
         ) {
             if let Some(length) = common_json_prefix(text.as_bytes(), 60) {
@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_with_crlf_or_lf_and_the_last_may_go_without() {
+    fn lines_end_with_crlf_or_lf_and_the_last_terminator_is_optional() {
         for good in ["v=0\r\n", "v=0\n", "v=0\r\no=-\r\na=x\r\n", "v=0\na=x", "v=0\r\na=\nm=1\r\n"] {
             assert_eq!(first_bad_line(good.as_bytes()), None, "{good:?}");
         }
     }
 
     #[test]
-    fn the_first_bad_line_is_named() {
+    fn the_number_of_the_first_invalid_line_is_reported() {
         let cases = [
             ("", 1),
             ("v=0", 1),

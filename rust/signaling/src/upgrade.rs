@@ -1,7 +1,7 @@
 //! Fast path for the request that opens a WebSocket (RFC 6455 § 4.2.1), in its usual form.
 //!
 //! `palaver/gateway/handshake.py` (`answer_request_slow_path`) handles all other requests, and must accept the same;
-//! `tests/unit/gateway/test_handshake.py` passes its requests to both.
+//! a test in `tests/unit/gateway` passes its requests to both.
 
 use base64ct::{Base64, Encoding};
 

@@ -111,7 +111,7 @@ mod tests {
     const PEER: NodeId = NodeId::from_bytes([1; 16]);
 
     #[test]
-    fn a_burst_passes_and_then_the_rate() {
+    fn backoff_allows_a_burst_and_then_the_steady_rate() {
         let mut backoff = backoff(BackoffLimits { rate: 10.0, burst: 5, ..LIMITS });
         let mut sent = 0;
         for millisecond in 0..10_000 {
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_do_not_share_their_rate() {
+    fn rate_limits_are_per_peer() {
         let mut backoff = backoff(BackoffLimits { burst: 1, ..LIMITS });
         assert!(backoff.should_send(PEER, time(1.0)).unwrap());
         assert!(!backoff.should_send(PEER, time(1.0)).unwrap());
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_the_cap_and_a_success_ends_them() {
+    fn backoff_doubles_up_to_the_cap_and_resets_on_success() {
         let limits = BackoffLimits { base: 1.0, cap: 60.0, ..LIMITS };
         let mut longest = [0_f64; 10];
         for seed in 0..400 {

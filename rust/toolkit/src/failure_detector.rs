@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_beats_on_time_is_not_suspected_and_a_silent_one_is() {
+    fn a_node_is_suspected_only_after_missing_heartbeats() {
         let detector = detector_after(1.0, 100.0);
         assert!(!detector.check_suspicion(&id("a"), time(101.5)));
         assert!(detector.check_suspicion(&id("a"), time(104.0)));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_of_heartbeats_does_not_make_a_hiccup_suspicious() {
+    fn a_burst_of_heartbeats_does_not_make_a_short_delay_suspicious() {
         let mut detector = detector_after(1.0, 20.0);
         for beat in 0..300 {
             detector.record_heartbeat(id("a"), time(20.0 + f64::from(beat) * 1e-5)).unwrap();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_goes_back_changes_nothing() {
+    fn a_heartbeat_with_an_earlier_time_is_ignored() {
         let mut detector = detector_after(1.0, 100.0);
         let before = detector.phi(&id("a"), time(103.0));
         detector.record_heartbeat(id("a"), time(50.0)).unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_blamed_for_a_pause_of_our_own() {
+    fn a_local_stall_causes_no_suspicion() {
         let mut detector = detector_after(1.0, 100.0);
         assert!(detector.check_suspicion(&id("a"), time(160.5)));
         detector.shift(time(60.0)).unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn suspects_come_by_suspicion_and_a_forgotten_node_is_not_among_them() {
+    fn suspects_are_sorted_by_phi_and_exclude_forgotten_nodes() {
         let mut detector = detector();
         for (name, beat) in [("a", 20.0), ("b", 10.0), ("c", 59.5)] {
             detector.record_heartbeat(id(name), time(beat)).unwrap();
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_cannot_fill_the_memory() {
+    fn the_number_of_tracked_nodes_is_bounded() {
         let mut detector = detector();
         for n in 0..10 {
             detector.record_heartbeat(id(&n.to_string()), time(1.0)).unwrap();

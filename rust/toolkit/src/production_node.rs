@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_cluster_learn_from_each_other_once() {
+    fn gossip_reports_changes_once_and_only_within_one_cluster() {
         let (one, other, stranger) = (node(1, "a"), node(2, "a"), node(3, "b"));
         assert_eq!(gossip(&one, &other, at(1.0)), Ok(true));
         assert_eq!(lock(&one).engine().root(), lock(&other).engine().root());
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn only_others_say_that_a_node_is_dead() {
+    fn a_node_cannot_set_its_own_status_to_dead() {
         let node = node(1, "a");
         let update = |status| LocalMemberUpdate { status: Some(status), load: Some(3), ..LocalMemberUpdate::default() };
         assert_eq!(lock(&node).update(update(Status::Dead), at(1.0)), Err(Error::OwnStatus));

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_any_size_are_read_back_from_their_batches() {
+    fn messages_of_any_size_round_trip_through_batches() {
         for size in (0..2_000).step_by(37).chain(915..930).chain([1 << 16]) {
             let sizes = [size, 0, 100, size];
             let (mut read, mut length) = (Vec::new(), 0);

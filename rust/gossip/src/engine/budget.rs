@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_may_be_wrong_fifty_times_at_once_and_then_ten_times_a_second() {
+    fn a_source_may_send_a_burst_of_fifty_bad_signatures_and_then_ten_per_second() {
         let mut budget = SignatureBudget::default();
         let liar = |_| SignatureBudgetKey::Member(NodeId::from_bytes([1; 16]));
         assert_eq!(checked(&mut budget, liar, 1_000, 5.0), 50);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_have_a_budget_together_and_take_bounded_memory() {
+    fn unknown_sources_share_one_signature_budget_with_bounded_memory() {
         let mut budget = SignatureBudget::default();
         assert_eq!(checked(&mut budget, stranger, 1_000_000, 5.0), 1_000);
         for second in 6..20 {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn one_message_with_many_bad_signatures_is_paid_for_in_full() {
+    fn every_bad_signature_of_a_message_is_charged_to_the_budget() {
         let mut budget = SignatureBudget::default();
         budget.charge(stranger(1), 60, 5.0);
         assert!(!budget.allows(stranger(1), 5.9));

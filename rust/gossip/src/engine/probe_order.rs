@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_probed_once_in_a_period_and_every_pair_comes_up_in_a_round() {
+    fn every_member_is_probed_once_per_period_and_every_pair_once_per_round() {
         for n in [2_u8, 3, 4, 5, 12, 31] {
             let all = ids(n);
             let mut orders: Vec<ProbeOrder> = all.iter().map(|id| ProbeOrder::new(*id, true)).collect();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shuffled_order_goes_through_all_before_it_repeats() {
+    fn a_shuffled_probe_order_visits_all_members_before_repeating() {
         let all = ids(20);
         let mut order = ProbeOrder::new(all[0], false);
         all.iter().for_each(|id| order.add(*id));

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_timeout_follows_the_round_trips_of_each_place_within_its_bounds() {
+    fn the_probe_timeout_follows_the_rtt_of_each_zone_within_its_bounds() {
         let mut trips = RttEstimator::new(0.1, 0.5);
         assert_eq!(trips.timeout(1), 0.5);
         for _ in 0..50 {

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_come_in_order_and_equal_ones_as_they_were_set() {
+    fn timers_fire_by_deadline_and_ties_in_insertion_order() {
         let mut timers = Timers::default();
         for (at, timer) in [(2.0, Timer::Heal), (1.0, Timer::ViewReport), (1.0, Timer::Join)] {
             timers.set(time(at), timer);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_taken_out_of_time_and_a_small_delay_is_not() {
+    fn the_engine_clock_skips_a_stall_but_not_a_small_delay() {
         let mut clock = EngineClock::new(time(10.0), 0);
         assert_eq!(clock.advance(time(11.9), Some(time(11.0)), 1.0), None);
         assert_eq!(clock.now, time(11.9));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_is_due_at_its_own_deadline_whatever_the_pauses_were() {
+    fn a_timer_is_due_at_its_deadline_after_any_stalls() {
         let mut clock = EngineClock::new(time(0.1), 0);
         let mut rng = crate::rng::Rng::new(1);
         let mut now = 0.1;

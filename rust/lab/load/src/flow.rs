@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn each_receiver_has_its_own_place_in_the_order() {
+    fn message_order_is_tracked_per_receiver() {
         let mut flow = flow(2, true);
         assert_eq!((flow.send(10, 10), flow.send(20, 20)), (1, 2));
         assert_eq!(flow.pending, 6);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_does_not_count_for_what_comes_after() {
+    fn abandoned_messages_do_not_affect_the_latency_of_later_ones() {
         let mut flow = flow(1, false);
         flow.send(1, 1);
         flow.send(2, 2);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_a_refusal_counts_from_when_it_was_sent_itself() {
+    fn latency_after_a_refusal_is_measured_from_the_next_message() {
         let mut flow = flow(2, false);
         for at in 1..=3 {
             flow.send(at, at);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_later_one_took_the_place_of_a_refused_one_that_is_missing_in_the_end() {
+    fn a_refusal_read_after_a_later_arrival_leaves_no_message_pending() {
         let mut flow = flow(1, false);
         flow.send(1, 1);
         flow.send(2, 1);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_sent_before_a_fence_is_given_up_at_it() {
+    fn a_fence_abandons_only_messages_sent_before_it() {
         let mut flow = flow(1, false);
         let last = flow.send(1, 1);
         flow.send(2, 2);

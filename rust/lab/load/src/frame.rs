@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_has_the_shortest_head_and_a_masked_payload() {
+    fn a_frame_has_the_shortest_header_and_a_masked_payload() {
         for (length, head) in [(0, 2), (125, 2), (126, 4), (65_535, 4), (65_536, 10)] {
             let payload: Vec<u8> = (0..length).map(|each| each as u8).collect();
             let mut out = b"before".to_vec();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_is_not_whole_is_waited_for() {
+    fn an_incomplete_frame_is_not_parsed_until_complete() {
         let whole = [&[0x81, 126, 0, 200][..], &[7; 200]].concat();
         for cut in 0..whole.len() {
             assert_eq!(read(&whole[..cut]), Ok(None));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_must_not_send_is_refused() {
+    fn invalid_server_frames_are_rejected() {
         assert!(read(&[0x81, 0x80, 0, 0, 0, 0]).is_err());
         assert!(read(&[0xc1, 0]).is_err());
         assert!(read(&[0x81, 127, 1, 0, 0, 0, 0, 0, 0, 0]).is_err());

@@ -31,7 +31,7 @@ fn status(world: &World, observer: usize, subject: usize) -> Option<Status> {
 
 /// Nodes that have not received the ban send the banned node's record, which must not suppress the ban.
 #[test]
-fn a_ban_that_was_given_in_a_partition_reaches_those_who_think_that_the_banned_is_dead() {
+fn a_ban_issued_during_a_partition_reaches_nodes_that_consider_its_subject_dead() {
     for seed in 0..20 {
         let mut world = settled(seed);
         world.crash(3);
@@ -50,7 +50,7 @@ fn a_ban_that_was_given_in_a_partition_reaches_those_who_think_that_the_banned_i
 
 /// The nodes of each half agree with each other, so only an exchange between the halves can find the difference.
 #[test]
-fn two_camps_that_are_each_of_one_mind_become_one() {
+fn two_internally_consistent_partitions_converge_after_healing() {
     for seed in 0..20 {
         let mut world = settled(seed);
         world.group(0..2, 1);
@@ -64,7 +64,7 @@ fn two_camps_that_are_each_of_one_mind_become_one() {
 
 /// A member that only some nodes admit must not hide other members from the rest.
 #[test]
-fn a_member_that_is_not_admitted_here_does_not_hide_those_who_are() {
+fn a_locally_unadmitted_member_does_not_block_the_sync_of_admitted_members() {
     for seed in 0..20 {
         let mut world = World::new(configuration(None, false), LinkQuality::default(), 5, 1, seed);
         let keys = |of: &[usize]| AdmissionPolicy::Keys {

@@ -28,7 +28,7 @@ fn own_status(world: &World, node: usize) -> Option<Status> {
 }
 
 #[test]
-fn a_banned_node_is_told_and_blames_nobody() {
+fn a_banned_node_is_notified_and_stops_without_accusing_members() {
     let mut world = settled(20, 1);
     let ban = ban(&world, &administrator(), 7);
     world.command(3, Command::Ban(ban), &mut |_| {});
@@ -47,7 +47,7 @@ fn a_banned_node_is_told_and_blames_nobody() {
 }
 
 #[test]
-fn one_that_was_away_is_told_when_it_greets_and_knows_it_after_a_restart() {
+fn a_node_banned_while_offline_learns_of_the_ban_on_hello_and_persists_it() {
     let mut world = settled(6, 2);
     world.crash(4);
     let ban = ban(&world, &administrator(), 4);
@@ -64,7 +64,7 @@ fn one_that_was_away_is_told_when_it_greets_and_knows_it_after_a_restart() {
 }
 
 #[test]
-fn a_ban_that_is_shown_counts_by_its_signature_and_for_its_subject() {
+fn a_ban_notice_takes_effect_only_with_a_valid_signature_and_for_its_subject() {
     let mut world = settled(4, 3);
     let shown = |world: &World, ban: &Ban| {
         let mut packet = b"PC\x01\x02".to_vec();
@@ -89,7 +89,7 @@ fn a_ban_that_is_shown_counts_by_its_signature_and_for_its_subject() {
 }
 
 #[test]
-fn a_banned_node_that_keeps_greeting_is_answered_with_less_and_at_most_once_a_second() {
+fn hellos_of_a_banned_node_get_smaller_replies_at_most_once_a_second() {
     let mut world = settled(3, 4);
     let greeting = {
         world.crash(2);

@@ -22,12 +22,12 @@ fn lossy(seed: u64, administrator: &KeyManager) -> World {
 /// All nodes that had received the ban died for good or lost their disks within four seconds, so no node can know of it. The remaining
 /// nodes must agree, and a ban that one of them still holds must reach all.
 #[test]
-fn a_ban_whose_holders_are_all_lost_is_held_by_nobody_and_any_other_by_all() {
+fn a_ban_reaches_all_members_unless_all_its_holders_are_lost() {
     check(2_539, |_| {}).unwrap();
 }
 
 #[test]
-fn what_is_broadcast_right_before_a_goodbye_is_heard_by_all_who_stay() {
+fn a_broadcast_right_before_leaving_reaches_all_remaining_members() {
     for seed in 0..SEEDS {
         let mut world = lossy(seed, &KeyManager::from_seed(&[1; 32]));
         let mut heard = vec![0; world.nodes.len()];
@@ -47,7 +47,7 @@ fn what_is_broadcast_right_before_a_goodbye_is_heard_by_all_who_stay() {
 }
 
 #[test]
-fn a_ban_given_right_before_a_goodbye_is_held_by_all_who_stay() {
+fn a_ban_right_before_leaving_reaches_all_remaining_members() {
     let administrator = KeyManager::from_seed(&[2; 32]);
     for seed in 0..SEEDS {
         let mut world = lossy(seed + 1, &administrator);

@@ -31,7 +31,7 @@ fn nodes_that_know_one_seed_find_all_others() {
 }
 
 #[test]
-fn a_crash_is_seen_as_unreachable_by_all_then_as_dead_and_nobody_else_is_suspected() {
+fn a_crashed_node_becomes_unreachable_then_dead_everywhere_without_false_suspicions() {
     let mut world = joined(12, 2);
     world.crash(5);
     let victim = world.nodes[5].id;
@@ -49,7 +49,7 @@ fn a_crash_is_seen_as_unreachable_by_all_then_as_dead_and_nobody_else_is_suspect
 }
 
 #[test]
-fn a_node_that_comes_back_is_alive_everywhere_at_a_later_incarnation() {
+fn a_restarted_node_is_alive_everywhere_at_a_higher_incarnation() {
     let mut world = joined(8, 3);
     let before = world.nodes[3].engine.as_ref().unwrap().incarnation();
     world.crash(3);
@@ -66,7 +66,7 @@ fn a_node_that_comes_back_is_alive_everywhere_at_a_later_incarnation() {
 }
 
 #[test]
-fn a_node_that_leaves_is_missed_by_nobody_and_stops_when_its_goodbye_is_heard() {
+fn a_leaving_node_is_marked_left_everywhere_and_stops_once_acknowledged() {
     let mut world = joined(10, 4);
     let mut acknowledged = None;
     world.command(2, Command::Leave, &mut |_| {});
@@ -83,7 +83,7 @@ fn a_node_that_leaves_is_missed_by_nobody_and_stops_when_its_goodbye_is_heard() 
 }
 
 #[test]
-fn a_broadcast_reaches_everybody_once() {
+fn a_broadcast_reaches_every_member_once() {
     let mut world = joined(20, 5);
     let payload = b"revoked: ada".to_vec();
     let mut heard = vec![0; 20];
@@ -112,7 +112,7 @@ fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
+fn simulation_is_deterministic_per_seed() {
     for sealing in [PacketEncryption::Pairwise, PacketEncryption::Simulated] {
         assert_eq!(history(1, sealing), history(1, sealing));
         assert_ne!(history(1, sealing).0, history(2, sealing).0);
@@ -121,6 +121,6 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
 
 /// A change of these numbers means that the content or the time of packets has changed. The commit message must say so.
 #[test]
-fn a_known_history_stays_byte_for_byte_the_same() {
+fn a_seeded_simulation_matches_its_known_fingerprint() {
     assert_eq!(history(1, PacketEncryption::Pairwise), (14_711_129_207_514_070_883, 11_417_088_263_098_378_254, 1_366));
 }

@@ -70,7 +70,7 @@ impl Stage {
 }
 
 #[test]
-fn a_member_that_was_away_is_shown_when_it_has_been_back_for_three_seconds() {
+fn a_returning_member_is_reported_alive_after_a_hold_of_three_seconds() {
     for seed in 1..=5 {
         let mut stage = Stage::new(seed);
         stage.away(16.0);
@@ -84,7 +84,7 @@ fn a_member_that_was_away_is_shown_when_it_has_been_back_for_three_seconds() {
 }
 
 #[test]
-fn a_member_that_goes_again_before_that_is_not_shown_in_between() {
+fn a_member_that_fails_again_during_the_return_hold_is_not_reported_alive() {
     for seed in 1..=5 {
         let mut stage = Stage::new(seed);
         stage.away(16.0);
@@ -102,7 +102,7 @@ fn a_member_that_goes_again_before_that_is_not_shown_in_between() {
 }
 
 #[test]
-fn each_return_is_waited_for_anew() {
+fn the_return_hold_restarts_with_each_return() {
     let mut config = configuration(None, false);
     (config.return_hold, config.flaps_allowed) = (12.0, 9.0);
     let mut stage = Stage::of(config, 1);
@@ -117,7 +117,7 @@ fn each_return_is_waited_for_anew() {
 }
 
 #[test]
-fn time_away_forgives_nothing() {
+fn downtime_does_not_reset_flap_damping() {
     let mut stage = Stage::new(1);
     stage.away(130.0);
     let now = stage.until_back(130.0) + 4.0;
@@ -129,7 +129,7 @@ fn time_away_forgives_nothing() {
 }
 
 #[test]
-fn a_hold_is_from_nothing_to_ten_years() {
+fn a_return_hold_outside_zero_to_ten_years_is_rejected() {
     for (hold, allowed) in [(0.0, true), (-0.5, false), (f64::NAN, false), (f64::INFINITY, false)] {
         let mut config = configuration(None, false);
         config.return_hold = hold;

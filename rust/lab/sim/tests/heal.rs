@@ -23,7 +23,7 @@ fn missed(world: &World, node: usize) -> usize {
 }
 
 #[test]
-fn a_node_that_was_deaf_misses_nobody_two_seconds_after_it_hears_again() {
+fn a_node_sees_all_members_alive_two_seconds_after_inbound_loss_ends() {
     let mut had = Vec::new();
     for seed in 1..=5 {
         let mut world = settled(20, seed);
@@ -42,7 +42,7 @@ fn a_node_that_was_deaf_misses_nobody_two_seconds_after_it_hears_again() {
 }
 
 #[test]
-fn members_that_do_not_hear_a_node_stay_missed_by_it_however_much_it_hears_of_them() {
+fn members_stay_unreachable_for_a_node_with_total_outbound_loss_despite_their_gossip() {
     let mut world = settled(8, 1);
     world.nodes[0].links.outbound_loss = 1.0;
     let mut before: Vec<(NodeId, Time)> = Vec::new();
@@ -61,7 +61,7 @@ fn members_that_do_not_hear_a_node_stay_missed_by_it_however_much_it_hears_of_th
 }
 
 #[test]
-fn after_a_partition_all_learn_at_once_what_is_said_of_them_and_views_are_one_soon() {
+fn accusations_are_refuted_immediately_and_views_converge_after_a_partition() {
     let mut world = settled(200, 1);
     world.group(0..100, 1);
     world.run(40.0, &mut |_| {});
@@ -90,7 +90,7 @@ fn signed(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn after_a_partition_nobody_signs_anew_what_it_has_just_answered() {
+fn record_renewal_is_postponed_after_a_refutation_that_follows_a_partition() {
     let mut config = configuration(None, false);
     config.resign_interval = 240.0;
     let mut world = settled_with(config, 60, 1);
@@ -119,7 +119,7 @@ fn deaths(world: &mut World, until: f64, lost: &[NodeId]) -> Vec<f64> {
 }
 
 #[test]
-fn who_died_in_a_partition_is_declared_dead_soon_after_it_and_nobody_else() {
+fn only_nodes_that_crashed_during_a_partition_are_declared_dead_after_it_heals() {
     for seed in 1..=5 {
         let mut world = settled(40, seed);
         world.group(0..20, 1);
@@ -138,7 +138,7 @@ fn who_died_in_a_partition_is_declared_dead_soon_after_it_and_nobody_else() {
 }
 
 #[test]
-fn a_quarter_that_is_really_gone_is_declared_dead_when_deaths_were_held_for_the_longest() {
+fn a_crashed_quarter_of_the_cluster_is_declared_dead_after_the_partition_hold() {
     let mut config = configuration(None, false);
     config.partition_hold = 60.0;
     let mut world = settled_with(config, 40, 1);

@@ -53,7 +53,7 @@ fn between_renewals_a_node_sends_one_ping_and_one_ack_a_second() {
 }
 
 #[test]
-fn a_renewed_record_reaches_everybody_in_less_than_six_copies_each() {
+fn a_renewed_record_reaches_all_members_with_fewer_than_six_copies_each() {
     let mut world = settled(60.0);
     let before = totals(&world);
     world.run(150.0, &mut |_| {}); // each node renews its record at least twice

@@ -135,7 +135,7 @@ fn a_full_log_refuses_broadcasts_and_reports_when_it_has_room() {
 }
 
 #[test]
-fn a_stalled_reader_holds_up_the_origin_once_and_then_gets_a_gap() {
+fn a_stalled_reader_blocks_the_origin_once_and_then_gets_a_gap() {
     let mut cluster = Cluster::new(3, 0.0, 1);
     cluster.command(2, Command::SetQueueRoom([0; 4]));
     let mut refused_steps = 0;
@@ -154,7 +154,7 @@ fn a_stalled_reader_holds_up_the_origin_once_and_then_gets_a_gap() {
 }
 
 #[test]
-fn members_complete_each_other_after_the_origin_has_crashed() {
+fn members_repair_each_others_missing_broadcasts_after_the_origin_crashes() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(8, 0.05, seed);
         cluster.broadcast(1, 100);
@@ -186,7 +186,7 @@ fn members_that_are_only_behind_do_not_repair_each_other() {
 }
 
 #[test]
-fn a_member_that_returns_from_a_long_partition_covers_all_numbers() {
+fn a_member_receives_each_broadcast_or_a_gap_after_a_long_partition() {
     let mut cluster = Cluster::new(7, 0.01, 1);
     cluster.broadcast(1, 100);
     cluster.run(1.0);
@@ -267,7 +267,7 @@ fn messages_reach_one_member_in_order_or_are_reported_as_unconfirmed() {
 }
 
 #[test]
-fn a_request_gets_its_reply_or_the_reason_why_not() {
+fn a_request_ends_with_a_reply_or_a_failure_reason() {
     let mut cluster = Cluster::new(6, 0.0, 1);
     let ids: Vec<_> = cluster.world.nodes.iter().map(|node| node.id).collect();
     for (node, timeout) in [(1, 60.0), (2, 60.0), (3, 2.0), (4, 60.0), (5, 60.0)] {
@@ -309,7 +309,7 @@ fn small_and_large_tags_reach_all_members_within_two_seconds_despite_loss() {
 }
 
 #[test]
-fn a_cluster_is_as_quiet_after_broadcasts_as_before() {
+fn idle_traffic_returns_to_its_baseline_after_broadcasts() {
     let mut cluster = Cluster::new(5, 0.0, 1);
     let sent_in_a_minute = |cluster: &mut Cluster| {
         let sent = |cluster: &Cluster| (0..5).map(|node| cluster.engine(node).counters().sent).sum::<u64>();

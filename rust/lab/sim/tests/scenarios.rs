@@ -17,7 +17,7 @@ fn report(scenario: &Scenario) -> Report {
 }
 
 #[test]
-fn numbers_that_could_not_be_run_are_refused_by_name() {
+fn out_of_range_scenario_values_are_rejected_with_the_field_name() {
     let refused = [
         (with("zones = 0"), "zones"),
         (with("settle_from = -1"), "settle_from"),
@@ -60,7 +60,7 @@ fn numbers_that_could_not_be_run_are_refused_by_name() {
 }
 
 #[test]
-fn who_has_left_runs_no_more_and_the_others_have_one_view() {
+fn nodes_that_leave_stop_running_and_the_remaining_views_converge() {
     let report = report(&fault("kind = \"leave\"; at = 5; nodes = 2").unwrap());
     let last = report.samples.last().unwrap();
     assert_eq!((last.running, last.views, last.sizes), (3, 1, [3.0; 3]));
@@ -68,7 +68,7 @@ fn who_has_left_runs_no_more_and_the_others_have_one_view() {
 }
 
 #[test]
-fn progress_is_asked_each_virtual_second_however_rare_the_samples_are() {
+fn progress_is_polled_each_virtual_second_regardless_of_the_sample_interval() {
     let mut asked = 0;
     let options = Options { sample_every: Some(1e300), ..Options::default() };
     let mut enough = |_| {
@@ -92,7 +92,7 @@ fn arrivals(set: impl Fn(&mut World)) -> (u64, u64) {
 }
 
 #[test]
-fn chaos_loses_doubles_and_reorders_what_a_node_is_sent() {
+fn chaos_drops_duplicates_and_reorders_inbound_packets() {
     let (plain, refused) = arrivals(|_| {});
     assert_eq!(refused, 0);
     assert_eq!(arrivals(|world| world.nodes[0].links.chaos.drop = 1.0).0, 0);
@@ -110,7 +110,7 @@ fn chaos(seed: u64, until: f64) -> Report {
 }
 
 #[test]
-fn a_record_signed_anew_long_after_the_faults_is_not_taken_for_views_that_differ() {
+fn a_late_record_renewal_does_not_delay_the_measured_convergence() {
     let report = chaos(9, 130.0);
     let differ = report.samples.iter().any(|sample| sample.at > 110.0 && sample.views > 1);
     assert!(differ, "nobody signs anew in the last 20 s: nothing is put to the test");
@@ -118,13 +118,13 @@ fn a_record_signed_anew_long_after_the_faults_is_not_taken_for_views_that_differ
 }
 
 #[test]
-fn views_are_not_one_while_any_node_hides_a_member() {
+fn views_do_not_count_as_converged_while_any_node_hides_a_member() {
     let report = chaos(2, 130.0); // the first node hides no member after 4 s
     assert!((60.0..65.0).contains(&report.measures["one_view"]), "{:?}", report.measures);
 }
 
 #[test]
-fn five_seconds_after_chaos_all_agree_on_what_is_proven() {
+fn proven_membership_converges_within_five_seconds_after_chaos() {
     for seed in 1..=3 {
         let report = chaos(seed, 52.0);
         let sample = report.samples.iter().find(|sample| sample.at > 50.0).unwrap();

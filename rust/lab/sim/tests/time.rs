@@ -21,7 +21,7 @@ fn deaths(world: &mut World, until: f64) -> usize {
 
 /// Other nodes refuse records that were signed eight hours off, and the node refuses theirs. Both sides keep the records that they have.
 #[test]
-fn a_wall_clock_that_jumps_by_eight_hours_costs_nobody_their_life_and_is_forgotten_when_it_is_right_again() {
+fn a_wall_clock_jump_of_eight_hours_and_back_causes_no_false_deaths() {
     for by in [8.0 * HOUR, -8.0 * HOUR] {
         let mut world = settled(5, 1);
         world.nodes[2].clock_error = by;
@@ -34,7 +34,7 @@ fn a_wall_clock_that_jumps_by_eight_hours_costs_nobody_their_life_and_is_forgott
 }
 
 #[test]
-fn who_joins_with_a_clock_that_is_wrong_by_eight_hours_is_refused_and_both_sides_are_told_why() {
+fn a_join_with_eight_hours_of_clock_skew_is_rejected_and_reported_on_both_sides() {
     for by in [8.0 * HOUR, -8.0 * HOUR] {
         let mut world = settled(4, 2);
         world.crash(3);
@@ -54,7 +54,7 @@ fn who_joins_with_a_clock_that_is_wrong_by_eight_hours_is_refused_and_both_sides
 }
 
 #[test]
-fn a_process_that_stands_still_for_five_seconds_is_dead_to_nobody_in_clusters_of_any_size() {
+fn a_stall_of_five_seconds_causes_no_false_deaths_at_any_cluster_size() {
     for nodes in 3..=20 {
         let mut world = settled(nodes, nodes as u64);
         world.block(1, 5.0);
@@ -64,7 +64,7 @@ fn a_process_that_stands_still_for_five_seconds_is_dead_to_nobody_in_clusters_of
 }
 
 #[test]
-fn a_process_that_stood_still_for_ten_minutes_comes_back_as_it_was_and_blames_nobody() {
+fn a_node_stalled_for_ten_minutes_recovers_without_accusing_members() {
     for seed in 0..5 {
         let mut world = settled(6, seed);
         let incarnations = |world: &World| -> Vec<u64> {
@@ -84,7 +84,7 @@ fn a_process_that_stood_still_for_ten_minutes_comes_back_as_it_was_and_blames_no
 }
 
 #[test]
-fn two_of_five_that_are_killed_at_once_are_declared_dead() {
+fn two_of_five_nodes_killed_together_are_declared_dead() {
     for seed in 0..10 {
         let mut world = settled(5, seed);
         world.crash(1);

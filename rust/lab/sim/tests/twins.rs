@@ -60,7 +60,7 @@ impl Stage {
 }
 
 #[test]
-fn a_greeting_of_a_later_life_that_proves_nothing_cuts_nobody_off() {
+fn an_unconfirmed_hello_of_a_later_epoch_does_not_disconnect_the_running_node() {
     for sealing in [PacketEncryption::Pairwise, PacketEncryption::Simulated] {
         let mut stage = Stage::new(sealing);
         stage.run(1.1); // next second, which gives a higher incarnation
@@ -73,7 +73,7 @@ fn a_greeting_of_a_later_life_that_proves_nothing_cuts_nobody_off() {
 }
 
 #[test]
-fn a_process_of_a_later_second_takes_the_place_of_the_one_before_which_is_told() {
+fn a_later_process_with_the_same_key_replaces_the_earlier_one_which_gets_a_conflict() {
     let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.run(1.1);
     stage.world.join(OTHER, [FIRST]).unwrap();
@@ -85,7 +85,7 @@ fn a_process_of_a_later_second_takes_the_place_of_the_one_before_which_is_told()
 }
 
 #[test]
-fn of_one_second_the_process_that_came_first_stays_and_the_other_is_told() {
+fn the_first_of_two_processes_with_the_same_key_and_start_second_wins() {
     let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.world.join(OTHER, [FIRST]).unwrap();
     stage.run(6.0);

@@ -80,7 +80,7 @@ fn survivors_report_all_crashed_members_and_a_partition_within_six_seconds() {
 }
 
 #[test]
-fn a_verdict_changes_neither_the_root_nor_the_log() {
+fn a_local_verdict_changes_neither_the_digest_root_nor_the_membership_log() {
     let mut world = settled(3, 1);
     world.keep_membership = true;
     let root = engine(&world, 0).root();

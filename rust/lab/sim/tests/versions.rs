@@ -28,7 +28,7 @@ fn versions_n_and_n_minus_1_are_one_cluster() {
 }
 
 #[test]
-fn who_speaks_no_version_in_common_is_refused_and_both_sides_are_told_why() {
+fn a_node_without_a_common_protocol_version_is_rejected_and_reported_on_both_sides() {
     let (world, refusals) = meet((2, 3));
     for (index, node) in world.nodes.iter().enumerate() {
         assert_eq!(node.engine.as_ref().unwrap().size(), if index == 4 { 1 } else { 4 });

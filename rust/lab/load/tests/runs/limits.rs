@@ -55,7 +55,7 @@ fn carried_out(first: &str, requests: Vec<Message>, burst: u32, pace: Pace) -> R
 }
 
 #[test]
-fn a_closed_loop_goes_on_with_requests_once_a_notification_was_lost() {
+fn a_closed_loop_switches_to_requests_after_a_lost_notification() {
     let report = carried_out("note ", vec![numbered("ask ")], 1, Pace::Closed { window: 1 });
     let stage = &report.stages[0];
     assert_eq!((stage.lost, stage.undrained), (1, 0), "the fourth notification vanished");
@@ -67,7 +67,7 @@ fn a_closed_loop_goes_on_with_requests_once_a_notification_was_lost() {
 }
 
 #[test]
-fn a_closed_loop_waits_as_long_as_its_refusals_say_together() {
+fn a_closed_loop_backs_off_for_the_sum_of_its_retry_delays() {
     let report = carried_out("ask ", vec![], 3, Pace::Closed { window: 1 });
     let stage = &report.stages[0];
     assert_eq!((stage.lost, stage.undrained), (0, 0));
@@ -76,7 +76,7 @@ fn a_closed_loop_waits_as_long_as_its_refusals_say_together() {
 }
 
 #[test]
-fn an_open_loop_does_not_wait_and_is_told_too() {
+fn an_open_loop_does_not_back_off_and_counts_refusals() {
     let report = carried_out("note ", vec![numbered("ask ")], 1, Pace::Open { rate: 100.0 });
     let stage = &report.stages[0];
     assert!(stage.sent >= 90, "{stage:?}");

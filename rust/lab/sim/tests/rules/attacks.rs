@@ -77,7 +77,7 @@ fn fake_joins_change_nothing_and_their_memory_is_bounded() {
 }
 
 #[test]
-fn ten_thousand_bad_signatures_in_a_second_are_mostly_unread_and_harm_nobody() {
+fn a_flood_of_bad_signatures_is_throttled_without_harming_members() {
     let mut world = World::new(configuration(None, true), LinkQuality::default(), 8, 1, 1);
     world.start_all().unwrap();
     world.run(20.0, &mut |_| {});
@@ -108,7 +108,7 @@ fn ten_thousand_bad_signatures_in_a_second_are_mostly_unread_and_harm_nobody() {
 }
 
 #[test]
-fn a_full_table_takes_nobody_and_goes_on() {
+fn a_full_membership_table_admits_no_further_members() {
     let mut config = configuration(None, false);
     config.max_members = 8;
     let mut world = World::new(config, LinkQuality::default(), 20, 1, 2);

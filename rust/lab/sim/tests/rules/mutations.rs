@@ -3,7 +3,7 @@
 use super::histories::*;
 
 #[test]
-fn every_broken_rule_is_noticed() {
+fn every_mutant_of_a_protocol_rule_is_detected() {
     let mutants: [(&str, Break, Rule); 15] = [
         ("signatures are not checked", |r| r.check_signatures = false, two_liars_evict_nobody),
         ("foreign incarnations are accepted", |r| r.own_incarnation_only = false, two_liars_evict_nobody),
