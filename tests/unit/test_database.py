@@ -1,4 +1,4 @@
-"""Files that any SQLite can read, and one sentence where a file needs a newer one."""
+"""Compatibility of database files with older SQLite versions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from palaver.ledger import SqliteBanStorage
 from palaver.webhooks.journal import Journal
 
 
-def test_no_table_needs_a_late_sqlite(tmp_path: Path) -> None:
+def test_schemas_use_no_strict_tables(tmp_path: Path) -> None:
     SqliteBanStorage(tmp_path / "rulings.sqlite").close()
     Journal(tmp_path / "events.sqlite", (), 10).close()
     for file in tmp_path.glob("*.sqlite"):
@@ -23,7 +23,7 @@ def test_no_table_needs_a_late_sqlite(tmp_path: Path) -> None:
         assert "STRICT" not in schema
 
 
-def test_a_file_that_needs_a_newer_sqlite_is_not_called_damaged(tmp_path: Path) -> None:
+def test_file_that_needs_a_newer_sqlite_is_not_reported_as_damaged(tmp_path: Path) -> None:
     """An SQLite before 3.37 fails at the word STRICT; today's does at a second one."""
     path = tmp_path / "file.sqlite"
     with contextlib.closing(sqlite3.connect(path)) as database, database:

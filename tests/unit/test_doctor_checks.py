@@ -1,4 +1,4 @@
-"""How `palaver doctor` waits: for servers as long as it is told, for its own machine as long as that takes."""
+"""Timeouts and messages of the checks of `palaver doctor`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def idle(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setitem(CHECKS, name, look)
 
 
-async def test_a_busy_machine_still_tells_of_itself_when_servers_were_given_up(
+async def test_local_checks_finish_although_remote_checks_time_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     given_up = asyncio.Event()
@@ -51,7 +51,7 @@ async def test_a_busy_machine_still_tells_of_itself_when_servers_were_given_up(
     assert waited[0] == ["state directory", "members"]
 
 
-async def test_nothing_is_said_of_waiting_where_all_answer_soon(tmp_path: Path) -> None:
+async def test_fast_checks_print_no_waiting_notice(tmp_path: Path) -> None:
     waited: list[Sequence[str]] = []
     assert await run_checks(CheckTarget(node_settings(), tmp_path), waited.append) == []
     assert waited == []

@@ -1,4 +1,4 @@
-"""What only some users need is not loaded for all."""
+"""Lazy imports of heavy dependencies."""
 
 from __future__ import annotations
 
@@ -16,6 +16,6 @@ import pytest
         ("palaver.node", {"opentelemetry"}),
     ],
 )
-def test_a_module_does_without(module: str, heavy: set[str]) -> None:
+def test_importing_a_module_does_not_load_heavy_dependencies(module: str, heavy: set[str]) -> None:
     code = f"import sys, {module}; print({heavy} & sys.modules.keys())"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

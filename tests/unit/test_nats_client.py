@@ -1,4 +1,4 @@
-"""A connection to NATS ends when it is told to, however far it has come."""
+"""Cancellation and reset of a connection to NATS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def carry(client: object, over: ConnectionEnd) -> None:
 
 
 @on_uvloop
-async def test_a_try_can_be_called_off_at_any_moment() -> None:
+async def test_connection_attempt_can_be_cancelled_at_any_point() -> None:
     access = EventSettings(nats=f"nats://{UNUSED_ADDRESS}")
     for turns in range(TURNS):
         trying = asyncio.create_task(stay_connected(access, "test", carry, lambda server, why: None))
@@ -36,7 +36,7 @@ async def test_a_try_can_be_called_off_at_any_moment() -> None:
 
 
 @on_uvloop
-async def test_a_reset_is_noticed_though_something_was_to_be_said_at_that_moment() -> None:
+async def test_connection_reset_during_a_write_is_detected() -> None:
     """The client library has closed itself then, and tells nobody."""
     others: list[asyncio.StreamWriter] = []
 

@@ -27,12 +27,12 @@ PROXIES = {"HTTP_PROXY": "plain.example:3128", "HTTPS_PROXY": "http://me:sesame@
         ("http://127.example", {}, "plain.example:3128"),
     ],
 )
-def test_the_scheme_selects_the_variable(url: str, variables: dict[str, str], address: str | None) -> None:
+def test_url_scheme_selects_the_proxy_variable(url: str, variables: dict[str, str], address: str | None) -> None:
     proxy = proxy_for(url, PROXIES | variables)
     assert (proxy and proxy.address) == address
 
 
-def test_this_machine_is_always_reached_directly() -> None:
+def test_local_addresses_bypass_the_proxy() -> None:
     loopback = ("localhost", "LOCALHOST.", "a.localhost", "127.8.9.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::")
     for host in (*loopback, *(address for address in host_addresses() if ":" not in address)):
         assert proxy_for(f"http://{url_host(host)}:7881/", PROXIES) is None, host

@@ -18,7 +18,7 @@ from palaver.node.state_lock import StateDirectoryInUse, StateLock, explain_unus
 from palaver.signaling.administration import OPERATOR
 
 
-def test_a_second_one_is_refused_and_told_who_has_it(tmp_path: Path) -> None:
+def test_second_lock_is_refused_and_names_the_holding_process(tmp_path: Path) -> None:
     first, second = StateLock(tmp_path / "state"), StateLock(tmp_path / "state")
     first.acquire()
     first.acquire()
@@ -29,7 +29,7 @@ def test_a_second_one_is_refused_and_told_who_has_it(tmp_path: Path) -> None:
     second.release(self_)
 
 
-async def test_one_that_ends_is_waited_for_and_one_that_serves_is_not(tmp_path: Path) -> None:
+async def test_lock_waits_for_a_stopping_node_but_not_for_a_running_one(tmp_path: Path) -> None:
     old, new = StateLock(tmp_path), StateLock(tmp_path)
     old.acquire()
     with pytest.raises(StateDirectoryInUse):
@@ -45,14 +45,16 @@ async def test_one_that_ends_is_waited_for_and_one_that_serves_is_not(tmp_path: 
     new.release(None)
 
 
-def test_a_directory_that_cannot_be_is_one_sentence(tmp_path: Path) -> None:
+def test_unusable_state_directory_raises_start_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for name in ("file/state", "nul\0"):
         with pytest.raises(StartError, match="the state directory cannot be used"):
             StateLock(tmp_path / name).acquire()
 
 
-def test_who_owns_a_directory_is_told_where_that_is_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_permission_error_names_the_directory_owner_only_if_ownership_is_the_cause(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     owner = os.geteuid()
     monkeypatch.setattr(os, "geteuid", lambda: 10001)
     denied = PermissionError(errno.EACCES, "Permission denied")
@@ -69,7 +71,7 @@ def test_each_development_node_gets_a_directory_of_its_own(tmp_path: Path) -> No
     other.release(None)
 
 
-async def test_a_program_has_one_node_at_a_time_in_a_directory(tmp_path: Path) -> None:
+async def test_nodes_in_one_process_use_a_state_directory_one_after_another(tmp_path: Path) -> None:
     """The second may be made before the first ends, and knows what that one has ruled until then."""
     settings = node_settings(state_dir=str(tmp_path), media={"embedded": False})
     elsewhere = StateLock(tmp_path)

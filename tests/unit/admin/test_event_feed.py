@@ -1,4 +1,4 @@
-"""A reader of the events of a cluster, whose nodes come and go."""
+"""The cluster-wide event feed while nodes leave and rejoin."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Quiet(Log):
         await asyncio.Event().wait()
 
 
-def test_what_a_node_told_while_it_left_and_came_back_follows() -> None:
+def test_feed_delivers_events_of_a_node_that_left_and_rejoined() -> None:
     """It ends its rooms when it stops, and is no member of the cluster until it has started again."""
     there, is_member = Log(1), True
 

@@ -1,4 +1,4 @@
-"""A reader that goes on from event to event hears each once, however long they are."""
+"""Cursor-based reading of the event log: each event once, and a notice when events were missed."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Log:
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_every_event_is_heard_once_and_in_order(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+async def test_reader_gets_every_event_once_and_in_order(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(event_log, "MAX_EVENTS_BYTES", 2_000)
     monkeypatch.setattr(event_log, "MAX_EVENTS", 7)
     log, heard, expected = Log(seed), [], []
@@ -65,7 +65,7 @@ async def test_every_event_is_heard_once_and_in_order(monkeypatch: pytest.Monkey
     assert heard == expected
 
 
-async def test_who_was_too_far_behind_is_told_and_begins_anew() -> None:
+async def test_reader_behind_the_oldest_event_gets_missed_and_a_new_cursor() -> None:
     log = Log(0, keep=5)
     for _ in range(20):
         log.happen("a", 0)
@@ -76,7 +76,7 @@ async def test_who_was_too_far_behind_is_told_and_begins_anew() -> None:
     ).missed
 
 
-async def test_who_falls_behind_while_asking_is_told_too() -> None:
+async def test_reader_that_falls_behind_during_a_read_gets_missed() -> None:
     class Busy(Log):
         async def events(
             self, after: int, limit: int, most_bytes: float = float("inf")
@@ -97,10 +97,10 @@ async def test_who_falls_behind_while_asking_is_told_too() -> None:
 
 
 @pytest.mark.parametrize("text", ["x", "1", "0.1", "0.1.a,,", "0.1.a\n", "0.1.a 0.2.b", "0.-1.a", "," * 9])
-def test_what_is_no_position_is_refused(text: str) -> None:
+def test_malformed_event_position_is_refused(text: str) -> None:
     with pytest.raises(ProtocolError, match="not the id of an event"):
         parse_position(text)
 
 
-def test_nodes_tell_each_other_of_events_as_the_last_release_does() -> None:
+def test_event_poll_reply_keeps_the_wire_format_of_the_last_release() -> None:
     assert msgspec.json.encode(EventPollReply([], EventCursor(3, "aaaaaa"))) == b'{"events":[],"mark":[3,"aaaaaa"]}'

@@ -1,4 +1,4 @@
-"""What has happened in a room is found wherever it is kept."""
+"""Room history in the admin API, merged from all nodes that store a part of it."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def two(lives: dict[str, list[int]], others: dict[str, list[int]]) -> tuple[Node
     return nodes
 
 
-async def test_an_answer_that_cannot_be_read_is_none() -> None:
+async def test_undecodable_event_reply_of_another_node_is_ignored() -> None:
     """As of a later release, which may tell more kinds of events."""
 
     class Later(Node):
@@ -104,7 +104,7 @@ async def test_an_answer_that_cannot_be_read_is_none() -> None:
 
 
 @pytest.mark.parametrize("asked", [0, 1])
-async def test_a_life_is_found_at_whatever_node_it_was(asked: int) -> None:
+async def test_events_of_a_room_incarnation_are_found_from_any_node(asked: int) -> None:
     nodes = two({"RM_now": [1]}, {"RM_first": [1], "RM_then": [1]})
     assert await nodes[asked].log() == [("RM_now", 1)]
     for life in LIVES:
@@ -116,7 +116,7 @@ async def test_a_life_is_found_at_whatever_node_it_was(asked: int) -> None:
 @pytest.mark.parametrize(
     ("here", "there"), [([], [1, 2, 3, 4, 5]), ([4, 5], [1, 2, 3]), ([1, 2, 5], [3, 4]), ([1, 2, 3, 4, 5], [])]
 )
-async def test_a_life_that_went_from_node_to_node_is_put_together(
+async def test_events_of_a_room_that_changed_owner_are_merged_in_order(
     here: list[int], there: list[int], asked: int
 ) -> None:
     node = two({"RM_now": here}, {"RM_then": [1, 2], "RM_now": there})[asked]

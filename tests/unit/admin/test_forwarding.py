@@ -1,4 +1,4 @@
-"""Lists of a whole cluster, and answers that are too long for a link."""
+"""Merged lists of a cluster, and forwarded responses above the size limit of a link."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def page_of(rooms: list[RoomView], limit: int, cursor: str) -> RoomPage:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_pages_of_a_cluster_are_all_rooms_once_and_in_order(seed: int) -> None:
+def test_merged_pages_list_every_room_of_the_cluster_once_and_in_order(seed: int) -> None:
     """Even where a node gives fewer than it was asked for."""
     chance = random.Random(seed)
     names = [f"room{number}" for number in range(chance.randrange(40))]
@@ -50,12 +50,12 @@ def test_the_pages_of_a_cluster_are_all_rooms_once_and_in_order(seed: int) -> No
     assert seen == sorted(names)
 
 
-def test_of_a_room_that_two_nodes_decide_the_higher_term_is_shown() -> None:
+def test_room_with_two_owners_is_listed_with_the_higher_term() -> None:
     pages = [(NodeRef(str(term), ""), RoomPage([room("a", term)])) for term in (3, 4, 2)]
     assert [each.term for each in merge_pages(pages, [], 10).rooms] == [4]
 
 
-def test_the_largest_rooms_of_a_cluster_are_those_of_all_nodes() -> None:
+def test_merged_pages_sort_rooms_of_all_nodes_by_participant_count() -> None:
     def sized(*sizes: int) -> RoomPage:
         return RoomPage([RoomView(f"room{size}", 1, 1, False, size, 0) for size in sizes], total=5)
 
@@ -81,20 +81,20 @@ def ask(rooms: list[RoomView], limit: int) -> tuple[int, Any]:
     return status, msgspec.json.decode(body)
 
 
-def test_a_list_that_is_too_long_for_a_link_comes_in_smaller_pages() -> None:
+def test_forwarded_list_above_the_response_limit_is_split_into_smaller_pages() -> None:
     status, found = ask([room(f"{number:02}", label="x" * (MAX_RESPONSE_BYTES // 10)) for number in range(40)], 40)
     assert status == 200
     assert [each["id"] for each in found["rooms"]] == ["00", "01", "02", "03", "04"]
     assert found["cursor"] == "04"
 
 
-def test_what_no_link_takes_is_refused() -> None:
+def test_single_entry_above_the_response_limit_is_refused_with_413() -> None:
     status, found = ask([room("a", label="x" * MAX_RESPONSE_BYTES)], 40)
     assert (status, found["error"]["data"]["reason"]) == (413, "too_large")
 
 
 @pytest.mark.parametrize("request_", [b"", b"\xc1", msgspec.msgpack.encode(AdminRequest("teleportRoom", {}, {}))])
-def test_what_this_release_does_not_know_is_refused(request_: bytes) -> None:
+def test_unknown_forwarded_operation_is_refused_with_405(request_: bytes) -> None:
     statuses: list[int] = []
     responder([]).execute(request_, lambda status, body: statuses.append(status))
     assert statuses == [405]

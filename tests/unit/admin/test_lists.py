@@ -1,4 +1,4 @@
-"""Lists of the admin API: they are whole and in order, and a page costs what is on it."""
+"""Paged lists of the admin API: completeness, order, search and cost per page."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def is_paged(operation: Operation) -> bool:
     return issubclass(operation.query, PageQuery)
 
 
-def test_every_list_in_pages_is_tried() -> None:
+def test_paging_tests_cover_every_paged_operation() -> None:
     assert {each.id for each in Operator(1).operations if is_paged(each)} == PAGES.keys()
 
 
@@ -63,7 +63,9 @@ def few_and_many() -> tuple[Operator, Operator]:
 
 
 @pytest.mark.parametrize(("id", "query"), [(id, query) for id, queries in PAGES.items() for query in queries])
-def test_a_page_costs_what_is_on_it(id: str, query: dict[str, Any], few_and_many: tuple[Operator, Operator]) -> None:
+def test_cost_of_a_page_does_not_grow_with_the_list(
+    id: str, query: dict[str, Any], few_and_many: tuple[Operator, Operator]
+) -> None:
     few, many = few_and_many
     assert count_instructions(lambda: many.page(id, limit=5, **query)) < 1.2 * count_instructions(
         lambda: few.page(id, limit=5, **query)
@@ -71,7 +73,7 @@ def test_a_page_costs_what_is_on_it(id: str, query: dict[str, Any], few_and_many
 
 
 @pytest.mark.parametrize("id", PAGES)
-def test_all_pages_are_the_whole_list_once_and_in_order(id: str) -> None:
+def test_pages_cover_the_whole_list_once_and_in_order(id: str) -> None:
     operator = Operator(23)
     seen: list[str] = []
     cursor: str | None = ""
@@ -85,7 +87,7 @@ def test_all_pages_are_the_whole_list_once_and_in_order(id: str) -> None:
 
 
 @pytest.mark.parametrize("order", get_args(Order))
-def test_rooms_come_in_the_order_that_is_asked_for_whoever_comes_and_goes(order: Order) -> None:
+def test_rooms_keep_the_requested_order_while_participants_join_and_leave(order: Order) -> None:
     stage = Operator(0)
     chance = random.Random(2)
     people = []
@@ -99,13 +101,13 @@ def test_rooms_come_in_the_order_that_is_asked_for_whoever_comes_and_goes(order:
     assert [each.id for each in stage.page("listRooms", order=order).rooms] == [each.id for each in expected]
 
 
-def test_what_goes_meanwhile_makes_no_other_disappear() -> None:
+def test_removing_entries_between_pages_skips_no_other_entry() -> None:
     first, cursor = page(["a", "b", "c", "d"], str, PageQuery(2))
     assert first == ["a", "b"]
     assert page(["c", "d"], str, PageQuery(2, cursor or "")) == (["c", "d"], None), "it was exactly a page"
 
 
-def test_a_search_finds_names_and_lets_others_work_meanwhile() -> None:
+def test_search_matches_names_and_yields_to_the_event_loop() -> None:
     turns = 0
 
     async def count() -> None:

@@ -1,4 +1,4 @@
-"""Percentiles, and the notes that a reader must know."""
+"""Percentiles, server process statistics and plots of a load test."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from palaver.settings.addresses import host_addresses
 MS = 1_000_000
 
 
-def test_a_percentile_is_the_value_that_this_share_was_not_above() -> None:
+def test_latency_percentiles_are_computed_from_a_histogram() -> None:
     found = latency_of([(1 * MS, 50), (2 * MS, 40), (3 * MS, 9), (100 * MS, 1)])
     assert found is not None
     assert (found.count, found.p50, found.p90, found.p99, found.p999, found.max) == (100, 1, 2, 3, 100, 100)
     assert found.mean == (50 + 80 + 27 + 100) / 100
 
 
-def test_of_nothing_there_is_no_latency() -> None:
+def test_empty_histogram_has_no_latency() -> None:
     assert latency_of([]) is None
 
 
-def test_the_process_behind_a_port_is_found() -> None:
+def test_find_listener_returns_the_process_of_a_port() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         found = find_listener(port)
@@ -35,7 +35,7 @@ def test_the_process_behind_a_port_is_found() -> None:
     assert find_listener(port) is None
 
 
-def test_the_process_is_found_at_any_address_of_this_machine_and_at_no_other() -> None:
+def test_find_listener_matches_only_local_addresses() -> None:
     with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as server:
         port = server.getsockname()[1]
         own = [find_listener(port, host) for host in ("127.0.0.1", "::1", *host_addresses())]
@@ -43,7 +43,7 @@ def test_the_process_is_found_at_any_address_of_this_machine_and_at_no_other() -
         assert find_listener(port, "198.51.100.1") is None
 
 
-def test_all_processes_of_a_port_are_found_and_none_of_another_address() -> None:
+def test_find_listener_returns_all_processes_of_a_port_at_one_address() -> None:
     listen = (
         "import socket; own = socket.socket(); own.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1);"
         "own.bind(('{}', {})); own.listen(); print(flush=True); input()"
@@ -67,7 +67,7 @@ def test_all_processes_of_a_port_are_found_and_none_of_another_address() -> None
         assert (found.memory() or 0) > (other.memory() or 0) > 0
 
 
-def test_a_process_tells_its_cpu_and_memory_until_it_is_gone() -> None:
+def test_server_process_reports_cpu_and_memory_only_while_it_exists() -> None:
     own = ServerProcess(os.getpid())
     first = own.cpu_seconds()
     assert first is not None and first > 0

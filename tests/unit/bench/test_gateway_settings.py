@@ -19,7 +19,7 @@ UNUSED |= {"stats_per_second", "stats_bytes_per_peer", "rulings", "rulings_per_r
 UNUSED |= {"remembered_callers", "error_window_seconds", "kept_messages", "kept_bytes", "prepared"}
 
 
-def test_every_limit_that_a_load_could_hit_is_raised() -> None:
+def test_load_test_settings_raise_every_connection_and_rate_limit() -> None:
     raised, common = msgspec.convert(tomllib.loads(FILE.read_text()), Settings), Settings()
     for name in set(common.limits.__struct_fields__) - PER_CONNECTION - UNUSED:
         assert getattr(raised.limits, name) > getattr(common.limits, name), name
@@ -28,7 +28,7 @@ def test_every_limit_that_a_load_could_hit_is_raised() -> None:
             assert getattr(raised.gateway, name) > getattr(common.gateway, name), name
 
 
-def test_what_notes_advise_is_what_the_file_has() -> None:
+def test_limits_advised_in_notes_match_the_settings_file() -> None:
     written = tomllib.loads(FILE.read_text())
     for name, value in HIGH_LIMITS.items():
         group, field = name.split(".")

@@ -44,7 +44,7 @@ def test_a_busy_load_generator_is_not_taken_for_the_limit_of_the_node() -> None:
     assert find_capacity(RELAY, node(1000, load_cpu_share=1.0)).limited_by == "load generator"
 
 
-def test_a_ramp_that_ends_at_a_setting_of_the_node_says_so() -> None:
+def test_ramp_that_hits_a_rate_limit_reports_limits_as_the_bottleneck() -> None:
     refusals = [RejectionSummary("rate_limited", 9, "")]
     assert find_capacity(RELAY, node(1000, refusals=refusals)).limited_by == "limits"
 

@@ -27,7 +27,7 @@ def printed(width: int | None, rate: float = 123_456.0) -> list[str]:
 
 
 @pytest.mark.parametrize("width", range(40, 100, 5))
-def test_a_narrow_terminal_shows_fewer_figures_and_none_of_them_cut(width: int) -> None:
+def test_narrow_terminal_drops_figures_instead_of_truncating_them(width: int) -> None:
     lines = printed(width)
     assert max(map(len, lines)) <= width
     assert "…" not in "".join(lines)
@@ -35,7 +35,7 @@ def test_a_narrow_terminal_shows_fewer_figures_and_none_of_them_cut(width: int) 
     assert any(line.rstrip().endswith(("243", "24,311")) for line in lines)
 
 
-def test_in_a_pipe_a_row_is_a_line() -> None:
+def test_piped_table_prints_each_row_on_one_line() -> None:
     _, _, entering, stage, late = printed(None)
     assert (entering.split()[:3], late.split()[:4]) == (["getting", "in", "12,345"], ["sent", "late", "by", "12,345"])
     assert stage.split()[-8:] == ["1,234,567", "123,456", "142", "137", "184", "243", "24,311", "24,311"]

@@ -30,19 +30,19 @@ def test_every_command_has_help_with_an_example(command: str) -> None:
 
 
 @pytest.mark.parametrize("group", [[], ["cluster"], ["cluster", "keys"]], ids=" ".join)
-def test_a_list_of_commands_cuts_no_sentence(group: list[str]) -> None:
+def test_command_list_in_help_truncates_no_summary(group: list[str]) -> None:
     shown = CliRunner().invoke(cli.build_app(), [*group, "--help"], prog_name="palaver", terminal_width=80)
     commands = shown.output.split("Commands:\n")[1].splitlines()
     assert [line for line in commands if line.endswith("...")] == []
 
 
-def test_the_version_is_an_option_too() -> None:
+def test_version_option_matches_the_version_command() -> None:
     asked = [CliRunner().invoke(cli.build_app(), [word]) for word in ("--version", "version")]
     assert asked[0].output == asked[1].output == f"palaver {VERSION}\n"
     assert [each.exit_code for each in asked] == [0, 0]
 
 
-def test_the_version_is_one_wherever_it_is_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_is_the_same_in_module_package_and_pyproject(monkeypatch: pytest.MonkeyPatch) -> None:
     """`python -m palaver`, `palaver.__version__`, and pyproject.toml, where nothing is installed."""
     monkeypatch.setattr("importlib.metadata.version", missing)
     written = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
@@ -55,7 +55,7 @@ def test_the_version_is_one_wherever_it_is_asked_for(monkeypatch: pytest.MonkeyP
         _ = palaver.versoin
 
 
-def test_without_its_dependencies_the_command_says_so() -> None:
+def test_missing_dependency_is_reported_in_one_line() -> None:
     code = "import sys; sys.modules['typer'] = None; from palaver.cli import main; main(['version'])"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert run.returncode == 1
@@ -63,7 +63,7 @@ def test_without_its_dependencies_the_command_says_so() -> None:
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"], ids=["buffered", "unbuffered"])
-def test_what_the_system_refuses_is_a_sentence_too(unbuffered: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_os_error_on_stdout_is_reported_in_one_line(unbuffered: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
     with open("/dev/full", "w") as disk:
         command = [sys.executable, "-m", "palaver", "version"]
@@ -141,7 +141,9 @@ def test_an_error_is_one_sentence_on_stderr(
     assert capsys.readouterr() == ("", sentence)
 
 
-def test_verbose_shows_where_it_came_from(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_verbose_prints_the_traceback_of_an_error(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setattr(cli, "build_app", failing(StartError("no")))
     monkeypatch.setattr(Verbosity, "tracebacks", True)
     with pytest.raises(SystemExit):
@@ -153,17 +155,17 @@ def test_verbose_shows_where_it_came_from(monkeypatch: pytest.MonkeyPatch, capsy
     ("text", "expected"),
     [("3600", 3600), ("90s", 90), ("15m", 900), ("1h", 3600), ("1d2h3m4s", 93784), ("0.5", 0.5), ("1m2.5s", 62.5)],
 )
-def test_a_span_of_time_is_read(text: str, expected: float) -> None:
+def test_valid_duration_is_parsed(text: str, expected: float) -> None:
     assert parse_duration(text) == expected
 
 
 @pytest.mark.parametrize("text", ["", "h", "-1", ".5", "1.", "1.5h", "1h1h", "1m1h", "1w", "1 h", "9" * 10])
-def test_what_is_no_span_of_time_is_refused(text: str) -> None:
+def test_invalid_duration_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         parse_duration(text)
 
 
-def test_a_flag_goes_before_set() -> None:
+def test_dedicated_flags_take_precedence_over_set() -> None:
     given = overrides(["gateway.port=1", "log.level=error"], host="::1", port=2, verbose=True)
     assert [(path, value) for _, path, value in given] == [
         ("gateway.port", "1"),

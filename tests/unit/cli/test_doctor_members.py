@@ -1,4 +1,4 @@
-"""What `palaver doctor` says of the other nodes of a cluster."""
+"""Queries of `palaver doctor` to the other members of a cluster."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 from palaver.doctor.members import _query_members
 
 
-async def test_a_member_that_has_just_come_is_asked_once_it_has_a_link() -> None:
+async def test_doctor_queries_a_new_member_again_once_it_has_a_link() -> None:
     looks: list[str] = []
 
     def ask(path: str, **query: object) -> dict[str, Any]:

@@ -30,5 +30,5 @@ class Told(LocalNodeClient):
         (False, "wss://call.example.org/v1", None),
     ],
 )
-def test_the_page_is_where_the_gateway_is_for_people(demo: bool, gateway: str, page: str | None) -> None:
+def test_invite_link_uses_the_public_address_of_the_gateway(demo: bool, gateway: str, page: str | None) -> None:
     assert find_meeting_page(Told(demo, gateway)) == page

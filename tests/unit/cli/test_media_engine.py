@@ -1,4 +1,4 @@
-"""The media engine that a first `make run` has left out is built behind the node, where it can be built and is wanted."""
+"""Background build of a missing media engine, and the estimate of its remaining time."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from palaver.settings import MediaSettings
 AUTO = MediaSettings(engine="auto")
 
 
-def test_an_engine_that_is_there_is_not_built() -> None:
+def test_installed_engine_is_not_built_again() -> None:
     assert not can_be_built(AUTO)
 
 
-def test_a_missing_one_is_built_for_a_node_that_would_have_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_engine_is_built_only_if_wanted_and_cargo_exists(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "palaver.media._engine", None)
     assert can_be_built(AUTO)
     assert not can_be_built(MediaSettings(embedded=False, engine="auto"))
@@ -37,12 +37,12 @@ def test_a_build_without_progress_is_expected_to_take_the_usual_time() -> None:
 
 
 @pytest.mark.parametrize("whole_seconds", [120, 600, 3000])
-def test_the_estimate_follows_the_speed_of_the_build(whole_seconds: float) -> None:
+def test_remaining_time_estimate_follows_the_build_speed(whole_seconds: float) -> None:
     elapsed = whole_seconds * progress(80, 0).share_of_work(80)
     assert progress(80, elapsed).seconds_left(now=elapsed) == pytest.approx(whole_seconds - elapsed, rel=0.1)
 
 
-def test_parts_of_an_earlier_build_do_not_count_as_speed() -> None:
+def test_reused_build_artifacts_do_not_count_as_speed() -> None:
     resumed, fast = progress(60, 10, reused=59), progress(60, 10)
     assert resumed.seconds_left(now=10) > 5 * fast.seconds_left(now=10)
 
@@ -57,5 +57,5 @@ def test_the_estimate_counts_down_during_a_part_and_rises_if_the_build_stalls() 
     ("seconds", "rounded"),
     [(0, (10, "10 seconds")), (41, (50, "50 seconds")), (90, (90, "90 seconds")), (91, (120, "2 minutes"))],
 )
-def test_a_wait_is_rounded_up(seconds: float, rounded: tuple[int, str]) -> None:
+def test_remaining_build_time_is_rounded_up(seconds: float, rounded: tuple[int, str]) -> None:
     assert round_wait(seconds) == rounded

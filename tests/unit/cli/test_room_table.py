@@ -1,4 +1,4 @@
-"""Rooms on terminals: whatever they and their people are called, a table stays a table."""
+"""The room table with long, wide and unprintable names."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def shown(rooms: list[dict[str, Any]], width: int = 80, lines: int | None = None
     return out.getvalue().splitlines()
 
 
-def test_a_room_is_a_line() -> None:
+def test_room_table_prints_one_line_per_room() -> None:
     heading, line = shown([room("demo")])
     assert heading.split() == ["room", "node", "successor", "people", "term", "since", "media"]
     assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01", "-"]
 
 
 @pytest.mark.parametrize("name", ["0b9d6f5e-6c1b-4b5e-8a53-0f4a52a5a8f1", "x" * 128, "部屋" * 64])
-def test_a_long_name_leaves_room_for_the_node(name: str) -> None:
+def test_long_room_name_does_not_displace_the_node_column(name: str) -> None:
     heading, line = shown([room(name)])
     assert heading.split()[:2] == ["room", "node"]
     assert "node-1" in line
@@ -43,14 +43,14 @@ def test_a_long_name_leaves_room_for_the_node(name: str) -> None:
 
 
 @pytest.mark.parametrize("evil", ["\x1b[2J", "\x9b2J", "\r\n", "\u202egnp.exe", "\x1b]0;title\x07"])
-def test_what_a_terminal_would_obey_is_shown_as_text(evil: str) -> None:
+def test_control_characters_in_room_names_are_escaped(evil: str) -> None:
     views = [shown([room(f"a{evil}")])[1], ROOM_COLUMNS.plain([room_row(room(f"a{evil}"))]).split("\n")[1]]
     for line in views:
         assert line.startswith("a\\")
         assert not set(line) & {"\x1b", "\x9b", "\r", "\x07", "\u202e"}
 
 
-def test_text_that_only_looks_unusual_stays() -> None:
+def test_markup_cjk_and_emoji_in_room_names_are_kept() -> None:
     name = "[red]x[/] 会議\u3000👩\u200d💻"
     assert name in shown([room(name)])[1]
 
@@ -73,7 +73,7 @@ def test_media_nodes_are_shown_with_their_participants_and_pipes() -> None:
     assert room_row(room("demo", mediaNode="older"))[-1] == "older"
 
 
-def test_people_are_shown_with_the_nodes_of_their_sockets() -> None:
+def test_participants_are_shown_with_their_socket_and_media_nodes() -> None:
     one = {"identity": "alice", "role": "owner", "state": "joined", "node": NODE, "peer": "p_1", "mediaNode": "node-3"}
     away = {"identity": "bob", "role": "observer", "hidden": True, "state": "suspended", "peer": "p_2"}
     lines = PARTICIPANT_COLUMNS.plain([participant_row(one), participant_row(away)]).split("\n")

@@ -39,7 +39,7 @@ async def supervised(program: Path, script: str, manager: str = "") -> AsyncIter
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_a_worker_that_cannot_be_started_again_costs_no_other(
+async def test_failed_worker_restart_is_retried_and_spares_other_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """As while a new release is being installed, or when the system is out of processes for a moment."""

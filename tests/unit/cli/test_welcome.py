@@ -1,4 +1,4 @@
-"""What `palaver dev` prints is enough to join."""
+"""Join links and hints that `palaver dev` prints."""
 
 from __future__ import annotations
 
@@ -31,26 +31,26 @@ def test_each_link_carries_a_token_for_the_room_in_its_fragment() -> None:
         assert claims.grants.admits("a b&c")
 
 
-def test_the_tokens_are_for_the_audience_that_the_node_wants() -> None:
+def test_welcome_tokens_have_the_configured_audience() -> None:
     settings = replace(SETTINGS, auth=replace(SETTINGS.auth, audience="calls"))
     verifier = TokenVerifier(settings.auth, time.time)
     for one in node_information(settings, "demo", ("127.0.0.1", 1), ("127.0.0.1", 2))["participants"]:
         assert verifier.verify(one["token"]).identity == one["identity"]
 
 
-def test_addresses_are_written_as_a_client_would() -> None:
+def test_wildcard_and_ipv6_hosts_become_usable_urls() -> None:
     welcome = node_information(SETTINGS, "demo", ("0.0.0.0", 1), ("::1", 2))
     assert welcome["gateway"] == "ws://127.0.0.1:1/v1"
     assert welcome["http"] == "http://[::1]:2"
 
 
 @pytest.mark.parametrize(("host", "is_told"), [("127.0.0.1", False), ("::1", False), ("192.0.2.7", True)])
-def test_a_page_that_gets_no_camera_comes_with_the_way_to_one(host: str, is_told: bool) -> None:
+def test_page_on_an_insecure_origin_advises_the_lan_flag(host: str, is_told: bool) -> None:
     told = information_text(node_information(SETTINGS, "demo", (host, 1), (host, 2)))
     assert (f"block the camera on a page from {host} without HTTPS: add --lan" in told) == is_told
 
 
-def test_every_link_is_a_line_of_its_own() -> None:
+def test_every_join_link_ends_its_line() -> None:
     welcome = node_information(SETTINGS, "demo", ("127.0.0.1", 1), ("127.0.0.1", 2))
     lines = information_text(welcome).splitlines()
     assert all(any(line.endswith(one["link"]) for line in lines) for one in welcome["participants"])
@@ -64,7 +64,7 @@ def test_every_link_is_a_line_of_its_own() -> None:
         ("/opt/ada/palaver/cli/__main__.py", False, "palaver"),
     ],
 )
-def test_a_reader_is_shown_the_command_as_it_can_be_typed(
+def test_suggested_command_depends_on_whether_palaver_is_on_the_path(
     run: str, on_the_path: bool, shown: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     if on_the_path:
@@ -76,7 +76,7 @@ def test_a_reader_is_shown_the_command_as_it_can_be_typed(
     assert f"to join    {shown} dev --join 127.0.0.1:3" in information_text(welcome, own_command())
 
 
-def test_on_the_network_there_are_short_links_and_a_word_about_the_certificate() -> None:
+def test_lan_mode_prints_short_links_and_a_certificate_hint() -> None:
     secure = replace(SETTINGS, http=HttpSettings(tls_certificate="own.pem", tls_key="own.pem"))
     welcome = node_information(secure, "demo", ("127.0.0.1", 1), ("192.0.2.7", 2)) | {"gossip": "127.0.0.1:3"}
     assert (welcome["http"], welcome["gateway"]) == ("https://192.0.2.7:2", "wss://192.0.2.7:2/v1")

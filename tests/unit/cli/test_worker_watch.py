@@ -1,4 +1,4 @@
-"""A worker whose loop stands still is missed, and one that was slow once is not."""
+"""Detection of a worker with a stalled event loop."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def watch() -> WorkerWatchdog:
     return WorkerWatchdog(TICK)
 
 
-async def test_silence_is_that_after_the_last_beat(watch: WorkerWatchdog) -> None:
+async def test_worker_stall_is_measured_from_the_last_heartbeat(watch: WorkerWatchdog) -> None:
     beats = asyncio.create_task(SystemdNotifier(watch.environ).send_heartbeat(str))
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.wait({silence}, timeout=2 * MAX_MISSED_MESSAGES * TICK)
@@ -30,7 +30,7 @@ async def test_silence_is_that_after_the_last_beat(watch: WorkerWatchdog) -> Non
     watch.close()
 
 
-async def test_a_machine_that_stood_still_is_no_silence(watch: WorkerWatchdog) -> None:
+async def test_stall_of_the_whole_machine_is_not_a_worker_stall(watch: WorkerWatchdog) -> None:
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.sleep(0)
     time.sleep(2 * MAX_MISSED_MESSAGES * TICK)  # all processes stand, this one too

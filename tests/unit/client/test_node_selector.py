@@ -23,25 +23,25 @@ def tries(route: NodeSelector, count: int) -> list[str]:
         (" ".join([B] * 20), HOME, [B] * MAX_URLS),
     ],
 )
-def test_the_words_of_a_reason_that_are_addresses_are_alternatives(reason: str, home: str, found: list[str]) -> None:
+def test_redirect_urls_are_extracted_from_a_close_reason(reason: str, home: str, found: list[str]) -> None:
     assert redirect_urls(reason, home) == found
 
 
 @pytest.mark.parametrize("home", ["https://a.example/v1", "HTTPS://a.example/v1"])
-def test_an_address_may_begin_with_http(home: str) -> None:
+def test_home_url_may_use_an_http_scheme_and_keeps_requiring_tls(home: str) -> None:
     route = NodeSelector(home)
     assert (route.home, route.next()) == (HOME, HOME)
     route.lost(ConnectionLost(4001, "go to ws://plain.example/v1"))
     assert tries(route, 2) == [HOME, HOME], "no address without TLS"
 
 
-def test_the_named_nodes_come_first_then_home_and_again() -> None:
+def test_redirect_targets_are_tried_before_home_in_a_cycle() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B} {C}"))
     assert tries(route, 5) == [B, C, HOME, B, C]
 
 
-def test_after_any_other_loss_the_node_that_has_the_session_comes_first() -> None:
+def test_current_node_is_tried_first_after_a_loss_without_redirect() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B}"))
     assert route.next() == B
@@ -51,7 +51,7 @@ def test_after_any_other_loss_the_node_that_has_the_session_comes_first() -> Non
     assert C not in tries(route, 3)
 
 
-def test_a_node_that_was_sent_to_and_drains_itself_is_the_last_choice() -> None:
+def test_redirect_target_that_drains_is_tried_last() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B}"))
     route.next()
@@ -59,7 +59,7 @@ def test_a_node_that_was_sent_to_and_drains_itself_is_the_last_choice() -> None:
     assert tries(route, 4) == [C, HOME, B, C]
 
 
-def test_an_address_that_will_never_have_us_is_left_out_and_the_last_is_the_end() -> None:
+def test_refusing_urls_are_dropped_until_none_is_left() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B} {C}"))
     assert route.next() == B
@@ -70,20 +70,20 @@ def test_an_address_that_will_never_have_us_is_left_out_and_the_last_is_the_end(
     assert not route.refused()
 
 
-def test_who_is_sent_on_before_it_is_let_in_goes_there_first() -> None:
+def test_redirect_before_the_join_is_tried_first() -> None:
     route = NodeSelector(HOME)
     assert route.sent(ConnectionLost(4001, f"go to {B}"))
     assert tries(route, 3) == [B, HOME, B]
 
 
-def test_a_loss_that_names_nobody_sends_nowhere() -> None:
+def test_close_without_a_redirect_keeps_the_current_node() -> None:
     route = NodeSelector(HOME)
     assert not route.sent(ConnectionLost(4001, "the node shuts down"))
     assert not route.sent(ConnectionLost(1006, f"go to {B}"))
     assert route.current == HOME
 
 
-def test_the_other_nodes_of_the_cluster_come_after_the_own_one() -> None:
+def test_cluster_urls_are_tried_after_the_current_node() -> None:
     route = NodeSelector(HOME)
     route.set_cluster_urls([B, "ws://plain.example/v1", C])
     route.lost(ConnectionLost(1006))
@@ -92,7 +92,7 @@ def test_the_other_nodes_of_the_cluster_come_after_the_own_one() -> None:
     assert tries(route, 3) == [C, HOME, B]
 
 
-def test_a_node_without_room_speaks_for_itself_and_any_other_refusal_for_its_cluster() -> None:
+def test_refusal_is_final_for_the_cluster_unless_the_node_is_only_full() -> None:
     route = NodeSelector(HOME)
     route.set_cluster_urls([B, C])
     route.lost(ConnectionLost(1006))
@@ -102,7 +102,7 @@ def test_a_node_without_room_speaks_for_itself_and_any_other_refusal_for_its_clu
     assert not route.refused()
 
 
-def test_a_stranger_that_refuses_does_not_speak_for_the_cluster() -> None:
+def test_refusal_by_a_node_outside_the_cluster_is_not_final() -> None:
     stranger = "wss://other.example/v1"
     route = NodeSelector(HOME)
     route.set_cluster_urls([B])

@@ -1,4 +1,4 @@
-"""Questions to participants end, whatever the others do, and what others ask is bounded."""
+"""Requests between participants: matching of answers, failures and the concurrency limit."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Wire:
         return asked
 
 
-async def test_the_answer_is_that_of_who_was_asked() -> None:
+async def test_peer_request_accepts_only_the_answer_of_the_asked_peer() -> None:
     wire = Wire()
     asked = await wire.ask()
     ((topic, question),) = wire.sent
@@ -66,7 +66,9 @@ async def test_the_answer_is_that_of_who_was_asked() -> None:
         (lambda wire: wire.asking.close(ConnectionLost(1000)), ConnectionLost),
     ],
 )
-async def test_a_question_without_an_answer_ends(happens: Callable[[Wire], object], error: type[Exception]) -> None:
+async def test_unanswered_peer_request_fails_instead_of_hanging(
+    happens: Callable[[Wire], object], error: type[Exception]
+) -> None:
     wire = Wire()
     asked = await wire.ask()
     assert not wire.asking.handle_event(Hall, Event("peerLeft", {"peer": "cleo"}))  # type: ignore[arg-type]
@@ -76,7 +78,7 @@ async def test_a_question_without_an_answer_ends(happens: Callable[[Wire], objec
         await asked
 
 
-async def test_more_questions_than_can_be_answered_are_refused() -> None:
+async def test_peer_requests_above_the_concurrency_limit_are_refused() -> None:
     wire, over = Wire(), asyncio.Event()
     wire.asking.handlers["wait"] = lambda params, peer: over.wait()
     for number in range(MAX_CONCURRENT_ANSWERS + 2):

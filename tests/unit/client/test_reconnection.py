@@ -164,13 +164,15 @@ async def play(case: dict[str, Any], client: Driver) -> None:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["case"])
-async def test_the_python_client_comes_back_as_it_should(case: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_python_client_follows_the_reconnection_cases(
+    case: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 10.0)  # as in js_client.mjs
     await play(case, python_client)
 
 
 @needs_websocket
-async def test_the_typescript_client_comes_back_in_the_same_way(subtests: pytest.Subtests) -> None:
+async def test_typescript_client_follows_the_reconnection_cases(subtests: pytest.Subtests) -> None:
     async with typescript_clients() as client:
         for case in CASES:
             with subtests.test(case["case"]):

@@ -1,4 +1,4 @@
-"""From a lost socket to one at a node that answers: who is tried, in which order, after which pauses."""
+"""Reconnection after a lost socket: order of nodes, staggered attempts and backoff."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ async def succeed(text: str) -> str:
     return text
 
 
-async def test_an_attempt_that_hangs_holds_the_next_one_for_a_moment_only(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hanging_attempt_delays_the_next_only_by_the_stagger(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
     dropped: list[str] = []
     assert await first_success(iter([hang(), fail("a"), hang(), succeed("b")]), dropped.append) == "b"
     assert dropped == []
 
 
-async def test_a_loop_that_was_busy_does_not_take_an_attempt_for_slow(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_event_loop_does_not_start_an_extra_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.05)
 
     async def busy() -> str:
@@ -54,12 +54,12 @@ async def test_a_loop_that_was_busy_does_not_take_an_attempt_for_slow(monkeypatc
     assert list(more) == ["b"], "nobody else was asked"
 
 
-async def test_where_all_fail_the_last_failure_is_told() -> None:
+async def test_last_error_is_raised_when_all_attempts_fail() -> None:
     with pytest.raises(OSError, match="b"):
         await first_success(iter([fail("a"), fail("b")]), lambda late: None)
 
 
-async def test_what_a_slower_attempt_brings_all_the_same_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_late_result_of_a_slower_attempt_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
 
     async def stubborn() -> str:
@@ -73,7 +73,7 @@ async def test_what_a_slower_attempt_brings_all_the_same_is_dropped(monkeypatch:
 
 
 @pytest.mark.parametrize("code", [4001, 4010])
-async def test_who_is_closed_without_an_address_comes_back_at_once(node: ScriptedNode, code: int) -> None:
+async def test_close_without_a_redirect_reconnects_without_backoff(node: ScriptedNode, code: int) -> None:
     pauses = NoWait()
     async with node.client(chance=pauses) as client:
         await client.join("r")
@@ -83,7 +83,7 @@ async def test_who_is_closed_without_an_address_comes_back_at_once(node: Scripte
     assert pauses.longest == [0.1]
 
 
-async def test_pauses_come_and_grow_once_all_nodes_were_tried(node: ScriptedNode) -> None:
+async def test_backoff_starts_and_grows_after_all_nodes_were_tried(node: ScriptedNode) -> None:
     others = [refusing_address(), refusing_address()]
     unavailable = Refusal("unavailable", "same")
     node.answers["join"] = lambda _: unavailable if len(node.sockets) in (2, 3) else node.join(nodes=others)
@@ -98,7 +98,7 @@ async def test_pauses_come_and_grow_once_all_nodes_were_tried(node: ScriptedNode
     assert pauses.longest == [0.1, 0.5, 1.0]
 
 
-async def test_a_list_of_nodes_that_has_changed_comes_with_a_heartbeat(node: ScriptedNode) -> None:
+async def test_heartbeat_reply_updates_the_list_of_cluster_nodes(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20, "graceMs": 10_000}}
     other = refusing_address()
     node.answers["heartbeat"] = lambda params: {"t": params["t"], "serverTime": 0, "seq": 0, "nodes": [other]}
@@ -114,7 +114,7 @@ async def test_a_list_of_nodes_that_has_changed_comes_with_a_heartbeat(node: Scr
     assert [event["url"] for event in attempts[:2]] == [node.url, other]
 
 
-async def test_what_one_node_of_a_cluster_refuses_for_good_ends_the_session(node: ScriptedNode) -> None:
+async def test_permanent_refusal_by_one_node_ends_the_session(node: ScriptedNode) -> None:
     attempts: list[Event] = []
     async with node.client() as client:
         client.on("reconnecting", attempts.append)
@@ -128,7 +128,7 @@ async def test_what_one_node_of_a_cluster_refuses_for_good_ends_the_session(node
     assert len(attempts) == 1
 
 
-async def test_clients_of_a_killed_node_go_on_at_the_next_past_one_that_is_silent(
+async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_next(
     node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # No timeout ends the attempt at the silent node, so the next attempt has to overlap with it.

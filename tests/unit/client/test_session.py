@@ -59,7 +59,7 @@ async def test_an_event_in_the_same_batch_as_the_join_reply_is_no_gap(node: Scri
         assert client.state == "joined"
 
 
-async def test_leave_says_goodbye_and_ends_the_events(node: ScriptedNode) -> None:
+async def test_leave_notifies_the_node_and_ends_the_event_stream(node: ScriptedNode) -> None:
     async with node.client() as client:
         await client.join("r")
     assert node.sockets[0].methods() == ["join", "leave"]
@@ -90,7 +90,7 @@ async def test_a_refused_join_raises_and_the_client_can_try_again(node: Scripted
         await client.join("r")
 
 
-async def test_a_request_that_came_too_early_is_sent_again_when_the_node_says(node: ScriptedNode) -> None:
+async def test_rate_limited_request_is_retried_after_the_given_delay(node: ScriptedNode) -> None:
     asked: list[float] = []
 
     def answer(params: Params) -> Answer:
@@ -103,7 +103,7 @@ async def test_a_request_that_came_too_early_is_sent_again_when_the_node_says(no
     assert asked[1] - asked[0] >= 0.04
 
 
-async def test_an_answer_that_does_not_come_is_a_timeout(node: ScriptedNode, client: Client) -> None:
+async def test_unanswered_request_times_out_and_late_replies_are_ignored(node: ScriptedNode, client: Client) -> None:
     node.answers["slow"] = lambda params: None
     with pytest.raises(RequestTimeout):
         await client.call("slow", seconds=0.01)
@@ -112,7 +112,7 @@ async def test_an_answer_that_does_not_come_is_a_timeout(node: ScriptedNode, cli
     assert await client.call("echo", x=1) == {"x": 1}
 
 
-async def test_a_gap_in_the_events_ends_in_a_resume_that_fills_it(node: ScriptedNode, client: Client) -> None:
+async def test_gap_in_event_numbers_triggers_a_resume_that_fills_the_gap(node: ScriptedNode, client: Client) -> None:
     first = await node.socket(0)
     first.event("peerJoined", 11, peer="carol", identity="c")
     missed = [
@@ -132,7 +132,7 @@ async def test_a_gap_in_the_events_ends_in_a_resume_that_fills_it(node: Scripted
     assert set(client.room.peers) == {"bob"}
 
 
-async def test_a_producer_of_yours_that_a_snapshot_lacks_was_closed(node: ScriptedNode, client: Client) -> None:
+async def test_own_producer_missing_from_a_snapshot_is_reported_as_closed(node: ScriptedNode, client: Client) -> None:
     node.answers["createProducer"] = lambda params: {"id": params["id"]}
     node.answers["closeProducer"] = lambda params: {"changed": True}
     room = client.room
@@ -161,9 +161,7 @@ async def test_a_request_made_while_reconnecting_waits_for_the_resume(node: Scri
 
 
 @pytest.mark.parametrize("encoding", ["json", "msgpack"])
-async def test_what_no_message_can_have_is_refused_at_once_and_costs_nothing_else(
-    node: ScriptedNode, encoding: str
-) -> None:
+async def test_unencodable_params_fail_at_once_and_keep_the_session(node: ScriptedNode, encoding: str) -> None:
     node.answers["join"] = lambda params: node.join(resumed="resume" in params, missed=[])
     async with node.client(encoding=encoding) as client:
         await client.join("r")
@@ -177,7 +175,7 @@ async def test_what_no_message_can_have_is_refused_at_once_and_costs_nothing_els
         assert len(node.sockets) == 2
 
 
-async def test_who_comes_back_shows_the_newest_token(node: ScriptedNode, client: Client) -> None:
+async def test_reconnect_uses_the_newest_token(node: ScriptedNode, client: Client) -> None:
     node.answers["refreshToken"] = lambda params: {"expiresAt": 0, "iceServers": [{"urls": ["stun:new"]}]}
     node.sockets[0].event("youToken", 11, expiresAt=0, token="pushed")
     node.sockets[0].event("youToken", 12, expiresAt=0)
@@ -191,7 +189,7 @@ async def test_who_comes_back_shows_the_newest_token(node: ScriptedNode, client:
     assert (await node.socket(2)).params("join")["token"] == "brought"
 
 
-async def test_a_token_that_the_node_does_not_renew_is_replaced_before_it_ends(node: ScriptedNode) -> None:
+async def test_token_that_the_node_does_not_renew_is_refreshed_before_expiry(node: ScriptedNode) -> None:
     tokens = iter("abcdef")
 
     async def token() -> str:
@@ -207,7 +205,7 @@ async def test_a_token_that_the_node_does_not_renew_is_replaced_before_it_ends(n
         assert node.sockets[0].params("refreshToken") == {"token": "b"}
 
 
-async def test_attempts_go_on_until_one_succeeds_with_a_new_token_each(node: ScriptedNode) -> None:
+async def test_each_reconnect_attempt_fetches_a_new_token(node: ScriptedNode) -> None:
     tokens = iter("abcdef")
 
     def join(params: Params) -> Answer:
@@ -247,7 +245,7 @@ async def test_a_final_close_ends_the_session(node: ScriptedNode, code: int, rea
     assert len(node.sockets) == 1
 
 
-async def test_a_client_told_not_to_reconnect_does_not(node: ScriptedNode) -> None:
+async def test_client_with_reconnect_disabled_raises_connection_lost(node: ScriptedNode) -> None:
     async with node.client(reconnect=False) as client:
         await client.join("r")
         node.sockets[0].cut()
@@ -257,7 +255,7 @@ async def test_a_client_told_not_to_reconnect_does_not(node: ScriptedNode) -> No
     assert len(node.sockets) == 1
 
 
-async def test_a_silent_node_is_given_up(node: ScriptedNode) -> None:
+async def test_unanswered_heartbeats_close_the_socket_and_reconnect(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20, "graceMs": 10_000}}
     async with node.client() as client:
         await client.join("r")
@@ -266,7 +264,7 @@ async def test_a_silent_node_is_given_up(node: ScriptedNode) -> None:
         await eventually(lambda: node.sockets[0].close_code == 4003, "the socket is closed with the reason")
 
 
-async def test_heartbeats_say_what_was_seen_and_measure_the_way(node: ScriptedNode) -> None:
+async def test_heartbeats_report_seq_seen_and_round_trip_time(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 50, "graceMs": 10_000}}
     async with node.client() as client:
         await client.join("r")
@@ -280,7 +278,7 @@ async def test_heartbeats_say_what_was_seen_and_measure_the_way(node: ScriptedNo
     "junk",
     [b"hello", b"[1]", b'{"method": 7}', b'{"method": "peerLeft", "params": {"peer": []}}', b"\xff", b"[" * 5000],
 )
-async def test_what_is_no_message_ends_the_session(node: ScriptedNode, client: Client, junk: bytes) -> None:
+async def test_undecodable_message_ends_the_session_with_1002(node: ScriptedNode, client: Client, junk: bytes) -> None:
     node.sockets[0].raw(junk)
     with pytest.raises(ConnectionLost) as caught:
         await events(client, 1)
@@ -294,7 +292,7 @@ async def test_a_join_reply_that_breaks_the_protocol_does_not_hang(node: Scripte
             await client.join("r")
 
 
-async def test_fragments_make_one_message(node: ScriptedNode, client: Client) -> None:
+async def test_websocket_fragments_are_reassembled(node: ScriptedNode, client: Client) -> None:
     socket = node.sockets[0]
     message = b'{"method":"peerLeft","params":{"epoch":1,"seq":11,"prev":10,"peer":"bob"}}'
     socket.raw(message[:20], WSMsgType.TEXT, fin=False)
@@ -318,7 +316,7 @@ async def test_reserved_bits_are_refused(node: ScriptedNode, client: Client) -> 
     await eventually(lambda: node.sockets[0].disconnected.is_set(), "the client closes")
 
 
-async def test_a_listener_hears_at_once_and_can_be_ended_and_may_fail(node: ScriptedNode, client: Client) -> None:
+async def test_listener_gets_events_until_removed_although_another_raises(node: ScriptedNode, client: Client) -> None:
     heard: list[str] = []
 
     def bad(event: Event) -> None:
@@ -335,7 +333,7 @@ async def test_a_listener_hears_at_once_and_can_be_ended_and_may_fail(node: Scri
 
 
 @pytest.mark.parametrize("path", ["/nothing-here", ":1"])
-async def test_what_cannot_be_reached_is_one_sentence(node: ScriptedNode, path: str) -> None:
+async def test_unreachable_node_raises_connection_lost_with_the_url(node: ScriptedNode, path: str) -> None:
     url = node.url.removesuffix("/v1") + path if path != ":1" else f"ws://{UNUSED_ADDRESS}/v1"
     with pytest.raises(ConnectionLost) as caught:
         await Client(url, "token")
@@ -344,7 +342,7 @@ async def test_what_cannot_be_reached_is_one_sentence(node: ScriptedNode, path: 
     assert caught.value.reconnect
 
 
-async def test_leaving_while_reconnecting_ends_it(node: ScriptedNode) -> None:
+async def test_leave_during_a_reconnect_closes_the_client(node: ScriptedNode) -> None:
     async with node.client() as client:
         await client.join("r")
         node.answers["join"] = lambda params: None

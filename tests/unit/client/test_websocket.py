@@ -1,4 +1,4 @@
-"""Opening a socket where nobody opens one."""
+"""Error messages for a WebSocket that cannot be opened."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def why(url: str, seconds: float = 10) -> str:
     return str(lost.value).removesuffix(" (1006)")
 
 
-async def test_what_does_not_open_says_why() -> None:
+async def test_failed_connect_reports_its_cause() -> None:
     refusing = refusing_address()
     assert await why(refusing) == f"cannot connect to {refusing}: Connection refused"
     assert await why("ws://[bad/v1") == "cannot connect to ws://[bad/v1: Invalid IPv6 URL"
@@ -51,7 +51,7 @@ console.log(JSON.stringify(await Promise.all(process.argv.slice(1).map(why))));
 
 
 @needs_websocket
-async def test_both_clients_say_what_answers_without_a_websocket_and_why() -> None:
+async def test_both_clients_explain_an_http_response_without_upgrade() -> None:
     async def answer(request: web.Request) -> web.Response:
         headers = {"Server": "nginx"}
         if request.path == "/moved":
@@ -78,6 +78,6 @@ async def test_both_clients_say_what_answers_without_a_websocket_and_why() -> No
         assert "ECONNREFUSED" in refused
 
 
-async def test_a_machine_that_is_gone_is_given_up_in_time() -> None:
+async def test_connect_to_a_silent_address_times_out() -> None:
     with silent_address() as silent:
         assert await why(silent, 0.05) == f"cannot connect to {silent}: no answer in time"

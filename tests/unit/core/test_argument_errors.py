@@ -1,4 +1,4 @@
-"""Whatever an argument breaks is told by one tree of errors, with its name and its range, and nothing was changed."""
+"""Argument errors of the native core: each names the argument and its range, and changes nothing."""
 
 from collections.abc import Callable
 
@@ -48,18 +48,18 @@ def test_a_capacity_out_of_range_is_refused(call: Callable[[], object]) -> None:
         (FailureDetector, {"threshold": 0.0}),
     ],
 )
-def test_what_must_be_above_zero_says_so(kind: Callable[..., object], setting: dict[str, float]) -> None:
+def test_non_positive_argument_is_refused_with_its_rule(kind: Callable[..., object], setting: dict[str, float]) -> None:
     with pytest.raises(ArgumentError, match="above zero"):
         kind(**setting)
 
 
 @pytest.mark.parametrize("value", [10**400, -1, 2**100])
-def test_a_setting_no_number_can_hold_is_refused_by_name(value: int) -> None:
+def test_integer_setting_out_of_range_is_refused_by_name(value: int) -> None:
     with pytest.raises(ArgumentError, match=r"max_members.*; nothing was changed"):
         ProductionNode("a", settings={"max_members": value})
 
 
-def test_a_time_is_a_number() -> None:
+def test_time_argument_must_be_a_number() -> None:
     with pytest.raises(ArgumentError, match="a time must be a finite, non-negative number of seconds, not -inf"):
         ClusterDriver(KEYS).leave(-(10**400))
     with pytest.raises(TypeError, match="this must be a number, not str; nothing was changed"):

@@ -171,7 +171,7 @@ def strangers(annotation: ast.expr) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("argument", ARGUMENTS, ids=str)
-def test_a_value_of_another_type_breaks_a_rule_that_is_told(argument: Argument, tmp_path: Path) -> None:
+def test_argument_of_the_wrong_type_is_refused_with_its_rule(argument: Argument, tmp_path: Path) -> None:
     for value in strangers(argument.annotation):
         call = called(argument, value, tmp_path)
         with pytest.raises(TypeError) as raised:
@@ -180,7 +180,7 @@ def test_a_value_of_another_type_breaks_a_rule_that_is_told(argument: Argument, 
 
 
 @pytest.mark.parametrize("argument", WHOLE, ids=str)
-def test_a_whole_number_says_its_name_and_range(argument: Argument, tmp_path: Path) -> None:
+def test_integer_out_of_range_is_refused_with_its_name_and_range(argument: Argument, tmp_path: Path) -> None:
     name = argument.call.name if argument.name == "value" else argument.name  # a setter's is the property's
     most = 2 ** BITS.get(name, 64) - 1
     what = rf"^((an )?{name}|the number of [a-z ]+)"
@@ -212,7 +212,7 @@ def test_a_text_with_lone_surrogates_is_refused(argument: Argument, tmp_path: Pa
 
 
 @pytest.mark.parametrize("argument", FLOATS, ids=str)
-def test_a_number_is_finite_and_not_negative(argument: Argument, tmp_path: Path) -> None:
+def test_number_arguments_must_be_finite_and_not_negative(argument: Argument, tmp_path: Path) -> None:
     rule = r"(finite, non-negative number of seconds|finite number above zero|no scenario).*; nothing was changed"
     for value in (math.nan, -1.0, -(10**400), math.inf, 10**400):  # no float can hold 10**400
         call = called(argument, value, tmp_path)
@@ -223,5 +223,5 @@ def test_a_number_is_finite_and_not_negative(argument: Argument, tmp_path: Path)
             call()
 
 
-def test_what_is_left_out_is_there() -> None:
+def test_hot_path_names_left_out_of_the_manual_are_exported() -> None:
     assert set(_native.__all__) >= HOT

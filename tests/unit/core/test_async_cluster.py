@@ -186,7 +186,7 @@ async def test_iteration_in_another_task_ends_with_the_member(join: Join) -> Non
         await member.broadcast(b"")
 
 
-async def test_concurrent_requests_get_their_own_replies_although_nobody_reads_events(join: Join) -> None:
+async def test_concurrent_requests_get_their_own_replies_without_an_event_reader(join: Join) -> None:
     server = await join(on_request=echo, queue=8)
     client = await join(server, queue=8, settings={"leave_timeout": 0.05})
     for _ in range(20):
@@ -267,7 +267,7 @@ async def test_a_cancelled_start_frees_the_port_and_the_state_directory(
     await join(bind=member.address, keys=keys, state_dir=tmp_path)
 
 
-async def test_a_member_that_has_not_been_entered_says_so() -> None:
+async def test_member_used_outside_its_with_block_raises() -> None:
     member, other = AsyncCluster(), KeyManager().node_id
     calls = member.broadcast(b""), member.send(other, b""), member.request(other, b""), member.flush(), member.leave()
     for call in (*calls, anext(member)):

@@ -3,11 +3,11 @@ import pytest
 from palaver.core import ArgumentError, BroadcastBuffer, DecodeError, KeyManager, MembershipTable, NodeRecord
 
 
-def test_the_size_of_the_cluster_says_how_often_a_change_is_told() -> None:
+def test_retransmission_count_depends_on_the_cluster_size() -> None:
     assert BroadcastBuffer(members=50).transmit_limit == 8
 
 
-def test_news_is_queued_by_what_it_says() -> None:
+def test_update_priority_depends_on_its_content() -> None:
     keys = KeyManager(bytes(32))
     table, buffer = MembershipTable(keys.node_id), BroadcastBuffer()
     source = MembershipTable("b")
@@ -23,14 +23,14 @@ def test_news_is_queued_by_what_it_says() -> None:
     assert spread.merge_bytes(fourth).changed == {"b": (0, "alive", 0.0)}
 
 
-def test_malformed_news_is_refused_whole() -> None:
+def test_malformed_updates_are_refused_as_a_whole() -> None:
     buffer = BroadcastBuffer()
     with pytest.raises(DecodeError):
         buffer.add_news(MembershipTable("a").snapshot_bytes() + b"?", "b")
     assert len(buffer) == 0
 
 
-def test_a_withdrawn_change_is_not_told() -> None:
+def test_withdrawn_change_is_not_gossiped() -> None:
     buffer = BroadcastBuffer()
     buffer.add_change("a", b"a")
     assert buffer.withdraw("a")
@@ -38,6 +38,6 @@ def test_a_withdrawn_change_is_not_told() -> None:
     assert buffer.next_batch() == []
 
 
-def test_a_priority_is_one_of_those_that_there_are() -> None:
+def test_unknown_priority_is_refused() -> None:
     with pytest.raises(ArgumentError, match="a priority must be one of"):
         BroadcastBuffer().add_change("a", b"", "now")  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""A node whose disk fails under it: it says so once, goes on where it may, and ends where it must not go on."""
+"""A cluster node on a failing disk: it reports the failure once, and stops only if continuing is unsafe."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ first.close()
 
 
 @pytest.mark.parametrize("call", ["write", "fdatasync"])
-def test_a_membership_that_cannot_be_written_is_told_once_and_written_whole_when_the_disk_is_well(
+def test_failed_membership_save_is_reported_once_and_retried_until_the_disk_recovers(
     disk: FailingDisk, call: str
 ) -> None:
     said = disk.run(

@@ -57,7 +57,7 @@ def run(disk: FailingDisk) -> Run:
     return lambda script: disk.run(PRELUDE + script)
 
 
-def test_after_a_failed_fsync_a_log_acknowledges_nothing_though_the_next_one_would_succeed(run: Run) -> None:
+def test_wal_acknowledges_nothing_after_a_failed_fsync(run: Run) -> None:
     said = run("""
 log = WriteAheadLog(here / "log", policy="always")
 log.append(b"durable")
@@ -69,7 +69,7 @@ print(tried(log.append, b"later"), tried(log.sync), tried(log.reset), tried(log.
     assert said == ["5", "9 9 9 9"]  # EIO, then EBADF: open it again
 
 
-def test_what_a_log_replays_after_a_failed_fsync_is_durable(disk: FailingDisk, run: Run) -> None:
+def test_entries_replayed_after_a_failed_fsync_are_durable(disk: FailingDisk, run: Run) -> None:
     run("""
 log = WriteAheadLog(here / "log", policy="always")
 log.append(b"durable")
@@ -89,7 +89,7 @@ with WriteAheadLog(here / "log") as log:
     assert held.read_bytes() == log.read_bytes()
 
 
-def test_a_log_whose_fsync_fails_within_the_interval_says_so_at_the_next_append(run: Run) -> None:
+def test_failed_background_fsync_is_raised_by_the_next_append(run: Run) -> None:
     said = run("""
 log = WriteAheadLog(here / "log", policy="interval", interval=0.0)
 fails("fdatasync")
@@ -100,7 +100,7 @@ with WriteAheadLog(here / "quiet", policy="interval", interval=1000.0) as quiet:
     assert said == ["5 acknowledged", "acknowledged 5 9"]
 
 
-def test_appends_go_on_while_the_disk_is_busy_with_what_came_before(run: Run) -> None:
+def test_appends_continue_during_a_slow_fsync(run: Run) -> None:
     said = run("""
 log, sync = log_that_is_being_synced()
 print(log.append(b"two"), log.is_synced)
@@ -113,7 +113,7 @@ print(log.is_synced, changes(log))
     assert said == ["2 False", "False", "True ['one', 'two']"]
 
 
-def test_a_process_forked_off_while_the_disk_is_busy_can_close_the_log(run: Run) -> None:
+def test_child_forked_during_a_slow_fsync_can_close_the_wal(run: Run) -> None:
     said = run("""
 import os, signal
 log, sync = log_that_is_being_synced()
@@ -129,7 +129,7 @@ print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
     assert said == ["7"]
 
 
-def test_a_process_forked_off_during_an_append_gets_an_error_instead_of_hanging(run: Run) -> None:
+def test_child_forked_during_an_append_gets_an_error_instead_of_hanging(run: Run) -> None:
     said = run("""
 import os, signal
 log = WriteAheadLog(here / "log", policy="always")
@@ -156,7 +156,9 @@ print(changes(log))
     [("write", 'log.append(b"half of this is written")', "log"), ("fsync", "log.reset()", "log.new")],
     ids=["half a write", "a reset before anything is renamed"],
 )
-def test_what_fails_leaves_the_log_as_it_was(run: Run, tmp_path: Path, call: str, attempt: str, file: str) -> None:
+def test_failed_disk_operation_leaves_the_wal_unchanged(
+    run: Run, tmp_path: Path, call: str, attempt: str, file: str
+) -> None:
     said = run(f"""
 log = WriteAheadLog(here / "log", policy="always")
 log.append(b"before")
@@ -174,7 +176,7 @@ print(changes(log))
         assert log.torn_bytes == 0
 
 
-def test_a_reset_that_could_not_be_made_durable_does_not_lose_what_is_appended_later(run: Run, tmp_path: Path) -> None:
+def test_failed_wal_reset_does_not_lose_later_appends(run: Run, tmp_path: Path) -> None:
     said = run("""
 log = WriteAheadLog(here / "log", policy="always")
 log.append(b"old")
@@ -188,7 +190,7 @@ print(tried(log.append, b"into a file without a name"))
         assert [change for _, _, change in log.replay()] in ([], [b"old"])
 
 
-def test_a_view_that_cannot_be_saved_leaves_the_saved_ones(run: Run) -> None:
+def test_failed_view_save_keeps_the_earlier_views(run: Run) -> None:
     said = run("""
 table, store = MembershipTable("self"), StateStore(here / "state")
 for seq in (1, 2):

@@ -5,7 +5,7 @@ from palaver.core import DecodeError, GossipEnvelope, GossipMessage, KeyManager,
 KEYS = KeyManager(bytes(32))
 
 
-def test_an_envelope_is_read_back_by_its_cluster() -> None:
+def test_envelope_round_trips_within_its_cluster() -> None:
     sent = GossipEnvelope(7, b"payload", KEYS, cluster="prod", epoch=3, seq=4)
     read = GossipEnvelope.decode(sent.encode(), cluster="prod")
     assert read == sent
@@ -15,7 +15,7 @@ def test_an_envelope_is_read_back_by_its_cluster() -> None:
         GossipEnvelope.decode(sent.encode(), cluster="test")
 
 
-def test_a_changed_packet_is_not_the_senders() -> None:
+def test_tampered_packet_fails_verification() -> None:
     packet = bytearray(GossipEnvelope(7, b"payload", KEYS).encode())
     packet[81] ^= 1
     with pytest.raises(SignatureError):

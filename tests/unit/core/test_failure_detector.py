@@ -1,7 +1,7 @@
 from palaver.core import FailureDetector
 
 
-def test_nobody_is_blamed_for_a_pause_of_our_own() -> None:
+def test_local_stall_causes_no_suspicion_of_other_nodes() -> None:
     detector = FailureDetector()
     detector.record_heartbeat("a", now=1.0)
     assert detector.check_suspicion("a", now=61.0)

@@ -152,7 +152,7 @@ def test_a_child_can_drop_the_inherited_driver_and_join_with_its_own() -> None:
     drivers[0].close()
 
 
-def test_a_log_that_is_opened_again_refuses_the_child(tmp_path: Path) -> None:
+def test_reopened_wal_refuses_the_forked_child(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log")
     with forked(lambda: log.append(b"child")) as run:
         log.close()

@@ -14,7 +14,7 @@ from palaver.core import (
 KEYS = KeyManager(bytes(32))
 
 
-def test_a_node_announces_itself_and_others_learn_where_it_is() -> None:
+def test_node_announcement_gives_other_nodes_its_address() -> None:
     own, other = MembershipTable(KEYS.node_id), MembershipTable("other")
     place = NodeMetadata("eu", "a")
     record = NodeRecord(KEYS, 3, 1_700_000_000_000, name="alpha", address="10.0.0.1:7946", metadata=place)
@@ -27,7 +27,7 @@ def test_a_node_announces_itself_and_others_learn_where_it_is() -> None:
     assert other.record("other") is None
 
 
-def test_bytes_and_dict_say_the_same() -> None:
+def test_byte_and_dict_encodings_are_equivalent() -> None:
     source, by_bytes, by_dict = MembershipTable("a"), MembershipTable("b"), MembershipTable("b")
     source.merge({"c": (4, "left", 0.0), "b": (2, "dead", 0.0)})
     assert by_bytes.merge_bytes(source.snapshot_bytes()).changed == by_dict.merge(source.snapshot())
@@ -49,19 +49,19 @@ def test_a_forged_record_is_refused() -> None:
     assert len(table) == 1
 
 
-def test_two_records_for_one_moment_are_proof_of_a_lie() -> None:
+def test_conflicting_records_of_one_version_prove_equivocation() -> None:
     one, other = NodeRecord(KEYS, 0, 5, name="x"), NodeRecord(KEYS, 0, 5, name="y")
     table = MembershipTable("a")
     table.merge_bytes(one.encode())
     assert table.merge_bytes(other.encode()).equivocations == [(one, other)]
 
 
-def test_bucket_sums_of_another_size_are_refused() -> None:
+def test_bucket_sums_of_the_wrong_size_are_refused() -> None:
     with pytest.raises(ArgumentError, match="must have 4096 bytes, not 5"):
         MembershipTable("a").difference(b"short")
 
 
-def test_a_beat_tells_how_a_node_is_doing_and_that_it_lives() -> None:
+def test_heartbeat_carries_vitals_and_proves_liveness() -> None:
     table = MembershipTable("a")
     beat = Beat(KEYS, 2, 1, load=250, sessions=80, draining=True)
     merged = table.merge_bytes(beat.encode(), now=5.0)

@@ -23,7 +23,7 @@ def free_ports() -> tuple[int, int]:
         return one.getsockname()[1], other.getsockname()[1]
 
 
-async def test_three_processes_form_a_cluster_and_tell_each_other_what_is_typed(tmp_path: Path) -> None:
+async def test_guide_program_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         members, seeds = {}, []
         for name in ("ada", "ben", "cem"):
@@ -57,7 +57,7 @@ async def test_two_processes_converge_over_plain_sockets(tmp_path: Path) -> None
     assert views[0].count("suspect") == 2
 
 
-def test_the_examples_run_from_top_to_bottom() -> None:
+def test_guide_examples_run_in_order() -> None:
     assert len(EXAMPLES) >= 6
     code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "127.0.0.1:0").replace('["ben.example:7946"]', "[]")
     exec(code, {})

@@ -1,4 +1,4 @@
-"""Arguments that change while they are read, or say that they are longer than any memory."""
+"""Arguments that mutate while they are read, or claim a huge length."""
 
 import subprocess
 import sys
@@ -53,12 +53,12 @@ def growing_settings() -> dict[str, Any]:
     return settings
 
 
-def test_a_view_that_grows_while_it_is_read_is_taken_as_it_was() -> None:
+def test_view_mutated_during_the_call_is_read_as_a_snapshot() -> None:
     assert set(MembershipTable("self").merge(growing_view(), now=1.0)) == {"a", "b"}
     assert set(GossipMessage(growing_view(), KeyManager()).membership_snapshot) == {"a", "b"}
 
 
-def test_settings_that_grow_while_they_are_read_are_taken_as_they_were() -> None:
+def test_settings_mutated_during_the_call_are_read_as_a_snapshot() -> None:
     ProductionNode("a", settings=growing_settings(), now=0.0)
     ClusterDriver(KeyManager(), settings=growing_settings())
 
@@ -78,12 +78,12 @@ def test_a_row_may_be_a_named_tuple() -> None:
     ],
 )
 @pytest.mark.parametrize("length", [10**13, 10**30])
-def test_a_length_without_end_reserves_no_memory(call: Any, length: int) -> None:
+def test_huge_claimed_length_allocates_no_memory(call: Any, length: int) -> None:
     with pytest.raises((TypeError, CoreError)):
         call(range(length))
 
 
-def test_as_many_weights_as_nodes_are_asked_for() -> None:
+def test_weight_count_must_equal_the_node_count() -> None:
     class Liar(list[float]):
         def __len__(self) -> int:
             return 2
@@ -93,13 +93,13 @@ def test_as_many_weights_as_nodes_are_asked_for() -> None:
             FanoutStrategy().select_targets([1, 2], 1, weights=weights)
 
 
-def test_text_and_dicts_are_no_sequences() -> None:
+def test_strings_and_dicts_are_refused_as_sequences() -> None:
     for wrong in ("ab", {b"a": 1}, 7, iter([b"a"])):
         with pytest.raises(TypeError, match=r"a sequence, not .*; nothing was changed"):
             MessageCache(5).track_many(wrong)  # type: ignore[arg-type]
 
 
-def test_a_cache_for_which_there_is_no_memory_is_refused() -> None:
+def test_cache_too_large_to_allocate_is_refused() -> None:
     program = """if True:
         import resource
         from palaver.core import CapacityError, MessageCache
@@ -115,31 +115,31 @@ def test_a_cache_for_which_there_is_no_memory_is_refused() -> None:
 
 @pytest.mark.parametrize("name", ["probe_interval", "gossip_interval", "sync_interval", "heal_interval"])
 @pytest.mark.parametrize("value", [1e-300, 0.0, -1.0, float("nan"), 1e300])
-def test_a_setting_that_would_keep_a_node_from_all_else_is_refused(name: str, value: float) -> None:
+def test_setting_that_would_starve_the_node_is_refused(name: str, value: float) -> None:
     with pytest.raises(ArgumentError, match=f"{name} must be from 0.001 to 315532800, not"):
         ProductionNode("a", settings={name: value})
 
 
 @pytest.mark.parametrize("value", [0.001, 315532800.0])
-def test_at_the_ends_of_their_range_settings_work(value: float) -> None:
+def test_settings_work_at_the_limits_of_their_range(value: float) -> None:
     names = ("probe_interval", "gossip_interval", "sync_interval", "heal_interval", "view_window")
     node = ProductionNode("a", settings=dict.fromkeys(names, value), now=0.0)
     for now in (1.0, 2.0, 1e9):
         node.heartbeat(now=now)
 
 
-def test_a_weight_of_another_type_is_a_type_error() -> None:
+def test_weight_of_the_wrong_type_raises_type_error() -> None:
     with pytest.raises(TypeError, match="not float; nothing was changed"):
         rendezvous("key", {"a": 1.5})  # type: ignore[dict-item]
 
 
-def test_a_claim_of_another_form_is_a_type_error() -> None:
+def test_malformed_claim_raises_type_error() -> None:
     for item in ((b"", b""), [b"", b"", b""], (b"", b"", "")):
         with pytest.raises(TypeError, match=r"a tuple .*; nothing was changed"):
             KeyManager().verify_batch([item])  # type: ignore[list-item]
 
 
-def test_a_log_takes_no_endless_sequence(tmp_path: Any) -> None:
+def test_wal_refuses_an_endless_sequence(tmp_path: Any) -> None:
     with WriteAheadLog(tmp_path / "log") as log:
         with pytest.raises(TypeError):
             log.append_many(range(10**13))  # type: ignore[arg-type]

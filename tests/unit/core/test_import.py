@@ -15,7 +15,7 @@ except ImportError as error:
 """
 
 
-def test_a_missing_extension_says_in_one_sentence_what_to_do() -> None:
+def test_missing_extension_raises_a_one_sentence_hint() -> None:
     said = subprocess.check_output([sys.executable, "-c", WITHOUT_EXTENSION], text=True)
     assert said.count("\n") == 1
     assert "run make setup" in said

@@ -11,7 +11,7 @@ def test_a_seed_gives_the_key_of_rfc_8032() -> None:
     assert len(manager.node_id) == 32
 
 
-def test_each_new_manager_has_a_key_of_its_own() -> None:
+def test_each_key_manager_generates_a_distinct_key() -> None:
     assert KeyManager().public_key != KeyManager().public_key
 
 
@@ -21,12 +21,12 @@ def test_the_key_is_not_in_the_repr() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 31, 33])
-def test_a_seed_of_another_size_is_refused(size: int) -> None:
+def test_seed_of_the_wrong_size_is_refused(size: int) -> None:
     with pytest.raises(ArgumentError, match=f"a key seed must have 32 bytes, not {size}"):
         KeyManager(bytes(size))
 
 
-def test_what_is_no_signature_or_no_key_is_not_valid() -> None:
+def test_malformed_signature_or_key_fails_verification() -> None:
     manager = KeyManager()
     signature = manager.sign(b"x")
     assert not manager.verify_signature(b"x", b"")
@@ -35,11 +35,11 @@ def test_what_is_no_signature_or_no_key_is_not_valid() -> None:
     assert not manager.verify_signature(b"x", signature, bytes(32))
 
 
-def test_an_empty_batch_is_an_empty_answer() -> None:
+def test_empty_batch_verification_returns_no_results() -> None:
     assert KeyManager().verify_batch([]) == []
 
 
-def test_rotation_leaves_time_to_learn_the_new_key() -> None:
+def test_signatures_of_the_old_key_stay_valid_after_a_rotation() -> None:
     manager = KeyManager()
     old_id, signature = manager.node_id, manager.sign(b"x")
     manager.rotate()

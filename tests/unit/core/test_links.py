@@ -21,7 +21,7 @@ def greeted() -> tuple[PairwiseLinks, PairwiseLinks]:
     return ada, ben
 
 
-def test_who_has_greeted_talks_in_secret() -> None:
+def test_handshake_establishes_an_encrypted_link() -> None:
     ada, ben = greeted()
     packet = ada.seal(BEN.node_id, b"a secret", type=7)
     assert len(packet) == len(b"a secret") + 64
@@ -34,14 +34,14 @@ def test_who_has_greeted_talks_in_secret() -> None:
     assert (opened.epoch, opened.seq) == (1, 0)
 
 
-def test_admission_is_asked_before_the_link_is_made() -> None:
+def test_admission_is_checked_before_the_link_is_established() -> None:
     ada = PairwiseLinks(ADA, cluster="prod")
     assert PairwiseLinks.greeter(ada.hello, cluster="prod") == ADA.public_key
     with pytest.raises(DecodeError, match="another cluster"):
         PairwiseLinks.greeter(ada.hello, cluster="test")
 
 
-def test_nobody_talks_without_a_greeting() -> None:
+def test_link_cannot_be_used_without_a_handshake() -> None:
     ada, ben = greeted()
     assert ADA.node_id in ben and KeyManager().node_id not in ben
     assert ben.forget(ADA.node_id) and len(ben) == 0
@@ -51,7 +51,7 @@ def test_nobody_talks_without_a_greeting() -> None:
         ben.open(ada.seal(BEN.node_id, b"x"))
 
 
-def test_sealed_and_signed_packets_are_told_apart() -> None:
+def test_sealed_and_signed_packets_are_distinguished() -> None:
     ada, ben = greeted()
     with pytest.raises(DecodeError, match="another algorithm"):
         ben.open(GossipEnvelope(1, b"", ADA, cluster="prod").encode())

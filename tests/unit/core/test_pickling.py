@@ -107,7 +107,7 @@ def test_a_class_is_copied_with_all_attributes_or_has_a_reason_to_refuse(kind: t
 
 
 @pytest.mark.parametrize("copier", COPIERS)
-def test_objects_with_secrets_nonces_or_threads_say_why_they_refuse(copier: Callable[[Any], Any]) -> None:
+def test_objects_with_secrets_nonces_or_threads_refuse_pickling_with_a_reason(copier: Callable[[Any], Any]) -> None:
     members = [(core.ClusterDriver(ADA), "thread"), (core.AsyncCluster(), "thread")]
     for value, reason in [(ADA, "private key"), (PairwiseLinks(ADA), "nonces"), *members]:
         with pytest.raises(TypeError, match=f"cannot pickle or copy a {type(value).__name__}: .*{reason}"):

@@ -41,7 +41,7 @@ def test_a_view_is_saved_with_its_records_and_loaded(tmp_path: Path, table: Memb
     assert again.root == table.root
 
 
-def test_a_damaged_view_gives_way_to_the_one_before(tmp_path: Path, table: MembershipTable) -> None:
+def test_damaged_view_falls_back_to_the_previous_view(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path)
     store.save_membership(table, seq=1)
     store.save_membership(table, seq=2)
@@ -54,7 +54,7 @@ def test_a_damaged_view_gives_way_to_the_one_before(tmp_path: Path, table: Membe
     assert loaded(store) == (1, True)
 
 
-def test_a_crash_between_the_renames_leaves_the_view_before(tmp_path: Path, table: MembershipTable) -> None:
+def test_crash_between_the_renames_keeps_the_previous_view(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path)
     store.save_membership(table, seq=1)
     (tmp_path / "state").rename(tmp_path / "state.previous")
@@ -64,7 +64,7 @@ def test_a_crash_between_the_renames_leaves_the_view_before(tmp_path: Path, tabl
     assert loaded(store) == (2, False)
 
 
-def test_nothing_but_damage_is_an_error(tmp_path: Path) -> None:
+def test_load_raises_if_all_views_are_damaged(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     (tmp_path / "state").write_bytes(b"damaged")
     with pytest.raises(DecodeError, match="a saved state is damaged"):
@@ -81,7 +81,7 @@ def test_an_incarnation_is_reserved_on_disk_before_it_is_used(tmp_path: Path) ->
     assert (tmp_path / "incarnation").read_bytes() != before
 
 
-def test_incarnations_that_are_none_are_not_reserved(tmp_path: Path) -> None:
+def test_invalid_incarnation_is_not_reserved(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     for beyond in (2**61, 2**64 - 1, 2**70, -1):
         with pytest.raises(ArgumentError, match=r"an incarnation must be a whole number from 0 to 2\^61 - 1"):
@@ -91,9 +91,7 @@ def test_incarnations_that_are_none_are_not_reserved(tmp_path: Path) -> None:
     assert not (tmp_path / "incarnation").exists()
 
 
-def test_a_leftover_that_others_could_read_does_not_make_the_view_readable(
-    tmp_path: Path, table: MembershipTable
-) -> None:
+def test_saved_view_does_not_inherit_the_permissions_of_a_leftover_file(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path)
     (tmp_path / "state.new").touch(mode=0o644)
     (tmp_path / "state.new").chmod(0o644)
@@ -101,7 +99,7 @@ def test_a_leftover_that_others_could_read_does_not_make_the_view_readable(
     assert (tmp_path / "state").stat().st_mode & 0o777 == 0o600
 
 
-def test_an_empty_path_names_no_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_store_path_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ArgumentError, match="a path must end in a file"):
         StateStore("")
@@ -114,7 +112,7 @@ def test_a_damaged_reservation_is_not_guessed(tmp_path: Path) -> None:
         StateStore(tmp_path)
 
 
-def test_a_store_has_one_owner(tmp_path: Path, table: MembershipTable) -> None:
+def test_store_is_locked_to_one_owner(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path)
     with pytest.raises(BlockingIOError):
         StateStore(tmp_path)
@@ -128,9 +126,7 @@ def test_a_store_has_one_owner(tmp_path: Path, table: MembershipTable) -> None:
     StateStore(tmp_path).close()
 
 
-def test_a_store_stays_where_it_is_when_the_process_changes_its_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_store_path_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     store = StateStore("state")
     (tmp_path / "elsewhere").mkdir()

@@ -1,4 +1,4 @@
-"""take_messages: which frames are plain, and what is left of the rest. That it finds what the parser finds is a law elsewhere."""
+"""take_messages: the fast path for plain frames, and the frames that it leaves to the parser."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def take(*frames: bytes, opcode: int = TEXT, most: int = 1000) -> tuple[list[byt
     return take_messages(memoryview(sent + b"of an earlier read"), len(sent), opcode, most)
 
 
-def test_it_takes_all_that_are_plain_and_says_how_far_it_came() -> None:
+def test_take_messages_returns_all_plain_frames_and_the_consumed_length() -> None:
     one, other = frame(TEXT, b"one"), frame(TEXT, b"other" * 100)
     assert take(one, other) == ([b"one", b"other" * 100], 503, len(one) + len(other))
     assert take(one, frame(PING, b""), other) == ([b"one"], 3, len(one))
@@ -34,7 +34,7 @@ def test_it_takes_all_that_are_plain_and_says_how_far_it_came() -> None:
         frame(TEXT, "ü".encode()),
     ],
 )
-def test_what_needs_a_closer_look_is_left(strange: bytes) -> None:
+def test_frames_that_need_the_slow_path_stay_in_the_buffer(strange: bytes) -> None:
     assert take(strange, frame(TEXT, b"behind")) == ([], 0, 0)
 
 
@@ -42,6 +42,6 @@ def test_binary_messages_may_hold_any_byte() -> None:
     assert take(frame(BINARY, b"\xff"), opcode=BINARY)[0] == [b"\xff"]
 
 
-def test_it_says_that_the_buffer_is_shorter() -> None:
+def test_length_beyond_the_buffer_is_refused() -> None:
     with pytest.raises(ValueError, match="at least `size` bytes"):
         take_messages(bytearray(3), 4, TEXT, 10)

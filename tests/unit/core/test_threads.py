@@ -1,4 +1,4 @@
-"""Several threads on one object: each call is whole, and what takes long lets other threads run."""
+"""Thread safety of native objects, and release of the GIL during long calls."""
 
 import sys
 import threading
@@ -45,7 +45,7 @@ def together(work: Callable[[int], object]) -> None:
 
 
 @pytest.mark.usefixtures("switching")
-def test_a_table_of_several_threads_has_what_each_of_them_said() -> None:
+def test_membership_table_keeps_the_updates_of_all_threads() -> None:
     table = MembershipTable("me")
 
     def work(number: int) -> None:
@@ -66,7 +66,7 @@ def test_a_table_of_several_threads_has_what_each_of_them_said() -> None:
 
 
 @pytest.mark.usefixtures("switching")
-def test_what_is_taken_once_is_taken_by_one_thread() -> None:
+def test_message_cache_and_replay_guard_accept_each_item_once_across_threads() -> None:
     cache, guard, accepted, new = MessageCache(1000), ReplayGuard(), [], []
 
     def work(_: int) -> None:
@@ -81,7 +81,7 @@ def test_what_is_taken_once_is_taken_by_one_thread() -> None:
 
 
 @pytest.mark.usefixtures("switching")
-def test_each_append_of_several_threads_has_a_number_of_its_own(tmp_path: Path) -> None:
+def test_concurrent_appends_get_distinct_sequence_numbers(tmp_path: Path) -> None:
     with WriteAheadLog(tmp_path / "log", policy="interval", interval=0.001) as log:
         numbers: list[int] = []
         together(lambda number: numbers.extend(log.append(b"%d" % number) for _ in range(ROUNDS)))
@@ -90,7 +90,7 @@ def test_each_append_of_several_threads_has_a_number_of_its_own(tmp_path: Path) 
 
 
 @pytest.mark.usefixtures("switching")
-def test_every_locked_class_stands_several_threads(tmp_path: Path) -> None:
+def test_every_locked_class_is_thread_safe(tmp_path: Path) -> None:
     keys, peer, store = KeyManager(bytes(32)), KeyManager(bytes([1]) * 32), StateStore(tmp_path)
     buffer, detector, backoff = BroadcastBuffer(100), FailureDetector(), GossipBackoff()
     fanout, gossip, node = FanoutStrategy(), GossipStrategy(), Node("n")
@@ -128,7 +128,7 @@ def records(count: int) -> bytes:
 
 
 @pytest.mark.parametrize("what", ["merge_bytes", "track_many", "verify_batch", "append_many"])
-def test_a_batch_lets_other_threads_run(what: str, tmp_path: Path) -> None:
+def test_batch_call_releases_the_gil(what: str, tmp_path: Path) -> None:
     """With a switch interval of an hour the other thread runs only when the interpreter is let go."""
     keys = KeyManager(bytes(32))
     log, many = WriteAheadLog(tmp_path / "log"), [b"%d" % n for n in range(1000)]

@@ -22,7 +22,7 @@ def found(log: WriteAheadLog) -> list[bytes]:
     return [change for _, _, change in log.replay()]
 
 
-def test_a_log_cut_anywhere_loses_only_what_is_torn(tmp_path: Path) -> None:
+def test_truncated_wal_loses_only_the_torn_entry(tmp_path: Path) -> None:
     path = tmp_path / "log"
     whole = written(path)
     for length in range(HEAD, len(whole)):
@@ -36,7 +36,7 @@ def test_a_log_cut_anywhere_loses_only_what_is_torn(tmp_path: Path) -> None:
             assert log.quarantined is None
 
 
-def test_a_bad_frame_before_good_ones_is_quarantined_and_what_was_before_it_stays(tmp_path: Path) -> None:
+def test_corrupt_middle_frame_is_quarantined_and_earlier_entries_are_kept(tmp_path: Path) -> None:
     path = tmp_path / "log"
     bad = bytearray(written(path))
     bad[HEAD + 17 + 3 + 4] ^= 1  # the checksum of the second frame
@@ -52,7 +52,7 @@ def test_a_bad_frame_before_good_ones_is_quarantined_and_what_was_before_it_stay
 
 
 @pytest.mark.parametrize("content", [b"something else entirely, of some length", b""], ids=["text", "empty"])
-def test_a_file_that_is_no_log_or_has_lost_it_is_quarantined(tmp_path: Path, content: bytes) -> None:
+def test_file_that_is_not_a_valid_wal_is_quarantined(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "log"
     path.write_bytes(content)
     with WriteAheadLog(path, first_seq=12) as log:
@@ -62,14 +62,14 @@ def test_a_file_that_is_no_log_or_has_lost_it_is_quarantined(tmp_path: Path, con
         assert (log.quarantined, found(log)) == (None, [b"x"])
 
 
-def test_a_log_that_others_could_read_is_closed_to_them(tmp_path: Path) -> None:
+def test_wal_readable_by_others_is_made_private(tmp_path: Path) -> None:
     written(tmp_path / "log")
     (tmp_path / "log").chmod(0o644)
     WriteAheadLog(tmp_path / "log").close()
     assert (tmp_path / "log").stat().st_mode & 0o777 == 0o600
 
 
-def test_the_memory_of_a_large_append_is_given_back(tmp_path: Path) -> None:
+def test_memory_of_a_large_append_is_released(tmp_path: Path) -> None:
     program = """if True:
         import sys
         from palaver.core import WriteAheadLog
@@ -85,7 +85,7 @@ def test_the_memory_of_a_large_append_is_given_back(tmp_path: Path) -> None:
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "True\n"
 
 
-def test_a_log_that_a_saved_state_contains_begins_anew(tmp_path: Path) -> None:
+def test_wal_covered_by_a_saved_state_is_reset(tmp_path: Path) -> None:
     written(tmp_path / "log")
     with WriteAheadLog(tmp_path / "log", first_seq=3) as log:
         assert found(log) == CHANGES
@@ -94,7 +94,7 @@ def test_a_log_that_a_saved_state_contains_begins_anew(tmp_path: Path) -> None:
         assert log.append(b"x") == 10
 
 
-def test_a_log_has_one_writer_and_is_nobody_elses_to_read(tmp_path: Path) -> None:
+def test_wal_has_one_writer_and_private_permissions(tmp_path: Path) -> None:
     with WriteAheadLog(tmp_path / "log"):
         with pytest.raises(BlockingIOError, match="the file is already open elsewhere"):
             WriteAheadLog(tmp_path / "log")
@@ -170,7 +170,7 @@ except OSError as error:
 
 
 @pytest.mark.parametrize("policy", ["always", "interval", "never"])
-def test_of_two_processes_with_one_log_the_second_to_write_is_told(tmp_path: Path, policy: str) -> None:
+def test_second_process_writing_to_one_wal_gets_an_error(tmp_path: Path, policy: str) -> None:
     command = [sys.executable, "-c", FORKED, str(tmp_path / "log"), policy]
     said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     assert "another writer has changed the file" in said
@@ -178,7 +178,7 @@ def test_of_two_processes_with_one_log_the_second_to_write_is_told(tmp_path: Pat
         assert found(log) == [b"before", b"by the child"]
 
 
-def test_a_child_that_only_closes_the_log_hears_nothing_of_its_parents_changes(tmp_path: Path) -> None:
+def test_child_can_close_the_wal_without_error_after_the_parent_changed_it(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log", policy="never")
     log.append(b"before")
     read, write = os.pipe()
@@ -194,7 +194,7 @@ def test_a_child_that_only_closes_the_log_hears_nothing_of_its_parents_changes(t
     assert found(log) == [b"before", b"after"]
 
 
-def test_a_log_that_somebody_removed_acknowledges_nothing(tmp_path: Path) -> None:
+def test_deleted_wal_acknowledges_nothing(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log", policy="always")
     log.append(b"x")
     (tmp_path / "log").unlink()
@@ -203,7 +203,7 @@ def test_a_log_that_somebody_removed_acknowledges_nothing(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("left", [0, 8, -1], ids=["nothing", "a part of its head", "all but a byte"])
-def test_a_log_that_somebody_cut_off_acknowledges_nothing(tmp_path: Path, left: int) -> None:
+def test_externally_truncated_wal_acknowledges_nothing(tmp_path: Path, left: int) -> None:
     log = WriteAheadLog(tmp_path / "log", policy="always")
     log.append(b"x")
     size = (tmp_path / "log").stat().st_size
@@ -212,9 +212,7 @@ def test_a_log_that_somebody_cut_off_acknowledges_nothing(tmp_path: Path, left: 
         log.append(b"y")
 
 
-def test_a_log_stays_where_it_is_when_the_process_changes_its_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_wal_path_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with WriteAheadLog("log") as log:
         log.append(b"x")

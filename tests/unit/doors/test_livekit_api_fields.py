@@ -62,7 +62,7 @@ async def test_each_method_is_served_or_documented_as_missing() -> None:
     assert missing == REFUSED_METHODS <= DOCUMENTED
 
 
-def test_the_table_has_exactly_the_fields_of_each_request() -> None:
+def test_field_table_matches_the_fields_of_each_request() -> None:
     pending: list[Descriptor] = [
         method.input_type for service in SERVICES for method in service.methods if method.name not in REFUSED_METHODS
     ]

@@ -62,7 +62,7 @@ def test_other_clients_get_messages_but_no_other_packets(packets: Packets) -> No
     assert len(packets.media.sent) == 2, "Bob got each packet once"
 
 
-def test_a_packet_for_some_participants_reaches_no_others(packets: Packets) -> None:
+def test_addressed_packet_reaches_only_its_recipients(packets: Packets) -> None:
     user = UserPacket(payload=b"psst")
     packets.send(packets.alice, DataPacket(destination_identities=["carol", "nobody"], user=user))
     assert packets.media.sent == []
@@ -155,7 +155,7 @@ def test_packets_of_the_next_agent_continue_the_sequence(packets: Packets) -> No
         (b'{"base64":"no base64"}', {"base64": "no base64"}),
     ],
 )
-def test_a_payload_survives_the_way_through_a_message(payload: bytes, data: object) -> None:
+def test_payload_round_trips_through_message_data(payload: bytes, data: object) -> None:
     assert data_of(payload) == data
     assert payload_of(data) == payload
 
@@ -189,7 +189,7 @@ def report_turn(packets: Packets, agent: Client, role: int, text: str) -> None:
     report_event(packets, agent, conversation_item_added={"item": {"message": message}})
 
 
-def test_the_chat_keeps_what_a_lost_agent_has_said_of_its_last_turn(packets: Packets) -> None:
+def test_chat_keeps_the_unfinished_turn_of_a_disconnected_agent(packets: Packets) -> None:
     agent, job = enter_agent(packets)
     transcribe(packets, agent, "Your ", '{"text": "code "}\n', "is ")
     transcribe(packets, agent, "Yes?", speaker="alice")
@@ -297,7 +297,7 @@ def test_only_the_text_of_an_agent_can_name_another_speaker(packets: Packets, ki
             )
 
 
-def test_the_attribute_of_a_participant_does_not_make_it_an_agent(packets: Packets) -> None:
+def test_kind_attribute_does_not_make_a_participant_an_agent(packets: Packets) -> None:
     packets.stage.plane.sessions.rooms["room"].participants[packets.alice.peer].attributes = {"lk.kind": "agent"}
     packets.send(packets.alice, DataPacket(**SENDERS["transcription"][0]))
     assert packets.media.sent == []
@@ -469,7 +469,7 @@ def test_all_fields_but_the_sender_arrive_unchanged(packets: Packets, kind: str)
     assert len(packets.carol.take("message")) == (kind == "user"), "encrypted and other packets are not converted"
 
 
-def test_the_router_knows_every_field_around_the_content_of_a_packet() -> None:
+def test_router_covers_every_envelope_field_of_a_data_packet() -> None:
     fields = {field.name for field in DataPacket.DESCRIPTOR.fields if field.containing_oneof is None}
     assert fields == {"kind", "participant_identity", "participant_sid", "destination_identities", "sequence"}
 

@@ -98,6 +98,6 @@ def test_presets_and_advanced_options_set_the_encoding() -> None:
         ({"advanced": {"audio_codec": "OPUS"}}, "advanced.audio_codec"),
     ],
 )
-def test_what_a_node_cannot_do_is_refused_by_name(fields: dict[str, Any], named: str) -> None:
+def test_unsupported_egress_field_is_refused_by_name(fields: dict[str, Any], named: str) -> None:
     with pytest.raises(TwirpError, match=named):
         body_of(**fields)

@@ -199,7 +199,7 @@ def publisher_messages(view: RoomView, event: events.Event) -> list[SignalRespon
     return messages
 
 
-def test_a_publisher_is_told_of_the_first_subscriber_only(view: RoomView) -> None:
+def test_publisher_is_notified_of_the_first_subscriber_only(view: RoomView) -> None:
     view.tracks["own"] = Track("own", "me", "audio", "microphone", is_muted=False)
     for layers, sids in (([], []), ([0], ["TR_own"]), ([], []), ([0], [])):
         messages = publisher_messages(view, events.ProducerWanted("own", layers))

@@ -71,9 +71,7 @@ def test_a_client_whose_backlog_exceeds_a_limit_must_join_again(packets: Packets
     assert packets.payloads(nora) == []
 
 
-def test_the_largest_backlog_goes_first_at_the_limit_of_a_node(
-    packets: Packets, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_largest_backlog_is_dropped_first_at_the_node_limit(packets: Packets, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reliable_data, "MAX_NODE_BACKLOG_BYTES", 10 * LARGE)
     small, large = packets.join("small"), packets.join("large")
     upload(packets, 7 * LARGE, to="large")

@@ -95,7 +95,7 @@ async def test_an_invalid_call_is_refused_at_once(server: Server, fields: dict[s
     assert (raised.value.code, server.media.sent) == (code, [])
 
 
-async def test_a_room_has_a_limited_number_of_calls(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pending_rpc_calls_per_room_are_limited(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server_rpc, "MAX_ROOM_CALLS", 1)
     call, id = await server.start()
     with pytest.raises(TwirpError, match="at most 1 calls"):

@@ -156,18 +156,18 @@ def fields_in_use() -> dict[str, set[str]]:
     return found
 
 
-def test_the_list_has_every_field_of_the_installed_protocol() -> None:
+def test_field_list_covers_the_installed_livekit_protocol() -> None:
     listed = {name: set(f"{fields} {DIFFERENT.get(name, '')}".split()) for name, fields in SUPPORTED.items()}
     assert fields_in_use() == listed
 
 
-def test_the_door_names_every_supported_field() -> None:
+def test_livekit_door_source_mentions_every_supported_field() -> None:
     source = "".join(path.read_text() for path in Path(livekit.__file__).parent.glob("*.py"))
     names = {*re.findall(r'[."](\w+)', source), *re.findall(r"(\w+)=", source)}
     assert {field for fields in SUPPORTED.values() for field in fields.split()} - names == set()
 
 
-def test_the_manual_names_every_different_field() -> None:
+def test_manual_documents_every_field_that_differs_from_livekit() -> None:
     page = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text()
     named = {name.lower().replace("_", "") for name in re.findall(r"`(\w+)`", page.partition("## What differs")[2])}
     different = {field for fields in DIFFERENT.values() for field in fields.split()}

@@ -16,15 +16,15 @@ from palaver.protocol.codec import BINARY, TEXT, frame_header
         (65536, "817f0000000000010000"),
     ],
 )
-def test_a_length_takes_the_shortest_form(size: int, header: str) -> None:
+def test_frame_length_uses_the_shortest_encoding(size: int, header: str) -> None:
     assert frame_header(TEXT, size) == bytes.fromhex(header)
 
 
-def test_binary_frames_say_so() -> None:
+def test_binary_frame_header_has_the_binary_opcode() -> None:
     assert frame_header(BINARY, 5) == bytes.fromhex("8205")
 
 
-def test_a_control_frame_is_bounded() -> None:
+def test_control_frame_payload_is_limited_to_125_bytes() -> None:
     assert control_frame(PING, b"x" * 125)[:2] == bytes.fromhex("897d")
     with pytest.raises(ValueError, match="125"):
         control_frame(PING, b"x" * 126)

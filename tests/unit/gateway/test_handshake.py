@@ -49,7 +49,7 @@ def test_a_good_request_is_upgraded_with_the_accept_value_of_the_rfc() -> None:
     assert answer.response().endswith(b"\r\n\r\n")
 
 
-def test_upgrade_and_connection_are_lists_without_case() -> None:
+def test_upgrade_and_connection_headers_are_case_insensitive_lists() -> None:
     # Firefox sends "keep-alive, Upgrade".
     assert status(request(replace={"Connection": "keep-alive, Upgrade", "Upgrade": "h2c, WebSocket"})) == 101
 
@@ -107,7 +107,7 @@ def test_a_request_that_breaks_a_rule_is_refused(raw: bytes, expected: int) -> N
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
-def test_cookies_and_what_proxies_add_may_hold_more_than_ascii(encoding: str) -> None:
+def test_cookie_and_proxy_headers_may_contain_non_ascii_text(encoding: str) -> None:
     more = "\r\nCookie: name=José; theme=dark\r\nCF-IPCity: São Paulo\r\n\r\n".encode(encoding)
     answer = judge(request(extra=[("X-Forwarded-For", "203.0.113.9")])[:-4] + more, peer="10.0.0.1")
     assert isinstance(answer, AcceptedUpgrade)
@@ -115,20 +115,20 @@ def test_cookies_and_what_proxies_add_may_hold_more_than_ascii(encoding: str) ->
 
 
 @pytest.mark.parametrize("version", ["8", "12", "14", "13, 8", "", "013"])
-def test_another_version_is_told_which_one_is_spoken(version: str) -> None:
+def test_unsupported_websocket_version_gets_426_naming_version_13(version: str) -> None:
     answer = judge(request(replace={"Sec-WebSocket-Version": version}))
     assert isinstance(answer, HttpRefusal)
     assert answer.status == HTTPStatus.UPGRADE_REQUIRED
     assert b"\r\nSec-WebSocket-Version: 13\r\n" in answer.response()
 
 
-def test_as_many_headers_as_allowed_are_accepted() -> None:
+def test_header_count_above_the_limit_gets_431() -> None:
     good = len(request().split(b"\r\n")) - 3
     assert status(request(extra=[("X-A", "a")] * (MAX_HEADERS - good))) == 101
     assert status(request(extra=[("X-A", "a")] * (MAX_HEADERS - good + 1))) == 431
 
 
-def test_a_tls_hello_is_not_the_beginning_of_a_request() -> None:
+def test_tls_client_hello_is_recognized_as_not_http() -> None:
     assert cannot_be_http(bytes.fromhex("16030102"))
     assert not cannot_be_http(b"G")
 
@@ -145,7 +145,7 @@ def test_a_tls_hello_is_not_the_beginning_of_a_request() -> None:
         pytest.param("bearer.a.b.c", [], "a.b.c", id="a token alone"),
     ],
 )
-def test_the_subprotocol_is_echoed_and_a_bearer_entry_is_none(
+def test_subprotocol_is_echoed_but_the_bearer_entry_is_not(
     offered: str | None, echoed: list[str], bearer: str | None
 ) -> None:
     answer = judge(request(extra=protocols(offered) if offered else []))
@@ -181,11 +181,11 @@ def test_a_token_in_the_query_counts_only_where_the_operator_allows_it() -> None
         (["https://app.example", "https://app.example"], 403),
     ],
 )
-def test_an_origin_must_be_on_the_list_to_the_letter(origins: list[str], expected: int) -> None:
+def test_origin_must_match_the_allowlist_exactly(origins: list[str], expected: int) -> None:
     assert status(request(extra=[("Origin", origin) for origin in origins])) == expected
 
 
-def test_a_star_allows_every_origin_but_not_two() -> None:
+def test_wildcard_allows_any_origin_but_not_two_origin_headers() -> None:
     policy = HandshakePolicy("/v1", ["*"])
     assert status(request(extra=[("Origin", "http://anything")]), policy) == 101
     assert status(request(extra=[("Origin", "http://a"), ("Origin", "http://b")]), policy) == 403
@@ -209,7 +209,9 @@ def test_a_star_allows_every_origin_but_not_two() -> None:
         pytest.param("file://", "", {}, 400, id="no host"),
     ],
 )
-def test_the_nodes_own_page_always_gets_in(origin: str, host: str, more: dict[str, str], expected: int) -> None:
+def test_origin_of_the_nodes_own_page_is_always_allowed(
+    origin: str, host: str, more: dict[str, str], expected: int
+) -> None:
     policy = HandshakePolicy("/v1", ["https://app.example"], page_ports=[7881])
     raw = request(replace={"Host": host}, extra=[("Origin", origin), *more.items()])
     assert status(raw, policy) == expected
@@ -221,11 +223,11 @@ def forwarded(peer: str, *values: str) -> str:
     return answer.address
 
 
-def test_a_stranger_cannot_choose_its_address() -> None:
+def test_x_forwarded_for_of_an_untrusted_peer_is_ignored() -> None:
     assert forwarded("192.0.2.7", "1.2.3.4") == "192.0.2.7"
 
 
-def test_what_the_client_wrote_before_the_proxy_is_not_believed() -> None:
+def test_x_forwarded_for_entries_supplied_by_the_client_are_ignored() -> None:
     assert forwarded("10.0.0.1", "1.2.3.4, 203.0.113.9", "10.0.0.2") == "203.0.113.9"
 
 
@@ -252,7 +254,7 @@ def test_a_proxy_may_write_an_address_with_its_port_or_in_brackets(written: str,
     assert forwarded("10.0.0.1", written) == address
 
 
-def test_a_load_balancer_may_ask_for_the_root_as_it_does_by_default() -> None:
+def test_plain_request_for_the_root_is_a_health_probe() -> None:
     """With one header or none, as HTTP/1.0, or for the head alone. The root as gateway.path is for clients."""
     assert judge(b"GET / HTTP/1.1\r\nHost: 10.0.0.1:7880\r\nUser-Agent: GoogleHC/1.0\r\n\r\n") == HealthProbe(True)
     assert judge(b"GET / HTTP/1.0\r\n\r\n") == HealthProbe(True)
@@ -261,7 +263,7 @@ def test_a_load_balancer_may_ask_for_the_root_as_it_does_by_default() -> None:
 
 
 @pytest.mark.parametrize("without", [[], ["Upgrade"], ["Upgrade", "Connection"]])
-def test_a_websocket_at_the_root_is_not_found_wherever_a_proxy_takes_headers_away(without: list[str]) -> None:
+def test_websocket_at_the_wrong_root_path_gets_404_even_with_stripped_headers(without: list[str]) -> None:
     assert status(request("/", without=without)) == 404
     assert status(request("/"), HandshakePolicy("/")) == 101
 

@@ -7,7 +7,7 @@ import pytest
 from palaver.gateway.inbox import MAX_INBOX_MESSAGES, ClosableQueue, Inbox
 
 
-async def test_items_come_in_order_and_the_end_after_them() -> None:
+async def test_queue_yields_items_in_order_and_none_after_close() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     queue.put(1)
     queue.put(2)
@@ -23,7 +23,7 @@ async def test_a_waiting_task_gets_the_next_item() -> None:
     assert await taker == 7
 
 
-async def test_the_end_is_told_to_all_who_wait() -> None:
+async def test_closing_the_queue_wakes_all_waiters() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     waiting = [asyncio.ensure_future(queue.get()) for _ in range(3)]
     await asyncio.sleep(0)

@@ -6,7 +6,7 @@ from harness.clock import Clock
 from palaver.gateway.refusal import MAX_WARNINGS, WINDOW_SECONDS, RefusalLog
 
 
-def test_a_cause_is_told_once_and_again_after_a_while(caplog: pytest.LogCaptureFixture) -> None:
+def test_refusal_cause_is_logged_once_per_window(caplog: pytest.LogCaptureFixture) -> None:
     clock = Clock()
     log = RefusalLog(clock)
     for _ in range(100):
@@ -18,7 +18,7 @@ def test_a_cause_is_told_once_and_again_after_a_while(caplog: pytest.LogCaptureF
     assert len(caplog.records) == 2
 
 
-def test_strangers_do_not_fill_the_log_and_hide_no_other_kind(caplog: pytest.LogCaptureFixture) -> None:
+def test_refusal_warnings_are_bounded_per_kind(caplog: pytest.LogCaptureFixture) -> None:
     log = RefusalLog(Clock())
     for number in range(1000):
         log.warn("path", f"a client requested the path '/{number}'", "192.0.2.1")
@@ -27,7 +27,7 @@ def test_strangers_do_not_fill_the_log_and_hide_no_other_kind(caplog: pytest.Log
     assert len(caplog.records) == MAX_WARNINGS + 1
 
 
-def test_after_a_change_of_the_settings_what_is_left_is_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_reset_lets_a_refusal_cause_be_logged_again(caplog: pytest.LogCaptureFixture) -> None:
     log = RefusalLog(Clock())
     log.warn("origin", "a page may not connect", "192.0.2.1")
     log.reset()

@@ -44,7 +44,7 @@ def test_an_entry_that_names_a_next_deadline_is_called_again() -> None:
     assert len(entry.calls) == 2
 
 
-def test_a_moved_deadline_counts_and_the_old_one_does_not() -> None:
+def test_rescheduling_replaces_the_old_deadline() -> None:
     wheel, entry = TimerWheel(0.1, now=0.0), Entry()
     wheel.set(entry, 1.0)
     wheel.set(entry, 3.0)
@@ -82,7 +82,7 @@ def test_an_entry_may_discard_another_that_is_due_too() -> None:
     assert len(one.calls) + len(other.calls) == 1
 
 
-def test_a_leap_of_the_clock_meets_all_deadlines_it_passed() -> None:
+def test_clock_jump_fires_all_passed_deadlines() -> None:
     wheel = TimerWheel(0.1, now=0.0, slots=8)
     entries = [Entry() for _ in range(50)]
     for index, entry in enumerate(entries):

@@ -1,4 +1,4 @@
-"""The authority lets nodes in, renews its key and revokes; nodes believe its notices and nobody else's."""
+"""The cluster authority: invitations, key rotation, revocation, bans and signed notices."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def invited(authority: Authority, directory: Path) -> NodeCredentialManager:
     return NodeCredentialManager(ClusterSettings(invitation=token), directory)
 
 
-def test_the_authority_is_its_owners_only_and_is_never_replaced(authority: Authority) -> None:
+def test_authority_files_are_private_and_never_overwritten(authority: Authority) -> None:
     for path in authority.directory.iterdir():
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert stat.S_IMODE(authority.directory.stat().st_mode) == 0o700
@@ -41,13 +41,13 @@ def test_the_authority_is_its_owners_only_and_is_never_replaced(authority: Autho
     assert Authority.open(authority.directory).ledger == authority.ledger
 
 
-def test_a_key_that_others_may_read_is_not_used(authority: Authority) -> None:
+def test_authority_key_readable_by_others_is_refused(authority: Authority) -> None:
     next(authority.directory.glob("*.key")).chmod(0o644)
     with pytest.raises(SettingsError, match="other users can read it"):
         authority.invite(name="a", ttl_seconds=YEAR)
 
 
-def test_a_digit_that_flips_is_noticed_wherever_a_key_stands(authority: Authority) -> None:
+def test_corrupted_key_in_any_authority_file_is_detected(authority: Authority) -> None:
     """Else nodes would be told a key that lets nobody in, or have tickets that nobody believes."""
     authority.invite(name="a", ttl_seconds=YEAR)
     key, node = authority.ledger.keys[0], authority.ledger.nodes[0]
@@ -66,7 +66,7 @@ def test_a_digit_that_flips_is_noticed_wherever_a_key_stands(authority: Authorit
     assert Authority.open(authority.directory).notices()
 
 
-def test_an_invitation_makes_a_node_that_stays_the_same(authority: Authority, tmp_path: Path) -> None:
+def test_invited_node_keeps_its_identity_across_restarts(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     assert keeper.cluster == "test"
     assert keeper.seeds == ("192.0.2.1:7882",)
@@ -92,9 +92,7 @@ def test_a_token_file_may_be_deleted_once_it_was_used(authority: Authority, tmp_
         assert (again.keys.node_id, again.admission()) == (first.keys.node_id, first.admission())
 
 
-def test_a_token_that_has_run_out_is_nothing_to_a_node_whose_ticket_was_renewed(
-    authority: Authority, tmp_path: Path
-) -> None:
+def test_expired_invitation_is_ignored_by_a_node_with_a_renewed_ticket(authority: Authority, tmp_path: Path) -> None:
     first = authority.invite(name="a", ttl_seconds=YEAR)
     keeper = NodeCredentialManager(ClusterSettings(invitation=first.token()), tmp_path)
     key = keeper.keys.public_key
@@ -103,7 +101,7 @@ def test_a_token_that_has_run_out_is_nothing_to_a_node_whose_ticket_was_renewed(
     assert again.admission() == keeper.admission()
 
 
-def test_a_token_never_makes_a_second_node(authority: Authority, tmp_path: Path) -> None:
+def test_invitation_is_bound_to_one_node_identity(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     settings = ClusterSettings(invitation=token)
     first, second = (NodeCredentialManager(settings, tmp_path / name) for name in ("a", "b"))
@@ -123,12 +121,12 @@ def test_an_invited_public_key_needs_no_secret_in_the_token(authority: Authority
         NodeCredentialManager(ClusterSettings(invitation=invitation.token()), tmp_path / "b")
 
 
-def test_a_file_that_is_named_as_if_it_were_the_token_is_told_from_it(tmp_path: Path) -> None:
+def test_file_name_given_as_a_token_gets_a_hint_about_the_file_prefix(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="for a token in a file, write file:PATH"):
         read_invitation("a.token")
 
 
-def test_a_wrong_letter_in_a_token_is_noticed(authority: Authority) -> None:
+def test_typo_in_an_invitation_token_is_detected(authority: Authority) -> None:
     """Else the node would start, and nobody would let it in."""
     invitation = authority.invite(name="a", ttl_seconds=YEAR)
     token = invitation.token()
@@ -140,9 +138,7 @@ def test_a_wrong_letter_in_a_token_is_noticed(authority: Authority) -> None:
         assert replace(read, serial=invitation.serial) == invitation, place
 
 
-def test_a_damaged_authority_among_the_credentials_is_told_with_their_file(
-    authority: Authority, tmp_path: Path
-) -> None:
+def test_damaged_authority_key_in_the_credentials_names_the_file(authority: Authority, tmp_path: Path) -> None:
     keeper, file = invited(authority, tmp_path), tmp_path / "credentials"
     (known,) = keeper.authorities
     file.write_bytes(file.read_bytes().replace(known, bytes(32)))
@@ -150,7 +146,7 @@ def test_a_damaged_authority_among_the_credentials_is_told_with_their_file(
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
-def test_a_token_that_has_run_out_is_refused(authority: Authority, tmp_path: Path) -> None:
+def test_expired_invitation_is_refused(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=-1).token()
     with pytest.raises(SettingsError, match="has expired"):
         NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
@@ -176,7 +172,7 @@ def test_rotation_reaches_a_running_node_and_the_disk(authority: Authority, tmp_
     assert again.admission() == keeper.admission()
 
 
-def test_a_revoked_key_counts_no_more(authority: Authority, tmp_path: Path) -> None:
+def test_notice_signed_with_a_revoked_key_is_refused(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     old = authority.ledger.keys[0]
     stolen = KeyManager(bytes.fromhex((authority.directory / f"{old.id}.key").read_text().strip()))
@@ -192,7 +188,9 @@ def test_a_revoked_key_counts_no_more(authority: Authority, tmp_path: Path) -> N
         authority.revoke_key(authority.ledger.keys[0].id)
 
 
-def test_a_node_that_missed_a_rotation_believes_the_next_and_no_older_set(authority: Authority, tmp_path: Path) -> None:
+def test_node_that_missed_a_rotation_accepts_the_next_and_ignores_older_key_sets(
+    authority: Authority, tmp_path: Path
+) -> None:
     keeper = invited(authority, tmp_path / "a")
     first = authority.rotate()
     second = authority.rotate()
@@ -203,7 +201,7 @@ def test_a_node_that_missed_a_rotation_believes_the_next_and_no_older_set(author
     assert keeper.credentials.serial == 3
 
 
-def test_a_notice_counts_by_its_signature_and_for_its_cluster(authority: Authority, tmp_path: Path) -> None:
+def test_notice_needs_a_valid_signature_for_its_cluster(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     (notice, *_) = authority.notices()
     tampered = notice[:-1] + bytes([notice[-1] ^ 1])
@@ -216,7 +214,7 @@ def test_a_notice_counts_by_its_signature_and_for_its_cluster(authority: Authori
         keeper.take(foreign)
 
 
-def test_another_nodes_ticket_is_not_taken(authority: Authority, tmp_path: Path) -> None:
+def test_ticket_of_another_node_is_ignored(authority: Authority, tmp_path: Path) -> None:
     keepers = [invited(authority, tmp_path / name) for name in ("a", "b")]
     notices = authority.rotate()
     for keeper in keepers:
@@ -232,12 +230,12 @@ def test_a_banned_node_is_not_invited_again(authority: Authority) -> None:
         authority.invite(name="a", ttl_seconds=YEAR, public_key=invitation.public_key)
 
 
-def test_admission_by_authorities_without_an_invitation_says_what_to_do(tmp_path: Path) -> None:
+def test_missing_invitation_error_shows_the_invite_command(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match=r"palaver cluster invite --key [0-9a-f]{64}"):
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
-def test_a_ticket_that_has_run_out_says_what_to_do(authority: Authority, tmp_path: Path) -> None:
+def test_expired_ticket_is_refused_at_start(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     assert keeper.credentials is not None
     past = (int(time.time()) - 10).to_bytes(8, "little")
@@ -248,7 +246,7 @@ def test_a_ticket_that_has_run_out_says_what_to_do(authority: Authority, tmp_pat
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
 
 
-def test_a_ticket_that_comes_before_the_key_that_signed_it_is_taken_later(authority: Authority, tmp_path: Path) -> None:
+def test_ticket_that_arrives_before_its_signing_key_is_applied_on_retry(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     *sets, ticket = authority.rotate()
     with pytest.raises(NoticeError, match="not signed by a known authority"):
@@ -258,7 +256,7 @@ def test_a_ticket_that_comes_before_the_key_that_signed_it_is_taken_later(author
     assert keeper.retry() == []
 
 
-def test_a_full_ledger_loses_whose_ticket_has_run_out_and_keeps_whom_it_banned(
+def test_full_ledger_drops_expired_nodes_and_keeps_banned_ones(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     authority.invite(name="ended", ttl_seconds=-10)
@@ -272,9 +270,7 @@ def test_a_full_ledger_loses_whose_ticket_has_run_out_and_keeps_whom_it_banned(
     assert Authority.open(authority.directory).ledger == authority.ledger
 
 
-def test_a_ledger_is_never_written_larger_than_it_is_read(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ledger_is_never_written_above_its_read_limit(authority: Authority, monkeypatch: pytest.MonkeyPatch) -> None:
     authority.invite(name="a", ttl_seconds=YEAR)
     before = authority.ledger
     monkeypatch.setattr(module, "MAX_LEDGER_BYTES", (authority.directory / module.LEDGER_FILE).stat().st_size)
@@ -292,7 +288,7 @@ def test_a_ledger_of_a_large_cluster_is_read_back(authority: Authority) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "two words", "x" * 65, "naïve", "tab\t"])
-def test_a_cluster_is_called_as_the_settings_allow(tmp_path: Path, name: str) -> None:
+def test_invalid_cluster_name_is_refused(tmp_path: Path, name: str) -> None:
     with pytest.raises(SettingsError, match="1 to 64 ASCII characters without blanks"):
         Authority.create(tmp_path / "authority", name)
     assert not (tmp_path / "authority").exists()
@@ -306,14 +302,16 @@ def test_a_cluster_is_called_as_the_settings_allow(tmp_path: Path, name: str) ->
         ({"name": "a", "seeds": [f"{'x' * 240}:{port}" for port in range(1, 71)]}, "do not fit into a token"),
     ],
 )
-def test_what_could_not_be_read_back_is_not_invited(authority: Authority, asked: dict[str, object], rule: str) -> None:
+def test_invalid_invitation_arguments_leave_the_ledger_unchanged(
+    authority: Authority, asked: dict[str, object], rule: str
+) -> None:
     before = authority.ledger
     with pytest.raises(SettingsError, match=rule):
         authority.invite(ttl_seconds=YEAR, **asked)  # type: ignore[arg-type] # by name
     assert authority.ledger == before
 
 
-def test_what_another_process_has_decided_stays_decided(authority: Authority) -> None:
+def test_ledger_changes_of_another_process_are_preserved(authority: Authority) -> None:
     other = Authority.open(authority.directory)
     authority.invite(name="a", ttl_seconds=YEAR)
     authority.ban(authority.ledger.nodes[0].node_id)
@@ -324,7 +322,7 @@ def test_what_another_process_has_decided_stays_decided(authority: Authority) ->
     assert [(node.name, node.banned) for node in ledger.nodes] == [("a", True), ("b", False)]
 
 
-def test_of_many_who_decide_at_once_none_is_lost(authority: Authority) -> None:
+def test_concurrent_invitations_are_all_recorded(authority: Authority) -> None:
     def invite(name: str) -> None:
         Authority.open(authority.directory).invite(name=name, ttl_seconds=YEAR)
 
@@ -334,7 +332,7 @@ def test_of_many_who_decide_at_once_none_is_lost(authority: Authority) -> None:
     assert {node.name for node in Authority.open(authority.directory).ledger.nodes} == names
 
 
-def test_a_ban_is_of_a_nodes_id_however_it_is_written(authority: Authority) -> None:
+def test_ban_requires_a_node_id_and_ignores_its_case(authority: Authority) -> None:
     invitation = authority.invite(name="ada", ttl_seconds=YEAR)
     for no_id in ("ada", "", "ab" * 15, "é" * 32):
         with pytest.raises(SettingsError, match="32 hex digits"):
@@ -344,7 +342,7 @@ def test_a_ban_is_of_a_nodes_id_however_it_is_written(authority: Authority) -> N
     assert authority.ledger.nodes[0].banned
 
 
-def test_an_invitation_takes_the_place_of_damaged_credentials(authority: Authority, tmp_path: Path) -> None:
+def test_invitation_replaces_damaged_credentials(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
     (tmp_path / "a" / "credentials").write_bytes(b"what a broken disk gives")
@@ -367,11 +365,11 @@ def test_a_node_with_a_newer_ticket_starts_with_its_first_invitation(
 
 
 @pytest.mark.parametrize("seeds", [["http://x/"], ["host:0"], "host:7882 and more"])
-def test_seeds_that_the_node_would_refuse_are_not_invited(authority: Authority, seeds: Sequence[str]) -> None:
+def test_invitation_with_invalid_seeds_is_refused(authority: Authority, seeds: Sequence[str]) -> None:
     with pytest.raises(SettingsError, match="a seed"):
         authority.invite(name="a", ttl_seconds=YEAR, seeds=seeds)
     assert authority.ledger.nodes == ()
 
 
-def test_a_single_seed_may_be_a_text(authority: Authority) -> None:
+def test_invitation_accepts_a_single_seed_as_a_string(authority: Authority) -> None:
     assert authority.invite(name="a", ttl_seconds=YEAR, seeds="host:7882").seeds == ("host:7882",)

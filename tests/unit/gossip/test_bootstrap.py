@@ -1,4 +1,4 @@
-"""BootstrapConfig: addresses, names and files become addresses to greet."""
+"""BootstrapConfig: resolution of addresses, host names and files into seeds."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ def dns(host: str, port: int) -> list[tuple[str, int]]:
     return [(address, port) for address in known[host]]
 
 
-def test_addresses_are_taken_as_they_stand_and_a_port_may_be_left_out() -> None:
+def test_seed_addresses_are_used_as_given_with_a_default_port() -> None:
     config = BootstrapConfig(["192.0.2.7:7000", "192.0.2.8", "[2001:db8::1]:7001"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.7", 7000), ("192.0.2.8", 7882), ("2001:db8::1", 7001)]
 
 
-def test_a_name_is_all_its_addresses_and_each_address_counts_once() -> None:
+def test_seed_names_resolve_to_all_addresses_without_duplicates() -> None:
     config = BootstrapConfig(["one.example:7000", "seeds.example:7000"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.1", 7000), ("192.0.2.2", 7000)]
 
 
-def test_a_file_has_one_a_line_and_may_change(tmp_path: Path) -> None:
+def test_seed_file_has_one_seed_per_line_and_is_reread(tmp_path: Path) -> None:
     file = tmp_path / "seeds"
     config = BootstrapConfig([f"file:{file}"], resolver=dns)
     assert config.get_seed_nodes() == []
@@ -43,11 +43,11 @@ def test_a_file_has_one_a_line_and_may_change(tmp_path: Path) -> None:
     assert config.problems == ()
 
 
-def test_a_single_text_is_one_seed() -> None:
+def test_single_string_is_one_seed() -> None:
     assert BootstrapConfig("one.example:7000", resolver=dns).get_seed_nodes() == [("192.0.2.1", 7000)]
 
 
-def test_what_cannot_be_looked_up_is_passed_over_and_told() -> None:
+def test_unresolvable_seed_is_skipped_and_reported() -> None:
     config = BootstrapConfig(["nobody.example:1", "192.0.2.7:1"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.7", 1)]
     assert config.problems == ("seed nobody.example:1: Name or service not known",)
@@ -62,7 +62,9 @@ def test_what_cannot_be_looked_up_is_passed_over_and_told() -> None:
     ],
     ids=["a bad line does not cost the others", "it names no file", "what is too long is not read in part"],
 )
-def test_what_is_wrong_in_a_file_is_told(tmp_path: Path, text: str, seeds: list[tuple[str, int]], problem: str) -> None:
+def test_errors_in_a_seed_file_are_reported(
+    tmp_path: Path, text: str, seeds: list[tuple[str, int]], problem: str
+) -> None:
     (tmp_path / "seeds").write_text(text)
     config = BootstrapConfig([f"file:{tmp_path}/seeds"], resolver=dns)
     assert config.get_seed_nodes() == seeds
@@ -70,37 +72,37 @@ def test_what_is_wrong_in_a_file_is_told(tmp_path: Path, text: str, seeds: list[
     assert told.endswith(problem)
 
 
-def test_more_than_the_engine_greets_are_cut_off_and_told() -> None:
+def test_seeds_above_the_limit_are_dropped_and_reported() -> None:
     config = BootstrapConfig([f"192.0.2.{n}:{p}" for n in range(1, 65) for p in (1, 2)], resolver=dns)
     assert len(config.get_seed_nodes()) == MAX_SEEDS
     assert config.problems == ("there are 128 seeds; the first 64 are used",)
 
 
 @pytest.mark.parametrize("seed", ["", "a b", "host:0", "host:65536", "[::g]:1", "http://host", "::1:7000"])
-def test_an_entry_that_is_none_is_refused_at_once(seed: str) -> None:
+def test_malformed_seed_is_refused_at_construction(seed: str) -> None:
     with pytest.raises(SettingsError):
         BootstrapConfig([seed])
 
 
-def test_the_interval_is_above_zero() -> None:
+def test_gossip_interval_must_be_positive() -> None:
     assert BootstrapConfig(gossip_interval=0.5).get_gossip_interval() == 0.5
     with pytest.raises(ValueError, match="above zero"):
         BootstrapConfig(gossip_interval=0.0)
 
 
-def test_the_system_knows_loopback() -> None:
+def test_system_resolver_resolves_localhost() -> None:
     assert ("127.0.0.1", 7000) in BootstrapConfig(["localhost:7000"]).get_seed_nodes()
 
 
 @pytest.mark.parametrize("node", ["127.0.0.1:7882", ("127.0.0.1",), ("localhost", 7882), ("127.0.0.1", 0)])
-def test_a_manager_says_what_an_address_is(node: object) -> None:
+def test_manager_join_refuses_an_invalid_address(node: object) -> None:
     manager = ClusterManager(ClusterDriver(KeyManager(), cluster="t"), "me")
     with pytest.raises(ArgumentError, match="an address is"):
         manager.join(node)  # type: ignore[arg-type]
     assert manager.seeds == ()
 
 
-def test_the_interval_reaches_the_driver(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_gossip_interval_is_passed_to_the_driver(monkeypatch: pytest.MonkeyPatch) -> None:
     given: dict[str, object] = {}
 
     def driver(*arguments: object, **named: object) -> None:

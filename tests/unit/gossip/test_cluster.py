@@ -1,4 +1,4 @@
-"""A cluster of nodes in one process: rounds of gossip, and what everybody believes afterwards."""
+"""An in-process cluster: gossip rounds and the resulting membership views."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cluster_of(
 
 
 @pytest.mark.parametrize("strategy", [GossipStrategy(seed=1), FanoutStrategy(seed=1)])
-def test_rounds_of_gossip_lead_to_one_view(strategy: GossipStrategy | FanoutStrategy) -> None:
+def test_gossip_rounds_converge_to_one_view(strategy: GossipStrategy | FanoutStrategy) -> None:
     cluster, _ = cluster_of(12, strategy=strategy, fanout=2)
     rounds = 0
     while len({each.root for each in cluster.nodes.values()}) > 1:
@@ -41,7 +41,7 @@ def test_rounds_of_gossip_lead_to_one_view(strategy: GossipStrategy | FanoutStra
     assert cluster.gossip_round(now=0.01 * rounds) == 0
 
 
-def test_a_node_that_is_removed_is_out_of_the_rounds_and_still_known() -> None:
+def test_removed_node_stops_gossiping_but_stays_in_the_membership() -> None:
     cluster, (one, two, three) = cluster_of(3, beats=5)
     assert cluster.remove_node(two.node_id) is two
     assert list(cluster.nodes) == [one.node_id, three.node_id]
@@ -49,12 +49,12 @@ def test_a_node_that_is_removed_is_out_of_the_rounds_and_still_known() -> None:
     assert two.node_id in one.membership
 
 
-def test_a_cluster_of_one_has_nobody_to_gossip_with() -> None:
+def test_single_node_cluster_sends_no_gossip() -> None:
     assert cluster_of(1)[0].gossip_round(now=0.0) == 0
 
 
 @pytest.mark.parametrize("step", [0.2, *slow(0.5, 1.0), 3.0])
-def test_no_healthy_node_is_ever_called_unreachable(step: float) -> None:
+def test_healthy_nodes_are_never_marked_unreachable(step: float) -> None:
     cluster, _ = cluster_of(12)
     for beat in range(60):
         cluster.gossip_round(now=beat * step)
@@ -63,7 +63,7 @@ def test_no_healthy_node_is_ever_called_unreachable(step: float) -> None:
     assert all(set(each.membership) == set(cluster.nodes) for each in cluster.nodes.values())
 
 
-def test_a_node_that_was_removed_is_found_out_and_nobody_else_is() -> None:
+def test_only_the_removed_node_is_detected_as_failed() -> None:
     cluster, nodes = cluster_of(12, beats=10)
     gone = cluster.remove_node(nodes[3])
     for beat in range(10, 20):
@@ -72,7 +72,7 @@ def test_a_node_that_was_removed_is_found_out_and_nobody_else_is() -> None:
         assert {id for id, row in each.membership.items() if row[1] != "alive"} == {gone.node_id}
 
 
-def test_who_has_left_is_passed_over_and_all_know_that_it_left() -> None:
+def test_all_members_see_a_departed_node_as_left() -> None:
     cluster, nodes = cluster_of(5, beats=5)
     nodes[2].update_status("left", now=5.0)
     for beat in range(5, 15):
@@ -81,7 +81,7 @@ def test_who_has_left_is_passed_over_and_all_know_that_it_left() -> None:
     assert cluster.nodes[nodes[2].node_id] is nodes[2]
 
 
-def test_rounds_by_another_clock_than_that_of_the_nodes_are_refused() -> None:
+def test_gossip_round_with_a_mismatched_clock_is_refused() -> None:
     """Nodes that are made without `now` go by time.monotonic(): nobody would ever join."""
     cluster, now = Cluster(), time.time()
     cluster.add_node(ProductionNode("a", now=now))
@@ -105,7 +105,7 @@ def test_every_membership_is_printed(capfd: pytest.CaptureFixture[str]) -> None:
     assert all(each.node_id in line and line.endswith(each.name) for each, line in zip(nodes, own, strict=True))
 
 
-def test_one_id_is_one_node_and_an_unknown_one_is_an_error() -> None:
+def test_duplicate_nodes_unknown_ids_and_bad_arguments_are_refused() -> None:
     cluster, one = Cluster(), node(1)
     cluster.add_node(one)
     with pytest.raises(ArgumentError, match=r"has a node .* already"):
@@ -128,11 +128,11 @@ FOUNDING = (
 
 
 @pytest.mark.parametrize("name", FOUNDING.split())
-def test_the_founding_classes_are_all_found_in_one_place(name: str) -> None:
+def test_original_classes_are_exported_from_palaver_cluster(name: str) -> None:
     assert getattr(palaver.cluster, name).__name__ == name
 
 
-def test_when_a_member_was_heard_is_told_by_the_clock_of_who_asks() -> None:
+def test_last_heard_times_use_the_callers_clock_after_a_stall() -> None:
     """A process that stood still, as on a laptop that slept, takes that out of its own time, and out of no answer."""
     cluster, (one, two, silent) = cluster_of(3)
     for beat in range(100):

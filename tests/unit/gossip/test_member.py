@@ -1,4 +1,4 @@
-"""A member goes on, whatever the application around it, its disk and its driver do."""
+"""ClusterMember under failures of its callbacks, its disk and its driver."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.settings import ClusterSettings
 
 
-async def test_a_notice_that_cannot_be_kept_does_not_count_and_is_one_line_in_the_log(
+async def test_notice_that_cannot_be_stored_is_not_applied_and_is_logged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
@@ -51,7 +51,7 @@ async def running(name: str, **given: Any) -> AsyncIterator[ClusterMember]:
         await member.close()
 
 
-async def test_vitals_that_fail_once_do_not_end_the_beat(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_heartbeats_continue_after_the_vitals_callback_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "HEARTBEAT_SECONDS", 0.01)
     asked, again = count(), asyncio.Event()
 
@@ -67,7 +67,7 @@ async def test_vitals_that_fail_once_do_not_end_the_beat(monkeypatch: pytest.Mon
         await again.wait()
 
 
-async def test_a_listener_that_fails_does_not_keep_a_broadcast_from_the_next() -> None:
+async def test_failing_listener_does_not_keep_a_broadcast_from_other_listeners() -> None:
     joined, heard = asyncio.Event(), asyncio.Queue[bytes]()
 
     def fail(origin: str, payload: bytes) -> None:
@@ -82,7 +82,7 @@ async def test_a_listener_that_fails_does_not_keep_a_broadcast_from_the_next() -
         assert await heard.get() == b"news"
 
 
-async def test_a_driver_that_has_ended_by_itself_is_a_node_that_has_left() -> None:
+async def test_member_whose_driver_has_stopped_behaves_as_left() -> None:
     async with running("a") as member:
         member.driver.close()  # its last event waits
         assert member.members() == []
@@ -91,7 +91,7 @@ async def test_a_driver_that_has_ended_by_itself_is_a_node_that_has_left() -> No
         assert await member.leave() == 0
 
 
-async def test_a_node_that_hears_none_of_its_earlier_members_is_alone_until_it_does() -> None:
+async def test_node_is_alone_until_an_earlier_member_answers() -> None:
     joined = asyncio.Event()
     async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(20):
         b.on_event(lambda event: joined.set() if isinstance(event, told.Joined) else None)
@@ -103,7 +103,7 @@ async def test_a_node_that_hears_none_of_its_earlier_members_is_alone_until_it_d
         assert b.why_alone() is None
 
 
-async def test_the_verdict_of_the_driver_alone_does_not_change_a_status_for_the_server(
+async def test_unreachable_verdict_of_the_driver_does_not_change_the_member_status(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     fast = {"probe_interval": 0.1, "probe_timeout_min": 0.05, "probe_timeout_max": 0.05}
@@ -126,13 +126,13 @@ async def test_the_verdict_of_the_driver_alone_does_not_change_a_status_for_the_
         assert (reachability.members, reachability.unreachable, reachability.dead) == (3, lost, ())
 
 
-async def test_a_node_that_never_had_others_is_not_alone() -> None:
+async def test_node_without_earlier_members_is_not_reported_as_alone() -> None:
     async with running("a") as member:
         member._handle(told.Alone())
         assert member.why_alone() is None
 
 
-async def test_a_node_that_is_banned_starts_again_and_serves_alone(tmp_path: Path) -> None:
+async def test_banned_node_restarts_and_serves_alone(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     invitation = authority.invite(name="a", ttl_seconds=3600, seeds=[UNUSED_ADDRESS]).token()
     settings = ClusterSettings(enabled=True, port=0, invitation=invitation)
@@ -173,14 +173,14 @@ async def test_a_revocation_right_after_a_rotation_reaches_the_other_members(tmp
         await eventually(lambda: b.keeper.authorities == authority.trusted, "b trusts only the new key")
 
 
-async def test_a_member_that_is_started_twice_goes_on() -> None:
+async def test_second_start_raises_and_leaves_the_member_running() -> None:
     async with running("a") as member:
         with pytest.raises(StartError, match="started"):
             await member.start()
         assert len(member.members()) == 1
 
 
-async def test_a_start_that_fails_names_what_is_in_the_way(tmp_path: Path) -> None:
+async def test_failed_start_names_its_cause(tmp_path: Path) -> None:
     settings = ClusterSettings(enabled=True, port=0)
     (tmp_path / "damaged" / "view").mkdir(parents=True)
     (tmp_path / "damaged" / "view" / "incarnation").write_bytes(b"what a broken disk gives")
@@ -199,9 +199,7 @@ async def test_a_start_that_fails_names_what_is_in_the_way(tmp_path: Path) -> No
                 await member.start()
 
 
-def test_what_a_member_keeps_stays_where_it_is_when_the_process_changes_its_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_member_state_directory_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     settings = ClusterSettings(enabled=True, invitation=authority.invite(name="a", ttl_seconds=3600).token())
     monkeypatch.chdir(tmp_path)

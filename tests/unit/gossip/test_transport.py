@@ -42,7 +42,7 @@ async def soon(what: Awaitable[bytes]) -> bytes:
         return await what
 
 
-async def test_a_payload_comes_whole_from_whom_it_was_sent(make: Make) -> None:
+async def test_payload_arrives_intact_from_its_sender(make: Make) -> None:
     a, b = await pair(make)
     await a.send("b", b"to b")
     await b.send("a", b"x" * MAX_PAYLOAD_BYTES)
@@ -58,7 +58,7 @@ async def test_payloads_of_one_node_come_in_order(make: Make) -> None:
     assert [await soon(b.receive("a")) for _ in range(3)] == [b"1", b"2", b"3"]
 
 
-async def test_senders_are_told_apart(make: Make) -> None:
+async def test_payloads_are_received_per_sender(make: Make) -> None:
     a, b = await pair(make)
     c = await make("c")
     c.add_peer("b", b.address)
@@ -69,7 +69,7 @@ async def test_senders_are_told_apart(make: Make) -> None:
     assert await soon(b.receive("c")) == b"from c"
 
 
-async def test_what_comes_from_a_stranger_is_dropped_and_counted(make: Make) -> None:
+async def test_payload_of_an_unknown_sender_is_dropped_and_counted(make: Make) -> None:
     a, b = await pair(make)
     c = await make("c")
     c.add_peer("b", b.address)
@@ -79,7 +79,7 @@ async def test_what_comes_from_a_stranger_is_dropped_and_counted(make: Make) -> 
     assert b.inbox.unknown_senders == 1
 
 
-async def test_who_waits_gets_what_comes_later(make: Make) -> None:
+async def test_pending_receive_gets_a_later_payload(make: Make) -> None:
     a, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -88,7 +88,7 @@ async def test_who_waits_gets_what_comes_later(make: Make) -> None:
 
 
 @pytest.mark.parametrize("verb", ["send", "receive"])
-async def test_an_unknown_node_is_an_error(make: Make, verb: str) -> None:
+async def test_send_and_receive_refuse_an_unknown_peer(make: Make, verb: str) -> None:
     a, _ = await pair(make)
     with pytest.raises(TransportError, match="'z' is not a peer"):
         await (a.send("z", b"x") if verb == "send" else a.receive("z"))
@@ -103,7 +103,7 @@ async def test_a_payload_outside_the_bounds_is_not_sent(make: Make, size: int) -
     assert await soon(b.receive("a")) == b"next"
 
 
-async def test_who_is_removed_is_unknown_and_whoever_waits_is_told(make: Make) -> None:
+async def test_removing_a_peer_fails_pending_receives_and_later_sends(make: Make) -> None:
     _, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -114,13 +114,13 @@ async def test_who_is_removed_is_unknown_and_whoever_waits_is_told(make: Make) -
         await b.send("a", b"x")
 
 
-async def test_one_address_is_one_node(make: Make) -> None:
+async def test_two_peers_cannot_share_an_address(make: Make) -> None:
     a, b = await pair(make)
     with pytest.raises(TransportError, match="is the address of 'b'"):
         a.add_peer("c", b.address)
 
 
-async def test_a_node_may_move(make: Make) -> None:
+async def test_peer_can_change_its_address(make: Make) -> None:
     a, _ = await pair(make)
     moved = await make("b")
     moved.add_peer("a", a.address)
@@ -131,7 +131,7 @@ async def test_a_node_may_move(make: Make) -> None:
     assert await soon(a.receive("b")) == b"here"
 
 
-async def test_a_closed_transport_says_so_to_everybody(make: Make) -> None:
+async def test_closed_transport_fails_pending_receives_and_sends(make: Make) -> None:
     a, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -144,7 +144,7 @@ async def test_a_closed_transport_says_so_to_everybody(make: Make) -> None:
     await a.send("b", b"into the void")
 
 
-async def test_the_oldest_are_lost_when_nobody_receives() -> None:
+async def test_full_inbox_drops_the_oldest_payloads() -> None:
     network = MemoryNetwork()
     a, b = network.transport("a"), network.transport("b")
     a.add_peer("b", b.address)
@@ -155,7 +155,7 @@ async def test_the_oldest_are_lost_when_nobody_receives() -> None:
     assert b.inbox.dropped == 2
 
 
-async def test_a_taken_port_is_named() -> None:
+async def test_port_in_use_is_named_in_the_error() -> None:
     one = await UdpTransport.open("a")
     host, port = one.address
     with pytest.raises(TransportError, match=f"127.0.0.1 port {port} cannot be bound: it is in use"):
@@ -166,7 +166,7 @@ async def test_a_taken_port_is_named() -> None:
 @pytest.mark.parametrize(
     "address", [("127.0.0.1", 99_999), ("127.0.0.1", 0), ("localhost", 7882), ("999.1.1.1", 7882), ("::1", 7882), "x:1"]
 )
-async def test_an_address_that_nothing_can_be_sent_to_is_refused(address: Any) -> None:
+async def test_unusable_peer_address_is_refused(address: Any) -> None:
     one = await UdpTransport.open("a")
     with pytest.raises(TransportError, match=r"an address is|one is IPv4"):
         one.add_peer("b", address)
@@ -174,12 +174,12 @@ async def test_an_address_that_nothing_can_be_sent_to_is_refused(address: Any) -
 
 
 @pytest.mark.parametrize(("host", "port"), [("127.0.0.1", 70_000), ("127.0.0.1", -1), ("\0", 0), ("x" * 300, 0)])
-async def test_what_cannot_be_bound_is_refused(host: str, port: int) -> None:
+async def test_unbindable_address_is_refused(host: str, port: int) -> None:
     with pytest.raises(TransportError, match="cannot be bound"):
         await UdpTransport.open("a", host, port)
 
 
-async def test_an_address_may_be_written_in_any_way() -> None:
+async def test_ipv6_peer_address_is_normalized() -> None:
     a, b = await UdpTransport.open("a", "::1"), await UdpTransport.open("b", "::1")
     a.add_peer("b", b.address)
     b.add_peer("a", ("0:0:0:0:0:0:0:1", a.address[1]))
@@ -189,7 +189,7 @@ async def test_an_address_may_be_written_in_any_way() -> None:
     await b.close()
 
 
-async def test_a_network_forgets_transports_that_nobody_has() -> None:
+async def test_memory_network_releases_closed_transports() -> None:
     network = MemoryNetwork()
     kept, gone = network.transport("a"), network.transport("b")
     inbox, address = ref(gone.inbox), gone.address

@@ -1,4 +1,4 @@
-"""The console's modules without a browser: how a room is taken back in time."""
+"""The console's modules without a browser: room history and event labels."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SOURCES = ("CAMERA", "MICROPHONE", "SCREEN_SHARE")
 
 
 @needs_node
-def test_undoing_events_gives_who_was_there_after_each() -> None:
+def test_undoing_events_restores_each_earlier_room_state() -> None:
     chance = random.Random(5)
     room: dict[str, set[str]] = {}
     states, events = [deepcopy(room)], []
@@ -59,7 +59,7 @@ def test_undoing_events_gives_who_was_there_after_each() -> None:
 
 
 @needs_node
-def test_the_console_has_a_word_for_all_that_events_call_a_source() -> None:
+def test_console_has_a_label_for_every_track_source() -> None:
     script = """async (sources) => {
         const { sentence, SOURCE_LABELS } = await import("./console-sentences.js");
         const said = (source) => sentence({ event: "track_published", track: { source } })[1].split(": ")[1];

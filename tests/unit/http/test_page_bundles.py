@@ -14,7 +14,7 @@ BUNDLES = ("demo-bundle.css", "demo-bundle.js", "console-bundle.css", "console-b
 
 
 @needs_npm
-def test_the_bundles_are_built_from_the_modules_of_today(tmp_path: Path) -> None:
+def test_bundles_are_up_to_date_with_their_modules(tmp_path: Path) -> None:
     """If this fails: `make client`."""
     installed("esbuild")
     run("node", "build.js", "pages", tmp_path, cwd=CLIENT)

@@ -1,4 +1,4 @@
-"""Who is large on the meeting page, and where the others are."""
+"""Tile layout of the meeting page."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LARGEST = """async (cases) => {
 }"""
 
 
-def test_one_picture_is_large_where_that_helps() -> None:
+def test_layout_chooses_which_tile_is_large() -> None:
     """You are `a`. A screen in a capital letter is there, the others are still to come."""
     cases = [
         ("a", "", "", None, None, (None, "equal")),
@@ -42,7 +42,7 @@ def test_one_picture_is_large_where_that_helps() -> None:
     assert [(*each[:-1], tuple(one)) for each, one in zip(cases, found, strict=True)] == cases
 
 
-def test_equal_tiles_are_for_as_many_as_are_large_enough() -> None:
+def test_grid_capacity_depends_on_the_available_area() -> None:
     script = """async (places) => {
         const { gridCapacity } = await import("./demo-layout.js");
         return places.map((place) => gridCapacity(...place));

@@ -19,7 +19,7 @@ def test_the_page_ranks_roles_as_the_node_does() -> None:
 
 
 @needs_npm
-def test_the_types_hold(tmp_path: Path) -> None:
+def test_page_modules_pass_the_type_check(tmp_path: Path) -> None:
     served = [
         each for each in STATIC.glob("*.js") if not each.name.startswith("palaver") and "-bundle" not in each.name
     ]

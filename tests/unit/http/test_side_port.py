@@ -78,7 +78,7 @@ async def test_metrics_are_prometheus_text() -> None:
         assert "palaver_gateway_frames_total 5.0" in await answer.text()
 
 
-async def test_a_proxy_may_give_the_page_a_path_of_its_own() -> None:
+async def test_page_uses_relative_urls_so_a_proxy_can_add_a_prefix() -> None:
     async with side_port() as http:
         for path in ("/", "/demo.js"):
             async with http.get(path) as answer:
@@ -103,7 +103,7 @@ async def test_config_names_the_gateway() -> None:
         ("", None),
     ],
 )
-async def test_the_page_is_told_of_the_host_that_the_browser_asked(header: str, asked: str | None) -> None:
+async def test_page_config_uses_the_host_header_for_the_gateway_url(header: str, asked: str | None) -> None:
     async with side_port(gateway="") as http, http.get("/config.json", headers={"Host": header}) as answer:
         assert (await answer.json())["gateway"] == f"ws://{asked}:7880/v1"
 
@@ -125,7 +125,7 @@ async def test_every_file_of_the_page_has_its_type_and_is_never_sniffed(path: st
 
 
 @pytest.mark.parametrize("path", PAGE_FILES)
-async def test_an_unchanged_file_is_not_sent_again_and_keeps_its_headers(path: str) -> None:
+async def test_unchanged_file_gets_304_with_the_same_headers(path: str) -> None:
     def lasting(answer: aiohttp.ClientResponse) -> dict[str, str]:
         headers = {name.lower(): value for name, value in answer.headers.items()}
         return {name: headers[name] for name in headers.keys() - {"content-encoding", "content-length", "date"}}
@@ -139,7 +139,7 @@ async def test_an_unchanged_file_is_not_sent_again_and_keeps_its_headers(path: s
                 assert lasting(answer) == whole
 
 
-async def test_a_page_with_another_policy_is_sent_again() -> None:
+async def test_changed_content_security_policy_invalidates_the_etag() -> None:
     async with side_port(gateway="") as http:
         async with http.get("/", headers={"Host": "a.example"}) as answer:
             known = answer.headers["ETag"]
@@ -148,7 +148,7 @@ async def test_a_page_with_another_policy_is_sent_again() -> None:
             assert "ws://b.example:7880" in answer.headers["Content-Security-Policy"]
 
 
-async def test_browsers_keep_a_script_for_as_long_as_the_page_names_this_version() -> None:
+async def test_script_is_immutable_only_under_its_current_version_url() -> None:
     async with side_port() as http:
         async with http.get("/") as answer:
             (script,) = re.findall(r'src="(demo-bundle\.js\?\w+)"', await answer.text())
@@ -169,7 +169,7 @@ async def test_browsers_keep_a_script_for_as_long_as_the_page_names_this_version
         ("", False),
     ],
 )
-async def test_a_file_is_compressed_for_whoever_takes_gzip(header: str, is_compressed: bool) -> None:
+async def test_file_is_compressed_if_the_client_accepts_gzip(header: str, is_compressed: bool) -> None:
     async with side_port() as http, http.get("/palaver.js", headers={"Accept-Encoding": header}) as answer:
         assert (answer.headers.get("Content-Encoding") == "gzip") is is_compressed
         assert "Accept-Encoding" in answer.headers["Vary"]
@@ -188,7 +188,7 @@ async def test_a_file_is_compressed_for_whoever_takes_gzip(header: str, is_compr
         ("", None),
     ],
 )
-async def test_the_page_loads_the_texts_of_its_reader_at_once(header: str, texts: str | None) -> None:
+async def test_page_preloads_the_translation_for_accept_language(header: str, texts: str | None) -> None:
     async with side_port() as http, http.get("/", headers={"Accept-Language": header}) as answer:
         found = re.findall(r'<link rel="modulepreload" href="demo-words-(\w+)\.js">', await answer.text())
         assert found == ([] if texts is None else [texts])
@@ -206,12 +206,12 @@ async def test_the_page_may_connect_to_its_gateway_and_run_no_inline_code() -> N
 @pytest.mark.parametrize(
     "gateway", ["", "http://a/", "ws://a; script-src *", "ws://a b/", "javascript:alert(1)", "ws://*", "ws://[::1]/"]
 )
-def test_a_strange_gateway_does_not_widen_the_policy(gateway: str) -> None:
+def test_malformed_gateway_url_does_not_widen_the_content_security_policy(gateway: str) -> None:
     assert "connect-src 'self';" in security_headers([gateway])["Content-Security-Policy"]
 
 
 @pytest.mark.parametrize("gateway", ["wss://call.example/v1", "ws://192.0.2.7:7880/v1"])
-def test_names_and_addresses_are_allowed(gateway: str) -> None:
+def test_content_security_policy_allows_gateway_names_and_addresses(gateway: str) -> None:
     assert gateway.removesuffix("/v1") in security_headers([gateway])["Content-Security-Policy"]
 
 
@@ -231,7 +231,7 @@ async def test_an_unknown_path_is_404_with_the_same_headers(path: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/../pages.py", "/..%2fpages.py", "/%2e%2e/pages.py", "/static/../../side_port.py"])
-async def test_no_path_leads_out_of_the_page(path: str) -> None:
+async def test_path_traversal_gets_404(path: str) -> None:
     async with side_port() as http:
         host, port = http._base_url.host, http._base_url.port  # type: ignore[union-attr]
         reader, writer = await asyncio.open_connection(host, port)  # a client library would tidy the path
@@ -254,13 +254,13 @@ async def test_head_is_get_without_a_body(path: str) -> None:
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS"])
-async def test_other_methods_are_405_and_told_what_is_allowed(method: str) -> None:
+async def test_other_methods_get_405_with_an_allow_header(method: str) -> None:
     async with side_port() as http, http.request(method, "/livez") as answer:
         assert answer.status == 405
         assert answer.headers["Allow"] == "GET,HEAD"
 
 
-async def test_a_taken_port_is_one_sentence_and_leaves_nothing_open() -> None:
+async def test_port_in_use_raises_start_error_and_allows_a_retry() -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -276,7 +276,7 @@ async def test_a_taken_port_is_one_sentence_and_leaves_nothing_open() -> None:
     await port.close()
 
 
-async def test_a_foreign_address_is_one_sentence() -> None:
+async def test_non_local_host_raises_start_error() -> None:
     port = SidePortHttpServer(
         settings=HttpSettings(host="192.0.2.1", port=0),
         ready=lambda: None,

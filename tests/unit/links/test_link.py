@@ -1,4 +1,4 @@
-"""One link between two greeted processes over real sockets: who gets one, what it carries, and when it ends."""
+"""One link over real sockets: handshake, admission and heartbeats."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def stack() -> Iterator[ExitStack]:
         yield stack
 
 
-async def test_two_that_greet_agree_on_who_they_are_and_on_the_numbers(stack: ExitStack) -> None:
+async def test_handshake_agrees_on_identities_and_link_numbers(stack: ExitStack) -> None:
     a, b = greeter(life=7), greeter(life=9)
     for is_outgoing in (True, False):
         dialled, welcomed = await Wire(stack).greet(a, b, is_outgoing=is_outgoing)
@@ -74,7 +74,7 @@ async def test_a_node_of_another_cluster_is_refused(stack: ExitStack) -> None:
     assert caught.group_contains(CoreError)
 
 
-async def test_who_repeats_the_greeting_of_another_does_not_get_in(stack: ExitStack) -> None:
+async def test_replayed_greeting_of_another_node_is_refused(stack: ExitStack) -> None:
     """The greeting is no secret; only its owner can introduce itself after it."""
     a, b, wire, thief = greeter(), greeter(), Wire(stack), greeter()
     hello = with_length(encode({"hello": a.pairwise.hello, "version": 1}))
@@ -87,7 +87,7 @@ async def test_who_repeats_the_greeting_of_another_does_not_get_in(stack: ExitSt
         await b.accept(wire.other, admit_all)
 
 
-async def test_a_later_version_may_say_more(stack: ExitStack) -> None:
+async def test_handshake_accepts_extra_fields_of_a_later_version(stack: ExitStack) -> None:
     a, b, wire = greeter(), greeter(), Wire(stack)
     wire.dialler.setblocking(True)
     a.pairwise.establish(b.pairwise.hello)
@@ -110,7 +110,7 @@ async def test_a_later_version_may_say_more(stack: ExitStack) -> None:
     assert (await task).member == NodeIncarnation(a.pairwise.node_id, 3)
 
 
-async def test_who_is_not_admitted_costs_no_signature_and_hears_nothing(stack: ExitStack) -> None:
+async def test_node_without_admission_is_refused_before_the_key_exchange(stack: ExitStack) -> None:
     async def admit_nobody(node: str) -> None:
         raise HandshakeError(node)
 
@@ -140,7 +140,7 @@ class Owner:
         self.is_over.set()
 
 
-async def test_a_silent_member_is_given_up_and_signs_of_life_keep_it(stack: ExitStack) -> None:
+async def test_heartbeats_keep_a_link_open_and_silence_closes_it(stack: ExitStack) -> None:
     a, b = greeter(), greeter()
     there, back = Wire(stack), Wire(stack)
     a_out, b_in = await there.greet(a, b, is_outgoing=True)

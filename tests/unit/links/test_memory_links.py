@@ -1,4 +1,4 @@
-"""The laws of links in memory, and the faults that only this network has."""
+"""Invariants of in-memory links under simulated faults."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def linked(world: MemoryWorld) -> tuple[RecordingListener, RecordingListener]:
     return a, b
 
 
-def test_a_lost_machine_takes_with_it_what_is_under_way(world: MemoryWorld) -> None:
+def test_lost_machine_drops_its_messages_in_flight(world: MemoryWorld) -> None:
     a, b = linked(world)
     a.links.send(b.links.me, b"never seen")
     assert a.links.flush(b.links.me)
@@ -86,7 +86,7 @@ def test_a_lost_machine_takes_with_it_what_is_under_way(world: MemoryWorld) -> N
     assert not b.heard
 
 
-def test_a_short_cut_only_delays(world: MemoryWorld) -> None:
+def test_short_partition_only_delays_messages(world: MemoryWorld) -> None:
     a, b = linked(world)
     world.network.cut(a.links.me, b.links.me)
     a.links.send(b.links.me, b"1")
@@ -114,7 +114,7 @@ def test_a_cut_in_one_direction_breaks_the_link_for_both_until_it_is_healed(worl
     assert b.linked_with
 
 
-def test_a_frozen_process_is_given_up_and_hears_first_what_had_come(world: MemoryWorld) -> None:
+def test_stalled_process_is_unlinked_and_still_reads_buffered_messages(world: MemoryWorld) -> None:
     a, b = linked(world)
     world.network.stall(b.links.me)
     a.links.send(b.links.me, b"read late")
@@ -129,7 +129,7 @@ def test_a_frozen_process_is_given_up_and_hears_first_what_had_come(world: Memor
     assert b.linked_with
 
 
-def test_a_life_must_rise(world: MemoryWorld) -> None:
+def test_rejoining_needs_a_higher_incarnation(world: MemoryWorld) -> None:
     world.network.join("a", 5)
     with pytest.raises(ValueError, match="5 is no later one"):
         world.network.join("a", 5)
@@ -194,7 +194,7 @@ def history(seed: int) -> list[tuple[str, object]]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_laws_hold_through_all_faults(seed: int) -> None:
+def test_link_invariants_hold_under_all_faults(seed: int) -> None:
     log = history(seed)
     assert log
 

@@ -1,4 +1,4 @@
-"""One function of aioice is replaced: where it has changed, that is said at once."""
+"""Compatibility check for the aioice function that palaver replaces."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def gather_otherwise() -> None:
     ("function", "gather"),
     [(None, gather_candidates), (lambda family: [], gather_candidates), (get_host_addresses, gather_otherwise)],
 )
-def test_an_aioice_that_has_changed_is_named(
+def test_incompatible_aioice_is_refused_at_start(
     function: Callable[..., list[str]] | None, gather: Callable[[], object]
 ) -> None:
     changed = SimpleNamespace(get_host_addresses=function, Connection=SimpleNamespace(gather_candidates=gather))
@@ -36,5 +36,5 @@ def test_an_aioice_that_has_changed_is_named(
         original_function(changed)
 
 
-def test_the_installed_one_is_as_it_must_be() -> None:
+def test_installed_aioice_is_compatible() -> None:
     original_function(SimpleNamespace(get_host_addresses=get_host_addresses, Connection=ice.Connection))

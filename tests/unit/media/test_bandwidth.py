@@ -1,4 +1,4 @@
-"""Bandwidth reports of a receiver, checked with packets on a simulated line."""
+"""Bandwidth estimates of a receiver on a simulated network path."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Line:
             yield self._now
 
 
-def test_what_is_sent_does_not_limit_the_estimate() -> None:
+def test_send_rate_does_not_limit_the_bandwidth_estimate() -> None:
     line = Line()
     for bitrate in (2e6, 1e5, 5e5, 4e6):
         line.send(bitrate, 10)
@@ -61,7 +61,7 @@ def test_a_busy_event_loop_is_no_congestion() -> None:
     assert set(line.estimates) == {int(MAX_ESTIMATE)}
 
 
-def test_a_full_line_lowers_the_estimate_until_it_is_free_again() -> None:
+def test_congestion_lowers_the_estimate_until_it_clears() -> None:
     line = Line()
     line.send(1e6, 5)
     line.send(2e6, 2, limit=1e6)
@@ -70,7 +70,7 @@ def test_a_full_line_lowers_the_estimate_until_it_is_free_again() -> None:
     assert line.estimates[-1] > 5e6
 
 
-def test_audio_counts_for_what_is_received() -> None:
+def test_audio_counts_toward_the_received_bitrate() -> None:
     alone, with_audio = Line(), Line()
     for line, audio in (alone, 0), (with_audio, SIZE):
         line.send(1e6, 5, audio=audio)

@@ -26,17 +26,17 @@ def test_a_candidate_is_read_with_and_without_its_prefix(prefix: str) -> None:
         "candidate:1 1 udp 1 192.0.2.1 4000 typ host " + "x" * 2000,
     ],
 )
-def test_what_is_of_no_use_is_left_out(text: str) -> None:
+def test_unusable_candidate_is_ignored(text: str) -> None:
     assert parse_candidate(text) is None
 
 
-def test_a_candidate_belongs_to_the_section_of_its_mid_before_its_index() -> None:
+def test_candidate_mid_takes_precedence_over_its_mline_index() -> None:
     assert mline_of(Candidate("", sdpMid="b", sdpMLineIndex=0), ["a", "b"]) == 1
     assert mline_of(Candidate("", sdpMid="?", sdpMLineIndex=1), ["a", "b"]) == 1
     assert mline_of(Candidate(""), ["a"]) is None
 
 
-def test_addresses_are_the_chosen_ones_only_inside() -> None:
+def test_gather_on_restricts_host_addresses_only_inside_its_block() -> None:
     from aioice import ice  # what aiortc itself calls
 
     outside = ice.get_host_addresses(True, True)

@@ -45,7 +45,7 @@ def test_a_rejected_section_needs_no_transport() -> None:
     ]
 
 
-def test_candidates_are_taken_out_and_are_those_of_the_first_section_that_has_any() -> None:
+def test_candidates_are_extracted_from_the_first_section_that_has_any() -> None:
     text = sdp(SESSION, VIDEO, "a=end-of-candidates", AUDIO, HOST.format(1), HOST.format(2), "a=end-of-candidates")
     description = Description.parse(text)
     assert description.candidates == (HOST.format(1), HOST.format(2))
@@ -79,7 +79,7 @@ def test_the_identity_changes_with_credentials_and_with_the_certificate() -> Non
         (sdp(SESSION, VIDEO * 65), 6 + 64 * len(VIDEO)),
     ],
 )
-def test_a_broken_rule_is_refused_with_its_line(text: str, line: int | None) -> None:
+def test_invalid_sdp_is_refused_with_its_line_number(text: str, line: int | None) -> None:
     with pytest.raises(SdpError) as caught:
         Description.parse(text)
     assert caught.value.line == line

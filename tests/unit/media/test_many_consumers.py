@@ -1,4 +1,4 @@
-"""What the embedded media node does for a request grows with what that names, and not with its square."""
+"""Cost of many consumers at the embedded media node."""
 
 from __future__ import annotations
 
@@ -31,5 +31,5 @@ async def steps_for(consumers: int) -> int:
     return steps
 
 
-def test_many_consumers_of_one_camera_cost_what_each_costs() -> None:
+def test_cost_of_consumers_of_one_producer_grows_linearly() -> None:
     assert asyncio.run(steps_for(300)) < 11 * asyncio.run(steps_for(30))

@@ -1,4 +1,4 @@
-"""An offer between a client and an engine: what the engine is told, and what the client is answered."""
+"""SDP negotiation: the description passed to the engine, and the answer to the client."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ def accepted(sdp: str, agreed: NegotiatedSections | None = None) -> list[bool]:
     ],
     ids=lambda section: section[0],
 )
-def test_a_section_that_cannot_be_used_is_rejected_alone(unusable: list[str]) -> None:
+def test_unusable_section_is_rejected_without_affecting_others(unusable: list[str]) -> None:
     assert accepted(offer(AUDIO, unusable, VIDEO)) == [True, False, True]
     assert accepted(offer(unusable, AUDIO, bundle="0 1")) == [False, True]
 
 
-def test_without_a_bundle_only_what_shares_a_transport_is_accepted() -> None:
+def test_only_sections_that_share_one_transport_are_accepted() -> None:
     assert accepted(offer(AUDIO, VIDEO, bundle=None)) == [True, False]
     assert accepted(offer(AUDIO, VIDEO, bundle="0")) == [True, False]
     assert accepted(offer(AUDIO, VIDEO, VIDEO, bundle="1 2")) == [False, True, True]
@@ -84,7 +84,7 @@ def test_the_bundle_of_the_answer_has_the_accepted_sections_only() -> None:
 
 
 @pytest.mark.parametrize("protocol", ["RTP/AVP", "RTP/SAVPF", "UDP/TLS/RTP/SAVP", "TCP/DTLS/RTP/SAVPF"])
-def test_the_answer_repeats_the_word_for_the_protocol(protocol: str) -> None:
+def test_answer_repeats_the_transport_protocol_of_the_offer(protocol: str) -> None:
     assert accepted(offer(media("opus", protocol=protocol))) == [True]
 
 
@@ -102,7 +102,7 @@ def test_the_answer_repeats_the_word_for_the_protocol(protocol: str) -> None:
         offer(AUDIO, [*VIDEO, "a=x-mark", "a=ssrc:1", "b=AS:800"], session=["a=group:LS 0 1", "a=group:"]),
     ],
 )
-def test_offers_as_people_write_them_are_accepted_whole(sdp: str) -> None:
+def test_handwritten_offers_are_accepted(sdp: str) -> None:
     assert accepted(sdp) == [True, True]
 
 
@@ -111,7 +111,7 @@ def test_static_payload_types_need_no_rtpmap() -> None:
     assert "m=audio 9 RTP/SAVPF 0\r\n" in negotiate(offer(phone))[0]
 
 
-def test_any_h264_will_do_but_the_usual_one_goes_first() -> None:
+def test_any_h264_profile_is_accepted_but_constrained_baseline_is_preferred() -> None:
     high = "a=fmtp:102 packetization-mode=1;profile-level-id=640c1f"
     answer, _ = negotiate(offer(media("H264", high + ";sprop-parameter-sets=Z0IAH5Y1")))
     assert high + "\r\n" in answer
@@ -131,9 +131,7 @@ def test_any_h264_will_do_but_the_usual_one_goes_first() -> None:
         ("H265", "profile-id=1;tier-flag=0;level-id=93", "profile-id=2;tier-flag=0;level-id=93"),
     ],
 )
-def test_newer_codecs_are_accepted_in_the_profile_that_every_decoder_has(
-    codec: str, everywhere: str, rare: str
-) -> None:
+def test_newer_codecs_are_accepted_only_in_their_baseline_profile(codec: str, everywhere: str, rare: str) -> None:
     codecs = [*CODECS, Codec("video", codec, 90_000, parameters="told=1")]
     sdp = offer([*media("VP8"), f"a=rtpmap:50 {codec}/90000", f"a=fmtp:50 {everywhere}"])
     sdp = sdp.replace("SAVPF 96", "SAVPF 50")
@@ -165,9 +163,7 @@ def test_retransmission_is_accepted_with_the_codec_that_it_repairs() -> None:
 
 
 @pytest.mark.parametrize(("offered", "answered"), [("111 63", "111 63"), ("63 111", "63 111"), ("111 64", "111")])
-def test_copies_of_earlier_sound_are_accepted_and_sent_where_the_client_prefers_that(
-    offered: str, answered: str
-) -> None:
+def test_red_audio_is_accepted_in_the_order_that_the_client_prefers(offered: str, answered: str) -> None:
     lines = ["a=rtpmap:63 red/48000/2", "a=fmtp:63 111/111", "a=rtpmap:64 red/48000/2", "a=fmtp:64 97/97"]
     section = media("opus", *lines)
     section[0] = section[0].removesuffix("111") + offered
@@ -187,7 +183,7 @@ def test_copies_of_earlier_sound_are_accepted_and_sent_where_the_client_prefers_
         ("send", "", ""),
     ],
 )
-def test_the_best_encoding_is_asked_for_or_for_an_engine_of_simulcast_every_one_that_it_tells_apart(
+def test_answer_requests_the_best_simulcast_layer_or_all_if_the_engine_supports_them(
     simulcast: str, best: str, told_apart: str
 ) -> None:
     extension = "a=extmap:10 urn:ietf:params:rtp-hdrext:sdes:rtp-stream-id"
@@ -220,7 +216,7 @@ def test_the_dependency_descriptor_is_negotiated_with_receivers_and_with_senders
     assert (extension in answer) == is_negotiated
 
 
-def test_an_offer_with_nothing_usable_is_refused_with_what_there_is() -> None:
+def test_offer_without_a_common_codec_is_refused_with_the_supported_codecs() -> None:
     with pytest.raises(NoUsableMedia) as caught:
         negotiate(offer(VP9, data_channel()))
     for word in ("no codec in common", "opus, PCMU for audio", "VP8, H264 for video"):
@@ -234,7 +230,7 @@ def test_a_missing_attribute_is_named_with_its_line() -> None:
     assert caught.value.line == 6
 
 
-def test_an_engine_checks_a_few_addresses_of_a_lite_agent_and_none_of_others() -> None:
+def test_engine_gets_a_few_candidates_of_an_ice_lite_peer_and_none_of_others() -> None:
     addresses = ["192.0.2.1", "169.254.7.7", "224.0.0.1", "a1b2.local", *(f"192.0.2.{n}" for n in range(2, 9))]
     candidates = [f"a=candidate:1 1 UDP 2122 {each} 5000 typ host generation 0" for each in addresses]
     candidates.insert(0, "a=candidate:2 1 tcp 1518 192.0.2.9 9 typ host tcptype passive")
@@ -249,13 +245,13 @@ def test_an_engine_checks_a_few_addresses_of_a_lite_agent_and_none_of_others() -
     assert told("a=ice-lite") == [f"a=candidate:1 1 udp 2122 192.0.2.{n} 5000 typ host" for n in range(1, 5)]
 
 
-def test_an_offer_without_a_dtls_role_is_of_an_active_peer() -> None:
+def test_offer_without_a_dtls_role_defaults_to_active() -> None:
     wanted = Offer.parse(offer(media("opus", transport=TRANSPORT[:-1])), CODECS)
     assert wanted.transport.setup == "a=setup:active"
     assert "a=setup:active\r\n" in NegotiatedSections().extend(wanted).description(wanted).text
 
 
-def test_a_line_is_used_again_and_the_engine_sees_a_new_section() -> None:
+def test_recycled_mline_becomes_a_new_section_for_the_engine() -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO, VP9))
     _, agreed = negotiate(offer(AUDIO, media("VP8", port=0), VP9), agreed)
     again = offer(AUDIO, VIDEO, VIDEO).replace("a=mid:1", "a=mid:7").replace("BUNDLE 0 1", "BUNDLE 0 7")
@@ -264,7 +260,7 @@ def test_a_line_is_used_again_and_the_engine_sees_a_new_section() -> None:
     assert [(s.mid, s.is_live) for s in agreed.engine] == [("0", True), ("1", False), ("7", True), ("2", True)]
 
 
-def test_a_line_can_be_used_again_until_the_engine_has_had_enough_sections() -> None:
+def test_mline_recycling_stops_at_the_section_limit_of_the_engine() -> None:
     _, agreed = negotiate(offer(AUDIO))
     for n in range(1, MAX_ENGINE_SECTIONS):
         answer, agreed = negotiate(offer(AUDIO, VIDEO).replace("0 1", f"0 v{n}").replace("mid:1", f"mid:v{n}"), agreed)
@@ -273,26 +269,26 @@ def test_a_line_can_be_used_again_until_the_engine_has_had_enough_sections() -> 
     assert agreed.extend(Offer.parse(offer(AUDIO, VIDEO), CODECS)) is None
 
 
-def test_a_section_that_ends_may_leave_out_its_mid() -> None:
+def test_stopped_section_may_omit_its_mid() -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     ended = "m=video 0 UDP/TLS/RTP/SAVPF 96\r\n"
     assert accepted(offer(AUDIO) + ended, agreed) == [True, False]
 
 
-def test_an_engine_cannot_follow_once_its_first_section_has_ended() -> None:
+def test_engine_cannot_renegotiate_after_its_first_section_is_stopped() -> None:
     """Browsers then connect anew, though with the credentials that they have."""
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     assert agreed.extend(Offer.parse(offer(media("opus", port=0), VIDEO), CODECS)) is None
 
 
 @pytest.mark.parametrize("sdp", [offer(AUDIO), offer(VIDEO, AUDIO), offer(AUDIO, VIDEO).replace("mid:1", "mid:5")])
-def test_a_section_in_use_can_neither_go_nor_change(sdp: str) -> None:
+def test_active_section_cannot_be_removed_or_reordered(sdp: str) -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     with pytest.raises(SdpError, match="removed or reordered"):
         agreed.extend(Offer.parse(sdp, CODECS))
 
 
-def test_an_offer_that_ends_everything_is_answered_so() -> None:
+def test_offer_that_stops_all_sections_gets_all_rejected() -> None:
     wanted = Offer.parse(offer(media("opus", port=0), data_channel(port=0)), CODECS)
     assert wanted.is_stopped
     assert [head[1] for head in section_summaries(reject_all(wanted))] == [False, False]

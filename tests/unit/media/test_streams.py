@@ -41,7 +41,7 @@ def test_tracks_of_a_group_share_a_stream_and_those_of_others_do_not() -> None:
     assert sorted(receiver.groups().values(), key=sorted) == [{"anna/camera"}, {"anna/screen"}, {"ben/camera"}]
 
 
-def test_a_section_is_used_again_without_leaving_its_stream() -> None:
+def test_reused_section_keeps_its_stream() -> None:
     receiver = Receiver()
     camera, _ = receiver.receive("video", "anna/camera"), receiver.receive("audio", "anna/camera")
     del receiver.taken[camera]
@@ -57,7 +57,7 @@ def test_a_section_is_used_again_without_leaving_its_stream() -> None:
     assert len(receiver.sections) == 4
 
 
-def test_participants_who_come_and_go_do_not_make_ever_more_sections() -> None:
+def test_section_count_stays_bounded_under_participant_churn() -> None:
     receiver = Receiver()
     for n in range(200):
         first, second = ("audio", "video") if n % 3 else ("video", "audio")
@@ -71,7 +71,7 @@ def test_participants_who_come_and_go_do_not_make_ever_more_sections() -> None:
     assert len(receiver.sections) <= 15
 
 
-def test_sections_that_were_offered_in_advance_take_a_whole_group() -> None:
+def test_preallocated_sections_are_assigned_to_whole_groups() -> None:
     receiver = Receiver()
     receiver.sections = {"a": "audio", "b": "audio", "c": "video", "d": "video"}
     assign_streams(receiver.sections, receiver.streams, {})

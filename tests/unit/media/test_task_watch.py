@@ -1,4 +1,4 @@
-"""Tasks that somebody else's coroutine leaves behind are told to who watches, and to nobody else."""
+"""watch_tasks: observation of the tasks that a third-party coroutine spawns."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def _has_a_child() -> None:
     await asyncio.create_task(_nothing(), name="grandchild")
 
 
-async def test_a_task_left_behind_is_told_before_it_runs_and_its_own_tasks_are_not() -> None:
+async def test_watcher_sees_a_spawned_task_before_it_runs_but_not_its_subtasks() -> None:
     seen: list[Task] = []
     with watch_tasks(seen.append):
         await _leaves_one_behind()
@@ -31,7 +31,7 @@ async def test_a_task_left_behind_is_told_before_it_runs_and_its_own_tasks_are_n
     assert len(seen) == 1
 
 
-async def test_tasks_of_others_made_meanwhile_are_not_told() -> None:
+async def test_watcher_ignores_tasks_spawned_by_other_tasks() -> None:
     seen: list[Task] = []
 
     async def other() -> None:
@@ -46,7 +46,7 @@ async def test_tasks_of_others_made_meanwhile_are_not_told() -> None:
     assert seen == []
 
 
-async def test_a_factory_in_use_goes_on_making_the_tasks_and_is_wrapped_once() -> None:
+async def test_existing_task_factory_stays_in_use_and_is_wrapped_once() -> None:
     loop = asyncio.get_running_loop()
     made: list[asyncio.Task[Any]] = []
 

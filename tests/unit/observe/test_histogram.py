@@ -6,7 +6,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from palaver.observe import Histogram, Metric, MetricsExporter
 
 
-def test_a_value_on_a_bound_is_not_above_it() -> None:
+def test_bucket_upper_bounds_are_inclusive() -> None:
     histogram = Histogram((0.1, 1.0))
     for value in (0.05, 0.1, 0.5, 1.0, 7.0):
         histogram.observe(value)
@@ -36,7 +36,7 @@ def test_a_histogram_is_exported_with_buckets_count_and_sum() -> None:
 
 
 @pytest.mark.parametrize("kind", ["counter", "histogram"])
-def test_kind_and_samples_must_fit(kind: str) -> None:
+def test_metric_kind_must_match_its_sample_type(kind: str) -> None:
     sample = Histogram((1.0,)) if kind == "counter" else 1.0
     with pytest.raises(ValueError, match="histogram"):
         Metric("x", kind, "X.", {(): sample})  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""How much a process has left, as the nodes of a cluster tell each other."""
+"""The idle CPU share that a node announces to its cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from harness.clock import Clock
 from palaver.observe import idle_cpu
 
 
-def test_only_what_is_used_after_the_first_look_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_share_counts_only_cpu_time_after_the_first_sample(monkeypatch: pytest.MonkeyPatch) -> None:
     time, cpu = Clock(100.0), Clock(30.0)
     monkeypatch.setattr(idle_cpu, "time", SimpleNamespace(monotonic=time, process_time=cpu))
     left = idle_cpu.IdleCpuMeter()

@@ -1,4 +1,4 @@
-"""A log that nobody reads costs lines, and never the time of a call."""
+"""The non-blocking log handler, which drops lines when its pipe is full."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def pipe() -> Iterator[Pipe]:
     os.close(pipe.reading)
 
 
-def test_lines_that_nobody_reads_are_lost_and_counted(pipe: Pipe) -> None:
+def test_lines_to_a_full_pipe_are_dropped_and_counted(pipe: Pipe) -> None:
     for number in range(pipe.size):  # many more bytes than the pipe takes
         pipe.log.warning("line %d", number)
     before = pipe.read()
@@ -49,7 +49,7 @@ def test_lines_that_nobody_reads_are_lost_and_counted(pipe: Pipe) -> None:
     assert pipe.handler.lost_lines == 0
 
 
-def test_a_line_that_is_cut_off_spoils_no_other(pipe: Pipe) -> None:
+def test_truncated_line_does_not_corrupt_the_next(pipe: Pipe) -> None:
     pipe.log.warning("x" * 3 * pipe.size)
     assert len(pipe.read()) == 1
     pipe.log.warning("whole")
@@ -58,7 +58,7 @@ def test_a_line_that_is_cut_off_spoils_no_other(pipe: Pipe) -> None:
     assert json.loads(last) == ["whole", None]
 
 
-def test_what_others_have_printed_stands_before_it(pipe: Pipe) -> None:
+def test_earlier_printed_output_precedes_the_log_line(pipe: Pipe) -> None:
     print("first", file=pipe.stream)
     pipe.log.warning("second")
     assert pipe.read() == ["first", '["second", null]']

@@ -1,4 +1,4 @@
-"""Logs tell no secrets, play no tricks on a terminal, and do not flood."""
+"""Log format, redaction of secrets, escaping of control characters and suppression of repeats."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def log_to(level: Literal["debug", "info", "warning", "error"] = "info") -> io.S
     return out
 
 
-def test_both_kinds_of_logger_write_the_same_shape() -> None:
+def test_structlog_and_stdlib_loggers_write_the_same_fields() -> None:
     out = log_to()
     structlog.get_logger("palaver.a").info("joined", room="demo")
     logging.getLogger("library").warning("slow: %d ms", 7, extra={"room": "demo"})
@@ -49,7 +49,7 @@ def test_both_kinds_of_logger_write_the_same_shape() -> None:
     assert (theirs["level"], theirs["logger"], theirs["event"]) == ("warning", "library", "slow: 7 ms")
 
 
-def test_a_member_is_named_beside_its_id_where_that_is_known() -> None:
+def test_known_member_name_is_logged_beside_the_member_id() -> None:
     out = log_to()
     member_names.set_name("1930b2ce", "node-3")
     for member in ("1930b2ce", "77aa01ff"):
@@ -72,7 +72,7 @@ def test_a_member_is_named_beside_its_id_where_that_is_known() -> None:
         ("the token has expired", "the token has expired"),
     ],
 )
-def test_what_looks_like_a_secret_is_taken_out_of_texts(text: str, expected: str) -> None:
+def test_secret_patterns_are_redacted_from_text(text: str, expected: str) -> None:
     assert clean_text(text) == expected
 
 
@@ -85,7 +85,7 @@ def sentences(file: Path) -> Iterator[str]:
             yield each.value
 
 
-def test_no_sentence_of_ours_is_taken_for_a_secret() -> None:
+def test_own_messages_are_not_redacted_as_secrets() -> None:
     """As "it holds the token: raise the setting" would be: the log would leave out the cure."""
     files = [*Path(palaver.__file__).parent.rglob("*.py")]
     cut = re.compile(rf": {re.escape(REDACTED)} \w+")  # and more words after it
@@ -95,14 +95,14 @@ def test_no_sentence_of_ours_is_taken_for_a_secret() -> None:
 
 
 @pytest.mark.parametrize("key", ["token", "secret", "password", "sdp", "accessToken", "turn_credential"])
-def test_the_value_of_a_secret_key_is_taken_out(key: str) -> None:
+def test_value_of_a_secret_key_is_redacted(key: str) -> None:
     out = log_to()
     structlog.get_logger().info("x", **{key: "hush", "deep": {"list": [{key: "hush"}]}, f"{key}_bytes": 7})
     assert "hush" not in out.getvalue()
     assert lines(out)[0][f"{key}_bytes"] == 7
 
 
-def test_a_secret_in_a_traceback_is_taken_out() -> None:
+def test_secret_in_a_traceback_is_redacted() -> None:
     out = log_to()
     try:
         raise ValueError(f"cannot read {JWT}")
@@ -119,13 +119,13 @@ def test_no_control_character_reaches_the_terminal(text: str) -> None:
 
 
 @pytest.mark.parametrize("mark", [*map(chr, range(0x202A, 0x202F)), *map(chr, range(0x2066, 0x206A))])
-def test_a_name_turns_no_line_of_the_log_around(mark: str) -> None:
+def test_bidi_control_characters_are_escaped(mark: str) -> None:
     out = log_to()
     structlog.get_logger().info("joined", name=f"{mark}ecila")
     assert lines(out)[0]["name"] == f"\\u{ord(mark):04x}ecila"
 
 
-def test_the_console_form_keeps_one_line_an_event() -> None:
+def test_console_format_writes_one_line_per_event() -> None:
     out = io.StringIO()
     configure(LogSettings(format="console"), out)
     structlog.get_logger("x").info("joined", name="a\x1b[31m\nfake line")
@@ -133,7 +133,7 @@ def test_the_console_form_keeps_one_line_an_event() -> None:
     assert "\x1b" not in out.getvalue()
 
 
-def test_a_later_configure_takes_the_place_of_the_first() -> None:
+def test_second_configure_replaces_the_first() -> None:
     first = log_to()
     log = structlog.get_logger("palaver.a")
     log.info("one")
@@ -144,7 +144,7 @@ def test_a_later_configure_takes_the_place_of_the_first() -> None:
     assert [line["event"] for line in lines(second)] == ["three"]
 
 
-def test_equal_events_are_counted_and_the_count_is_said_after_the_minute() -> None:
+def test_repeated_events_are_suppressed_and_summarized_after_a_minute() -> None:
     now = 0.0
     written: list[str] = []
     repeats = RepeatFilter(lambda record: written.append(record.getMessage()), repeats=2, clock=lambda: now)
@@ -163,13 +163,13 @@ def test_equal_events_are_counted_and_the_count_is_said_after_the_minute() -> No
     assert written[3:] == ["bad frame from %d … repeated 3 times", "bad frame from 9"]
 
 
-def test_debug_is_not_limited() -> None:
+def test_repeat_filter_passes_all_debug_records() -> None:
     repeats = RepeatFilter(lambda record: None, repeats=1, clock=lambda: 0.0)
     record = logging.LogRecord("x", logging.DEBUG, "", 0, "again", (), None)
     assert all(repeats.filter(record) for _ in range(5))
 
 
-def test_counting_is_bounded() -> None:
+def test_repeat_filter_tracks_a_bounded_number_of_events() -> None:
     said: list[logging.LogRecord] = []
     repeats = RepeatFilter(said.append, repeats=1, clock=lambda: 0.0)
     for number in range(5000):
@@ -178,7 +178,7 @@ def test_counting_is_bounded() -> None:
     assert said == []
 
 
-def test_the_count_reaches_the_log_through_the_handler() -> None:
+def test_repeat_summary_is_written_by_the_log_handler() -> None:
     out = log_to()
     handler = next(one for one in logging.getLogger().handlers if isinstance(one, LogHandler))
     (repeats,) = handler.filters
@@ -195,7 +195,7 @@ def test_the_count_reaches_the_log_through_the_handler() -> None:
 
 
 @pytest.mark.parametrize(("first", "has_rich"), [("palaver.node", True), ("palaver.cli.structured", False)])
-def test_only_our_own_processes_do_without_the_tracebacks_of_rich(first: str, has_rich: bool) -> None:
+def test_rich_tracebacks_are_disabled_only_in_palaver_processes(first: str, has_rich: bool) -> None:
     """A program that has a node in it may log with structlog, too."""
     program = f"import {first}, palaver.node, structlog.dev; print(structlog.dev.rich is not None)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

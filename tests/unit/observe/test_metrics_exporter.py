@@ -24,7 +24,7 @@ def test_plain_counters_become_totals_with_the_prefix() -> None:
     assert scrape(exporter)["palaver_gateway_bytes_in_total", ()] == 20
 
 
-def test_numbers_are_those_of_the_moment_of_the_scrape() -> None:
+def test_scrape_reads_current_values() -> None:
     values = {"rooms": 1}
     exporter = MetricsExporter({"signaling": lambda: gauges("signaling", values)})
     assert scrape(exporter)["palaver_signaling_rooms", ()] == 1
@@ -39,7 +39,7 @@ def test_labels_are_exported_in_their_order() -> None:
     assert samples["palaver_gateway_closes_total", (("code", "1000"),)] == 5
 
 
-def test_a_broken_source_costs_only_its_own_metrics() -> None:
+def test_failing_source_loses_only_its_own_metrics() -> None:
     def broken() -> list[Metric]:
         raise RuntimeError("no numbers today")
 
@@ -61,7 +61,7 @@ def test_a_source_can_be_added_later() -> None:
     assert scrape(exporter)["palaver_cluster_members", ()] == 3
 
 
-def test_the_process_is_shown_under_the_usual_names() -> None:
+def test_process_metrics_use_the_standard_prometheus_names() -> None:
     assert ("process_resident_memory_bytes", ()) in scrape(MetricsExporter({}))
 
 
@@ -82,7 +82,7 @@ def test_a_sample_that_does_not_fit_its_labels_is_refused() -> None:
         Metric("closes", "counter", "x", {(): 1}, ("code",))
 
 
-def test_json_has_the_numbers_of_the_page() -> None:
+def test_json_export_has_the_same_values_as_the_text_export() -> None:
     exporter = MetricsExporter({"a": lambda: [Metric("a_things", "counter", "Things.", {("x",): 3.0}, ("kind",))]})
     page = json.loads(exporter.export("json"))
     assert page["palaver_a_things"]["kind"] == "counter"

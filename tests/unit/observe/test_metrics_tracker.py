@@ -1,11 +1,11 @@
-"""MetricsTracker counts, DiagnosticTool says what it means."""
+"""Counters of MetricsTracker and reports of DiagnosticTool."""
 
 from __future__ import annotations
 
 from palaver.observe import DiagnosticTool, MetricsTracker
 
 
-def test_the_counters_are_by_member() -> None:
+def test_tracker_counts_events_per_member() -> None:
     tracker = MetricsTracker()
     tracker.record_gossip("a")
     tracker.record_gossip("a", 2)
@@ -39,13 +39,13 @@ def test_members_beyond_the_bound_are_only_counted() -> None:
     assert tracker.gossip_counts == {"b": 1}
 
 
-def test_without_gossip_the_report_says_so() -> None:
+def test_report_without_gossip_is_unhealthy() -> None:
     report = DiagnosticTool(MetricsTracker()).report_gossip_activity()
     assert not report.healthy
     assert "no gossip exchange" in str(report)
 
 
-def test_a_member_that_is_hardly_talked_to_is_named() -> None:
+def test_report_names_a_member_with_few_gossip_exchanges() -> None:
     tracker = MetricsTracker()
     tracker.record_gossip("a", 100)
     tracker.record_gossip("b", 100)
@@ -55,7 +55,7 @@ def test_a_member_that_is_hardly_talked_to_is_named() -> None:
     assert report.findings[1:] == ("c only had 3",)
 
 
-def test_the_most_suspected_come_first() -> None:
+def test_failure_report_lists_the_most_suspected_members_first() -> None:
     tracker = MetricsTracker()
     assert DiagnosticTool(tracker).report_failures().healthy
     for node in ("a", "b", "b"):
@@ -64,7 +64,7 @@ def test_the_most_suspected_come_first() -> None:
     assert report.findings == ("3 suspicions of 2 members", "b was suspected 2 times", "a was suspected once")
 
 
-def test_a_healthy_cluster_is_healthy_after_the_rush_of_its_start() -> None:
+def test_heartbeat_report_is_healthy_after_the_startup_burst() -> None:
     tracker = MetricsTracker()
     tool = DiagnosticTool(tracker)
     members = [f"node-{number}" for number in range(7)]
@@ -79,7 +79,7 @@ def test_a_healthy_cluster_is_healthy_after_the_rush_of_its_start() -> None:
     assert not tool.report_heartbeat_health(80.0).healthy
 
 
-def test_a_heartbeat_is_late_by_its_own_rhythm() -> None:
+def test_heartbeat_is_late_relative_to_the_members_usual_interval() -> None:
     tracker = MetricsTracker()
     tool = DiagnosticTool(tracker)
     assert not tool.report_heartbeat_health(0.0).healthy

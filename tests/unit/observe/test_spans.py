@@ -102,7 +102,7 @@ class TracedCluster(Cluster):
 
 
 @pytest.mark.parametrize("binary", [False, True])
-async def test_a_trace_goes_on_from_node_to_node(binary: bool) -> None:
+async def test_trace_propagates_between_nodes(binary: bool) -> None:
     cluster = TracedCluster()
     cluster.enter("alice")
     owner = cluster.owner()
@@ -119,12 +119,12 @@ async def test_a_trace_goes_on_from_node_to_node(binary: bool) -> None:
 
 
 @pytest.mark.parametrize("malformed", ["", "00-1-2-01", PARENT.replace("4bf9", "xxxx"), "00-" + "0" * 32 + "-1-01"])
-async def test_a_malformed_traceparent_is_no_parent(traced: Traced, malformed: str) -> None:
+async def test_malformed_traceparent_is_ignored(traced: Traced, malformed: str) -> None:
     send(traced.stage.enter("alice"), "roomInfo", traceparent=malformed)
     assert traced.spans()[-1].parent is None
 
 
-async def test_a_refused_request_carries_its_reason_and_is_no_failure_of_ours(traced: Traced) -> None:
+async def test_span_of_a_refused_request_has_the_reason_and_no_error_status(traced: Traced) -> None:
     send(traced.stage.connect(), "roomInfo")
     (span,) = traced.spans()
     assert span.attributes is not None
@@ -133,7 +133,7 @@ async def test_a_refused_request_carries_its_reason_and_is_no_failure_of_ours(tr
     assert span.status.status_code is StatusCode.UNSET
 
 
-async def test_what_broke_on_our_side_is_an_error(
+async def test_internal_error_sets_the_span_status_to_error(
     traced: Traced, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     alice = traced.stage.enter("alice")
@@ -148,18 +148,18 @@ async def test_what_broke_on_our_side_is_an_error(
     assert span.attributes is not None and span.attributes["error.type"] == "internal"
 
 
-async def test_clients_make_up_no_names_of_spans(traced: Traced) -> None:
+async def test_span_of_an_unknown_method_is_named_unknown(traced: Traced) -> None:
     send(traced.stage.enter("alice"), "x" * 60)
     assert traced.spans()[-1].name == "unknown"
 
 
-async def test_no_token_and_no_description_is_in_a_span(traced: Traced) -> None:
+async def test_spans_do_not_contain_the_token(traced: Traced) -> None:
     client = traced.stage.connect()
     client.join("garden", token=(token := traced.stage.token("alice")))
     assert token not in "".join(span.to_json() for span in traced.spans())
 
 
-async def test_the_ratio_holds_for_those_who_ask_too_and_who_asks_not_to_be_traced_is_not() -> None:
+async def test_sampling_ratio_overrides_a_sampled_parent_and_an_unsampled_parent_is_honored() -> None:
     silent, loud = Traced(ratio=0.0), Traced(ratio=1.0)
     for each in (silent, loud):
         client = each.stage.enter("alice")
@@ -181,7 +181,7 @@ class Refusing(SpanExporter):
         return self.result
 
 
-async def test_a_collector_that_is_away_costs_a_line_in_the_log_and_no_request(
+async def test_unavailable_collector_is_logged_once_and_fails_no_request(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -213,7 +213,7 @@ class Stuck(SpanExporter):
         return SpanExportResult.SUCCESS
 
 
-async def test_what_waits_for_a_slow_collector_is_bounded() -> None:
+async def test_span_queue_for_a_slow_collector_is_bounded() -> None:
     collector = Stuck()
     traced = Traced(collector, queue_spans=10)
     alice = traced.stage.enter("alice")
@@ -226,7 +226,7 @@ async def test_what_waits_for_a_slow_collector_is_bounded() -> None:
     await traced.export.close()
 
 
-def test_without_the_extra_a_node_that_shall_trace_says_what_to_install_and_another_starts() -> None:
+def test_missing_otel_extra_fails_the_start_only_if_tracing_is_configured() -> None:
     code = (
         "import sys; sys.modules['opentelemetry'] = None\n"
         "from palaver.observe import BackgroundSpanExporter\n"

@@ -1,4 +1,4 @@
-"""The machine-readable protocol and the reference of docs/protocol.md say what the node decodes with."""
+"""Consistency of the protocol schema, docs/protocol.md and the TypeScript types with the node."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ FOUNDING = {
 }
 
 
-def test_all_verbs_are_there_each_at_its_handler() -> None:
+def test_all_original_methods_map_to_their_handlers() -> None:
     table = {name: method.handler for name, method in METHODS.items()}
     founding = {verb: handler for handler, verbs in FOUNDING.items() for verb in verbs.split()}
     assert founding.items() <= table.items()
@@ -44,14 +44,14 @@ def texts(value: Any, key: str) -> list[str]:
     return [found for each in value for found in texts(each, key)] if isinstance(value, list) else []
 
 
-def test_every_reference_leads_somewhere() -> None:
+def test_every_schema_reference_resolves() -> None:
     schemas = DOCUMENT["components"]["schemas"]
     found = texts(DOCUMENT, "$ref")
     assert len(found) > 100
     assert all(each.removeprefix("#/components/schemas/") in schemas for each in found)
 
 
-def test_patterns_are_those_of_ecmascript() -> None:
+def test_schema_patterns_use_ecmascript_syntax() -> None:
     found = texts(DOCUMENT, "pattern")
     assert found
     assert not any("\\Z" in pattern for pattern in found)
@@ -62,13 +62,13 @@ def test_event_names_are_camel_case(name: str) -> None:
     assert re.fullmatch(r"[a-z]+([A-Z][a-z]+)*", name)
 
 
-def test_the_page_carries_the_tables_of_today() -> None:
+def test_protocol_page_tables_are_up_to_date() -> None:
     """To mend: `make docs`."""
     page = PAGE.read_text()
     shown = page.split("<!-- tables -->\n")[1].split("\n<!-- /tables -->")[0]
     assert shown == tables()
 
 
-def test_the_typescript_client_has_the_types_of_today() -> None:
+def test_typescript_protocol_types_are_up_to_date() -> None:
     """To mend: `make client`."""
     assert (REPOSITORY / "clients/js/src/protocol.ts").read_text() == types()

@@ -38,7 +38,7 @@ def refused_at(params: dict[str, Any], kind: type[Params]) -> set[tuple[str, str
 
 
 @pytest.mark.parametrize("character", CONTROL, ids=ascii)
-def test_control_characters_are_refused_in_every_spelling(character: str) -> None:
+def test_control_characters_are_refused_in_every_encoding(character: str) -> None:
     params = {"transport": f"a{character}b", "generation": 1}
     assert refused_at(params, IceCandidate) == {("$.transport", "text must have no control characters")}
 
@@ -51,12 +51,12 @@ def test_control_characters_are_refused_in_every_spelling(character: str) -> Non
         ({"candidate": "", "sdpMid": "\x7f"}, "$.candidates[0].sdpMid"),
     ],
 )
-def test_the_path_says_where_in_the_params(candidate: Any, path: str) -> None:
+def test_error_path_points_to_the_invalid_param(candidate: Any, path: str) -> None:
     params = {"transport": "t", "generation": 1, "candidates": [candidate]}
     assert refused_at(params, IceCandidate) == {(path, "text must have no control characters")}
 
 
-def test_keys_of_attributes_are_names_and_values_may_have_lines() -> None:
+def test_attribute_values_may_contain_newlines_but_keys_may_not() -> None:
     for codec, data in spellings({"room": "r", "attributes": {"about": "one\ntwo"}}):
         assert codec.decode_params(Raw(data), Join).attributes == {"about": "one\ntwo"}
     assert refused_at({"room": "r", "attributes": {"a\nb": ""}}, Join) == {
@@ -64,7 +64,7 @@ def test_keys_of_attributes_are_names_and_values_may_have_lines() -> None:
     }
 
 
-def test_free_text_is_put_into_nfc_in_every_spelling() -> None:
+def test_free_text_is_normalized_to_nfc_in_every_encoding() -> None:
     decomposed, whole = "Zoe\u0308 \U0001f469", "Zo\u00eb \U0001f469"
     for codec, data in spellings(
         {"room": "r", "name": decomposed, "attributes": {decomposed: decomposed, "n": "1\n2"}}
@@ -77,7 +77,7 @@ def test_free_text_is_put_into_nfc_in_every_spelling() -> None:
         assert codec.decode_params(Raw(data), TraceEvent).attributes == {"a": whole, "b": 1, "c": None}
 
 
-def test_names_and_ids_are_refused_in_another_form_and_so_are_control_characters_in_free_text() -> None:
+def test_non_nfc_ids_and_control_characters_in_free_text_are_refused() -> None:
     rule = "text must be in Unicode NFC"
     assert refused_at({"room": "e\u0301", "name": "e\u0301"}, Join) == {("$.room", rule)}
     assert refused_at({"identity": "e\u0301"}, KickUser) == {("$.identity", rule)}
@@ -85,11 +85,11 @@ def test_names_and_ids_are_refused_in_another_form_and_so_are_control_characters
     assert refused_at({"room": "r", "name": "e\u0301\n"}, Join) == {("$.name", "text must have no control characters")}
 
 
-def test_an_sdp_is_no_name_and_stays_as_it_came() -> None:
+def test_sdp_is_not_normalized() -> None:
     sdp = "v=0\r\ns=e\u0301\r\n"
     for codec, data in spellings({"transport": "t", "direction": "p2p", "sdp": sdp, "generation": 1}):
         assert codec.decode_params(Raw(data), SdpOffer).sdp == sdp
 
 
-def test_only_text_is_judged() -> None:
+def test_text_check_ignores_values_that_are_not_strings() -> None:
     assert is_clean({"a": [1, 2.5, None, True, {"b": "c"}]})

@@ -25,18 +25,18 @@ def test_a_whole_number_may_be_written_as_a_float(codec: Codec, encode) -> None:
 
 @ENCODINGS
 @pytest.mark.parametrize("generation", [3.5, -1.0, 1e300, 2.0**31])
-def test_another_float_is_refused_where_it_stands(codec: Codec, encode, generation: float) -> None:
+def test_other_float_in_an_integer_field_is_refused_with_its_path(codec: Codec, encode, generation: float) -> None:
     with pytest.raises(ProtocolError) as refused:
         codec.decode_params(Raw(encode({"transport": "t", "generation": generation})), IceCandidate)
     assert refused.value.extra["path"] == "$.generation"
 
 
 @ENCODINGS
-def test_a_float_stays_one_where_one_may_stand(codec: Codec, encode) -> None:
+def test_whole_float_stays_a_float_in_a_float_field(codec: Codec, encode) -> None:
     assert type(codec.decode_params(Raw(encode({"name": "n", "t": 3.0})), TraceEvent).t) is float
 
 
-def test_params_that_cannot_be_read_without_their_types_are_refused_all_the_same() -> None:
+def test_params_that_fail_untyped_decoding_are_refused_as_invalid() -> None:
     digits = b'{"transport":"t","generation":3.0,"more":' + b"9" * 5000 + b"}"
     key = msgspec.msgpack.encode({"transport": "t", "generation": 3.0})[1:] + b"\x80\x01"
     for codec, data in ((JSON, digits), (MSGPACK, b"\x83" + key)):
@@ -47,7 +47,7 @@ def test_params_that_cannot_be_read_without_their_types_are_refused_all_the_same
 
 @ENCODINGS
 @pytest.mark.parametrize("more", [100, MAX_VALUES])
-def test_no_sender_chooses_how_many_numbers_are_looked_at(codec: Codec, encode, more: int) -> None:
+def test_number_of_floats_examined_for_conversion_is_bounded(codec: Codec, encode, more: int) -> None:
     given = {"candidate": LINE, "sdpMLineIndex": 0.0}
     raw = Raw(encode({"more": [0.5] * more, "transport": "t", "generation": 3, "candidates": [given]}))
     if more < MAX_VALUES:

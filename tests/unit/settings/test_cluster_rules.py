@@ -1,4 +1,4 @@
-"""What the cluster would refuse at the start is named before it, and nothing else."""
+"""Validation of cluster settings, which must match the checks at the start of the cluster."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def core_refuses(key: bytes) -> bool:
 
 
 @pytest.mark.parametrize("name", ["keys", "authorities"])
-def test_a_key_is_refused_where_the_native_core_has_no_use_for_it(name: str) -> None:
+def test_settings_refuse_the_same_public_keys_as_the_native_core(name: str) -> None:
     chance = random.Random(1)
     tried = [KeyManager().public_key, *(chance.randbytes(32) for _ in range(60))]
     tried += [(2**255 - 19 + more).to_bytes(32, "little") for more in range(-3, 19)]
@@ -39,7 +39,7 @@ def test_a_key_is_refused_where_the_native_core_has_no_use_for_it(name: str) -> 
     "seed",
     ["a", "a:1", "a:65535", "a:0", "a:65536", "[::1]:7882", "[::1]", "[1:2]:7882", "[127.0.0.1]:1", "127.0.0.1:78820"],
 )
-def test_a_seed_is_refused_where_nobody_can_be_greeted(seed: str) -> None:
+def test_settings_refuse_the_same_seeds_as_parse_seed(seed: str) -> None:
     try:
         parse_seed(seed)
     except ValueError:
@@ -48,6 +48,6 @@ def test_a_seed_is_refused_where_nobody_can_be_greeted(seed: str) -> None:
         assert not is_refused("seeds", seed)
 
 
-def test_the_address_that_others_are_told_has_a_port_that_there_is() -> None:
+def test_advertised_port_must_be_in_range() -> None:
     assert is_refused("advertise", "192.0.2.1:78820") and is_refused("advertise", "[::1]:65536")
     assert not is_refused("advertise", "192.0.2.1:65535")

@@ -1,4 +1,4 @@
-"""Secrets in files of their own are settings, as from a variable."""
+"""Settings from secret files in a credentials directory."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def put(folder: Path, name: str, text: str) -> None:
     (folder / name).symlink_to(folder / "..data" / name)
 
 
-def test_files_are_settings_of_the_same_name(folder: Path) -> None:
+def test_credential_files_set_the_settings_of_the_same_name(folder: Path) -> None:
     put(folder, "auth.keys.prod", SECRET)
     put(folder, "http.admin_token", f"{TOKEN}\n")
     put(folder, "tls.pem", "not ours")
@@ -37,12 +37,12 @@ def test_files_are_settings_of_the_same_name(folder: Path) -> None:
     assert settings.http.admin_token == TOKEN
 
 
-def test_a_whole_folder_comes_from_systemd_with_a_prefix(folder: Path) -> None:
+def test_credential_files_may_have_the_systemd_folder_prefix(folder: Path) -> None:
     put(folder, "palaver_auth.keys.prod", SECRET)
     assert load(environ=told(folder)).auth.keys == {"prod": SECRET}
 
 
-def test_they_stand_between_the_file_and_the_environment(folder: Path, tmp_path: Path) -> None:
+def test_credentials_override_the_config_file_but_not_the_environment(folder: Path, tmp_path: Path) -> None:
     (config := tmp_path / "config").write_text(f"[auth.keys]\nold = '{SECRET}'\n[gateway]\nport = 1\n")
     put(folder, "gateway.port", "2")
     put(folder, "http.port", "3")
@@ -52,7 +52,7 @@ def test_they_stand_between_the_file_and_the_environment(folder: Path, tmp_path:
     assert set(settings.auth.keys) == {"old", "new"}
 
 
-def test_a_wrong_one_is_named_without_what_it_says(folder: Path) -> None:
+def test_invalid_credential_file_is_named_without_its_content(folder: Path) -> None:
     put(folder, "http.admin_tokn", SECRET)
     (folder / "gateway.port").write_bytes(b"\xff\xfe\xfa")
     _, problems = read(environ=told(folder))
@@ -62,6 +62,6 @@ def test_a_wrong_one_is_named_without_what_it_says(folder: Path) -> None:
     ]
 
 
-def test_without_the_folder_there_are_none(tmp_path: Path) -> None:
+def test_missing_credentials_directory_is_ignored(tmp_path: Path) -> None:
     """Containers always name it, and have it where somebody has given them secrets."""
     assert load(environ=told(tmp_path / "none")) == Settings()

@@ -13,7 +13,7 @@ from palaver.settings.dev import free_port, host_addresses, page_origins
 from palaver.settings.keys import CREDENTIALS
 
 
-def test_a_node_on_loopback_with_a_key_a_page_and_media(tmp_path: Path) -> None:
+def test_dev_settings_use_loopback_with_a_key_the_page_and_media(tmp_path: Path) -> None:
     settings = dev_settings(state=tmp_path)
     key_id, secret = dev_keys(tmp_path)
     assert (settings.gateway.host, settings.gateway.port) == ("127.0.0.1", 7880)
@@ -25,7 +25,7 @@ def test_a_node_on_loopback_with_a_key_a_page_and_media(tmp_path: Path) -> None:
     assert settings.node.state_dir == str(tmp_path)
 
 
-def test_credentials_of_a_service_decide_for_it_and_not_for_a_node_for_trying_out(tmp_path: Path) -> None:
+def test_stored_cluster_credentials_set_the_admission_of_a_service_but_not_of_dev(tmp_path: Path) -> None:
     (tmp_path / "cluster").mkdir()
     (tmp_path / CREDENTIALS).touch()
     on = {"PALAVER_CLUSTER__ENABLED": "true"}
@@ -34,13 +34,13 @@ def test_credentials_of_a_service_decide_for_it_and_not_for_a_node_for_trying_ou
     assert dev_settings(state=tmp_path).cluster.admission == "open"
 
 
-def test_a_free_port_of_the_page_is_named_in_the_origins(tmp_path: Path) -> None:
+def test_chosen_free_http_port_is_added_to_the_origins(tmp_path: Path) -> None:
     settings = dev_settings(state=tmp_path, overrides=[Override("--http-port", "http.port", 0)])
     assert settings.http.port != 0
     assert f"http://localhost:{settings.http.port}" in settings.gateway.origins
 
 
-def test_environment_and_flags_count_as_for_any_node(tmp_path: Path) -> None:
+def test_dev_settings_apply_environment_and_flags(tmp_path: Path) -> None:
     environ = {
         "PALAVER_STATE_DIR": str(tmp_path),
         "PALAVER_GATEWAY__ORIGINS": "https://a.b",
@@ -56,7 +56,7 @@ def test_environment_and_flags_count_as_for_any_node(tmp_path: Path) -> None:
         dev_settings(environ={**environ, "PALAVER_GATEWAY__PROT": "1"})
 
 
-def test_a_page_on_another_address_is_an_origin_too() -> None:
+def test_page_origins_include_the_listening_addresses() -> None:
     assert "http://192.0.2.7:80" in page_origins("192.0.2.7", 80)
     assert "http://[::1]:80" in page_origins("::1", 80)
     for address in host_addresses():
@@ -64,12 +64,12 @@ def test_a_page_on_another_address_is_an_origin_too() -> None:
         assert not ipaddress.ip_address(address).is_loopback
 
 
-def test_a_host_that_is_not_ours_is_one_sentence() -> None:
+def test_non_local_host_raises_start_error() -> None:
     with pytest.raises(StartError, match=r"cannot listen on 203\.0\.113\.1"):
         free_port("203.0.113.1")
 
 
-def test_on_the_network_the_page_and_the_gateway_are_at_one_address_over_tls(tmp_path: Path) -> None:
+def test_lan_mode_serves_page_and_gateway_at_one_tls_address(tmp_path: Path) -> None:
     flags = [Override("--host", "http.host", "127.0.0.2"), Override("--http-port", "http.port", 0)]
     settings = dev_settings(state=tmp_path, overrides=flags, lan=True)
     assert settings.http.host == "127.0.0.2"
@@ -79,7 +79,7 @@ def test_on_the_network_the_page_and_the_gateway_are_at_one_address_over_tls(tmp
     assert "https://127.0.0.2:*" in settings.gateway.origins, "pages of the other nodes on this machine"
 
 
-def test_a_host_that_is_this_machine_alone_is_not_for_others_on_the_network(tmp_path: Path) -> None:
+def test_lan_mode_refuses_a_loopback_host(tmp_path: Path) -> None:
     for host in ("127.0.0.1", "localhost", "::1"):
         with pytest.raises(
             SettingsError, match=f"but {host} only accepts connections from this machine: leave out --host"
@@ -89,7 +89,7 @@ def test_a_host_that_is_this_machine_alone_is_not_for_others_on_the_network(tmp_
         dev_settings(state=tmp_path, environ={"PALAVER_HTTP__HOST": "127.0.0.1"}, lan=True)
 
 
-def test_a_machine_on_no_network_is_told_so(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_lan_mode_without_a_network_raises_start_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(addresses, "host_addresses", tuple)
     with pytest.raises(StartError, match="no network connection"):
         dev_settings(state=tmp_path, lan=True)

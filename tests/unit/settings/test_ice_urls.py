@@ -12,16 +12,16 @@ def problems(path: str, *urls: str) -> list[str]:
 
 
 @pytest.mark.parametrize("path", ["media.ice_servers", "media.turn_servers"])
-def test_what_browsers_take_is_taken(path: str) -> None:
+def test_valid_ice_server_urls_are_accepted(path: str) -> None:
     assert problems(path, *RIGHT) == []
 
 
 @pytest.mark.parametrize(("url", "meant"), WRONG.items())
-def test_one_that_would_end_every_call_is_named_with_what_is_right(url: str, meant: str | None) -> None:
+def test_invalid_ice_server_url_is_refused_with_a_suggestion(url: str, meant: str | None) -> None:
     (found,) = problems("media.ice_servers", RIGHT[0], url)
     assert found.startswith("--set: media.ice_servers must be stun:host[:port] or turn:host[:port]")
     assert found.endswith(f"not {url!r}" + (f"; did you mean {meant}?" if meant else ""))
 
 
-def test_a_bare_host_among_turn_servers_is_one() -> None:
+def test_bare_host_in_turn_servers_gets_a_turn_url_suggestion() -> None:
     assert problems("media.turn_servers", "a.example")[0].endswith("did you mean turn:a.example?")

@@ -1,4 +1,4 @@
-"""The state directory is found in a fixed order; the development key is made once, and for nobody else's eyes."""
+"""Lookup of the state directory, and storage of the development key."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_the_state_directory_is_found_in_order() -> None:
     assert state_dir(environ={}) == Path.home() / ".local/state/palaver"
 
 
-def test_variables_in_the_name_of_the_state_directory_are_filled_in(tmp_path: Path) -> None:
+def test_variables_in_the_state_directory_path_are_expanded(tmp_path: Path) -> None:
     environ = {"HOME": "/srv/alice", "PALAVER_STATE_DIR": "${HOME}/state"}
     assert state_dir(environ=environ) == state_dir("$HOME/state", environ=environ) == Path("/srv/alice/state")
     literal = tmp_path / "$HOME"
@@ -32,7 +32,7 @@ def test_variables_in_the_name_of_the_state_directory_are_filled_in(tmp_path: Pa
     assert state_dir(literal, environ=environ) == literal
 
 
-def test_the_key_is_made_once_and_read_later(tmp_path: Path) -> None:
+def test_dev_key_is_created_once_and_reused(tmp_path: Path) -> None:
     key_id, secret = dev_keys(tmp_path / "a" / "b")
     assert key_id == "devkey"
     assert len(secret.encode()) >= 32
@@ -40,13 +40,13 @@ def test_the_key_is_made_once_and_read_later(tmp_path: Path) -> None:
     assert dev_keys(tmp_path / "c")[1] != secret
 
 
-def test_only_the_owner_may_read_it(tmp_path: Path) -> None:
+def test_dev_key_is_readable_only_by_its_owner(tmp_path: Path) -> None:
     dev_keys(tmp_path / "state")
     assert (tmp_path / "state").stat().st_mode & 0o777 == 0o700
     assert (tmp_path / "state" / "devkey").stat().st_mode & 0o777 == 0o600
 
 
-def test_processes_that_start_at_once_agree(tmp_path: Path) -> None:
+def test_concurrent_processes_get_the_same_dev_key(tmp_path: Path) -> None:
     context = multiprocessing.get_context("fork")
     with context.Pool(8) as pool:
         found = pool.map(dev_keys, [tmp_path / "state"] * 64, chunksize=1)
@@ -83,7 +83,7 @@ def test_a_key_in_a_directory_that_is_read_only_is_read(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
 
 
-def test_where_no_key_can_be_made_the_reason_is_told() -> None:
+def test_unwritable_dev_key_directory_reports_the_os_error() -> None:
     """Not that there is none."""
     with pytest.raises(SettingsError, match=r"cannot be stored here: (Permission denied|Read-only file system)"):
         dev_keys(Path("/sys/kernel"))

@@ -35,18 +35,18 @@ def problems(path: Path | None = None, **sources: object) -> list[str]:
     return [str(problem).replace(f"{path}:", "palaver.toml:") for problem in found]
 
 
-def test_no_source_gives_the_defaults_which_break_no_rule() -> None:
+def test_load_without_sources_returns_valid_defaults() -> None:
     assert load() == Settings()
 
 
-def test_later_sources_go_before_earlier_ones(write: Write) -> None:
+def test_later_sources_override_earlier_ones(write: Write) -> None:
     path = write("[gateway]\nport = 1\n[http]\nport = 2\n[log]\nlevel = 'error'\n")
     environ = {"PALAVER_GATEWAY__PORT": "3", "PALAVER_HTTP__PORT": "4", "OTHER": "x"}
     settings = load(path, environ=environ, overrides=[Override("--port", "gateway.port", 5)])
     assert (settings.gateway.port, settings.http.port, settings.log.level) == (5, 4, "error")
 
 
-def test_a_value_that_a_later_source_hides_must_still_be_right(write: Write) -> None:
+def test_overridden_value_is_still_validated(write: Write) -> None:
     assert problems(write("[gateway]\nport = 'x'\n"), environ={"PALAVER_GATEWAY__PORT": "3"})
 
 
@@ -136,7 +136,7 @@ def test_a_secret_is_never_shown(write: Write) -> None:
         (b"#" * ((1 << 20) + 1), "palaver.toml: is larger than"),
     ],
 )
-def test_a_file_that_is_no_settings_file_is_refused(tmp_path: Path, content: bytes, message: str) -> None:
+def test_invalid_settings_file_is_refused(tmp_path: Path, content: bytes, message: str) -> None:
     path = tmp_path / "palaver.toml"
     path.write_bytes(content)
     assert problems(path)[0].startswith(message)
@@ -157,7 +157,7 @@ def test_a_carriage_return_alone_ends_a_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
-def test_a_file_counts_in_the_encodings_and_with_the_line_ends_of_windows(tmp_path: Path, encoding: str) -> None:
+def test_settings_file_loads_with_windows_encodings_and_line_endings(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "palaver.toml"
     path.write_bytes(f"[node]\r\nregion = 'Köln'\r\n[auth.keys]\r\na = '{SECRET}'\r\n".encode(encoding))
     settings = load(path)
@@ -189,7 +189,7 @@ def test_a_variable_is_read_as_the_type_of_its_setting(variable: str, text: str,
 
 @pytest.mark.parametrize("surplus", ["{}", "{}\n", " {}\r\n", '"{}"', "'{}'\n"])
 @pytest.mark.parametrize("setting", all_settings(), ids=lambda setting: setting.path)
-def test_every_default_survives_the_environment_with_what_a_shell_would_have_taken_away(
+def test_every_default_loads_from_the_environment_despite_stray_quotes_or_whitespace(
     setting: Setting, surplus: str
 ) -> None:
     text = setting.default if setting.is_text else json.dumps(setting.default)
@@ -207,7 +207,7 @@ def test_every_default_survives_the_environment_with_what_a_shell_would_have_tak
     ],
     ids=["with blanks", "in quotes", "in lines", "with a comma at the end"],
 )
-def test_a_list_is_read_however_it_is_written(text: str) -> None:
+def test_list_variable_is_parsed_in_every_notation(text: str) -> None:
     settings = load(environ={"PALAVER_GATEWAY__ORIGINS": text})
     assert settings.gateway.origins == ("https://a.b", "https://c.d")
 
@@ -217,7 +217,7 @@ def test_a_list_is_read_however_it_is_written(text: str) -> None:
     ["${%s}", "$%s", "$(%s)", "{{ .Values.%s }}", "%%%s%%"],
     ids=["compose", "sh", "k8s", "helm", "cmd"],
 )
-def test_a_secret_that_nothing_was_put_into_is_remarked_on(name: str) -> None:
+def test_unexpanded_variable_in_a_secret_gets_a_warning(name: str) -> None:
     secret = name % "THE_SECRET_THAT_SIGNS_ALL_OF_OUR_TOKENS"
     (remark,) = remarks(load(environ={"PALAVER_AUTH__KEYS__prod": secret}))
     assert remark.startswith("auth.keys.prod contains the name of a variable")
@@ -227,7 +227,9 @@ def test_a_secret_that_nothing_was_put_into_is_remarked_on(name: str) -> None:
 @pytest.mark.parametrize(
     "setting", [one for one in all_settings() if one.secret and one.is_text], ids=lambda one: one.path
 )
-def test_a_secret_is_the_same_with_the_line_end_of_its_file(setting: Setting, tmp_path: Path, write: Write) -> None:
+def test_trailing_newline_of_a_secret_is_stripped_from_every_source(
+    setting: Setting, tmp_path: Path, write: Write
+) -> None:
     secret = "nats://hush@127.0.0.1:4222" if setting.name == "nats" else SECRET.replace(" ", "-")
     (tmp_path / setting.path).write_text(f"{secret}\n")
     user = {"PALAVER_MEDIA__TURN_USERNAME": "tenant"} if setting.name == "turn_password" else {}
@@ -239,20 +241,20 @@ def test_a_secret_is_the_same_with_the_line_end_of_its_file(setting: Setting, tm
     assert {getattr(getattr(each, setting.group), setting.name) for each in ways} == {secret}
 
 
-def test_a_secret_with_a_line_end_is_nothing_to_remark_on() -> None:
+def test_trailing_newline_of_a_secret_gets_no_warning() -> None:
     webhooks = {"PALAVER_WEBHOOKS__URLS": "https://a.example", "PALAVER_WEBHOOKS__KEY": "a"}
     secrets = {"PALAVER_AUTH__KEYS__a": f"{SECRET}\n", "PALAVER_MEDIA__TURN_SECRET": "x\n"}
     assert list(remarks(load(environ={**secrets, **webhooks}))) == []
 
 
-def test_quotes_around_a_turn_secret_count_and_are_remarked_on() -> None:
+def test_quotes_around_a_turn_secret_are_kept_and_get_a_warning() -> None:
     settings = load(environ={"PALAVER_MEDIA__TURN_SECRET": '"x"\n', "PALAVER_AUTH__KEYS__a": SECRET})
     assert settings.media.turn_secret == '"x"'
     (remark,) = remarks(settings)
     assert remark.startswith("media.turn_secret includes a pair of quotes")
 
 
-def test_an_entry_adds_to_the_table_of_the_file(write: Write) -> None:
+def test_environment_entry_extends_the_table_of_the_file(write: Write) -> None:
     path = write(f"[auth.keys]\na = '{SECRET}'\n")
     assert set(load(path, environ={"PALAVER_AUTH__KEYS__b": SECRET}).auth.keys) == {"a", "b"}
 
@@ -285,7 +287,9 @@ ANY_VALUE = st.recursive(
 
 
 @given(st.text() | TOML_SIGNS | TOML_SIGNS.map(lambda text: f"[gateway]\n{text}"))
-def test_any_text_is_settings_or_problems(tmp_path_factory: pytest.TempPathFactory, text: str) -> None:
+def test_arbitrary_file_content_yields_settings_or_problems(
+    tmp_path_factory: pytest.TempPathFactory, text: str
+) -> None:
     path = tmp_path_factory.getbasetemp() / "any.toml"
     path.write_text(text, encoding="utf-8", errors="surrogatepass")
     settings, found = read(path)
@@ -293,13 +297,13 @@ def test_any_text_is_settings_or_problems(tmp_path_factory: pytest.TempPathFacto
 
 
 @given(st.sampled_from([setting.path for setting in all_settings()]), ANY_VALUE)
-def test_any_value_is_settings_or_problems(path: str, value: object) -> None:
+def test_arbitrary_override_yields_settings_or_problems(path: str, value: object) -> None:
     settings, found = read(overrides=[Override("--set", path, value)])
     assert (settings is None) == bool(found)
     assert all(len(str(problem)) < 500 for problem in found)
 
 
-def test_variables_that_are_no_settings_pass() -> None:
+def test_unrelated_palaver_variables_are_ignored() -> None:
     kubernetes = {"PALAVER_GATEWAY_PORT": "tcp://10.0.0.1:7880", "PALAVER_SERVICE_HOST": "10.0.0.1"}
     assert load(environ={**kubernetes, "PALAVER_STATE_DIR": "/x"}) == Settings()
 
@@ -313,12 +317,12 @@ def test_a_wrong_flag_is_named() -> None:
     ]
 
 
-def test_a_base_stands_in_for_the_defaults() -> None:
+def test_base_settings_replace_the_defaults() -> None:
     base = load(overrides=[Override("--port", "gateway.port", 1)])
     assert load(base=base, environ={"PALAVER_HTTP__PORT": "2"}).gateway.port == 1
 
 
-def test_settings_of_a_node_of_another_release_are_read_as_far_as_they_are_known() -> None:
+def test_unknown_settings_of_another_release_are_skipped() -> None:
     report = msgspec.to_builtins(Settings(gateway=GatewaySettings(port=1234)))
     report["gateway"]["added_later"] = True
     report["log"]["format"] = "added later"

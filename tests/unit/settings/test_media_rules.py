@@ -39,6 +39,6 @@ def test_media_may_share_the_port_of_the_gateway_at_another_address() -> None:
     ("port", "address", "is_ignored"),
     [(443, "203.0.113.7", False), (443, "10.0.0.2", True), (444, "203.0.113.7", True), (8443, "10.0.0.2", False)],
 )
-def test_a_media_port_that_chrome_ignores_is_remarked_on(port: int, address: str, is_ignored: bool) -> None:
+def test_media_port_that_chrome_ignores_gets_a_warning(port: int, address: str, is_ignored: bool) -> None:
     settings = load(environ={"PALAVER_MEDIA__ADVERTISE_PORT": str(port), "PALAVER_MEDIA__ADVERTISE": address})
     assert any("Chrome sends no media" in remark for remark in remarks(settings)) == is_ignored

@@ -1,4 +1,4 @@
-"""Which NATS servers a cluster goes over, and who the node is to them."""
+"""Parsing and validation of NATS servers and their credentials."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def problems(group: str = "cluster", **values: str) -> list[str]:
     return [problem.message for problem in read(overrides=overrides)[1]]
 
 
-def test_servers_are_told_apart_from_what_is_secret() -> None:
+def test_nats_urls_are_split_into_address_and_credentials() -> None:
     assert parse_servers("nats://ann:a%40b%2Cc@one, tls://a-token@two.example:5222,nats://[::1]") == [
         NatsServer("nats://one:4222", "one", user="ann", password="a@b,c"),
         NatsServer("tls://two.example:5222", "two.example", token="a-token"),
@@ -40,7 +40,7 @@ def test_servers_are_told_apart_from_what_is_secret() -> None:
         "nats://a:99999",
     ],
 )
-def test_what_is_no_server_is_refused_without_showing_it(text: str) -> None:
+def test_invalid_nats_url_is_refused_without_showing_its_password(text: str) -> None:
     (found,) = problems(nats=text.replace("://", "://ann:secret@"))
     assert found.startswith("cluster.nats must be nats://host:port or tls://host:port")
     assert "secret" not in found
@@ -59,12 +59,12 @@ def test_what_is_no_server_is_refused_without_showing_it(text: str) -> None:
         ({"nats": "nats://localhost", "nats_credentials": __file__}, "must be a credentials file of NATS"),
     ],
 )
-def test_a_broken_rule_is_told(values: dict[str, str], message: str) -> None:
+def test_invalid_nats_setting_is_reported(values: dict[str, str], message: str) -> None:
     (found,) = problems(**values)
     assert message in found
 
 
-def test_the_bus_for_events_keeps_the_same_rules() -> None:
+def test_event_bus_settings_follow_the_same_nats_rules() -> None:
     found = partial(problems, "events")
     assert found(nats="nats://ann:secret@far,tls://far", nats_subject="calls.eu-1") == []
     assert found(nats="ann:secret@far")[0].startswith("events.nats must be nats://host:port")
@@ -75,7 +75,7 @@ def test_the_bus_for_events_keeps_the_same_rules() -> None:
         assert "events.nats_subject must be words" in found(nats_subject=subject)[0]
 
 
-def test_what_fits_is_silent(tmp_path: Path) -> None:
+def test_valid_nats_settings_have_no_problems(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_text("-----BEGIN CERTIFICATE-----\n")
     shared = {"enabled": "true", "host": "0.0.0.0"}  # nothing is bound there
     assert problems(**shared, nats="nats://127.0.0.2,nats://localhost") == []
@@ -83,7 +83,7 @@ def test_what_fits_is_silent(tmp_path: Path) -> None:
     assert problems(**shared, **keys, nats="tls://far", nats_ca=str(tmp_path / "ca.pem")) == []
 
 
-def test_workers_that_are_a_cluster_of_their_own_leave_the_servers_alone() -> None:
+def test_workers_in_a_local_cluster_do_not_use_nats() -> None:
     settings = Settings(cluster=ClusterSettings(nats="nats://localhost"))
     worker = Worker(1, 7880, (7890, 7900), (7881, 7891), (1, 2), invitation="a token")
     cluster = worker_settings(settings, worker).cluster

@@ -32,18 +32,18 @@ from palaver.settings.addresses import AllowedOrigins, is_origin_entry
         ("*", ["https://a.b", "null", "file://"], []),
     ],
 )
-def test_an_entry_means_what_it_says(entry: str, allowed: list[str], refused: list[str]) -> None:
+def test_origin_entry_allows_only_matching_origins(entry: str, allowed: list[str], refused: list[str]) -> None:
     assert is_origin_entry(entry)
     origins = AllowedOrigins([entry])
     assert [each for each in allowed if each not in origins] == []
     assert [each for each in refused if each in origins] == []
 
 
-def test_a_stranger_cannot_keep_a_pattern_busy() -> None:
+def test_wildcard_match_on_a_long_origin_does_not_hang() -> None:
     origins = AllowedOrigins(["https://*-*-*-*.example.org"])
     assert "https://" + "-" * 100_000 + ".example.com" not in origins
 
 
 @pytest.mark.parametrize("entry", ["example.org", "*.example.org", "https://example.org/", "https://", ""])
-def test_what_is_no_origin_is_no_entry(entry: str) -> None:
+def test_malformed_origin_entry_is_invalid(entry: str) -> None:
     assert not is_origin_entry(entry)

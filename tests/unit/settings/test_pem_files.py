@@ -1,4 +1,4 @@
-"""A certificate and its key count in the encodings that editors save."""
+"""Certificates and keys in the file encodings that editors save."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from palaver.settings.tls import mismatch_hint, read_certificate, server_tls
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "utf-8-sig", "utf-16", "utf-32"])
-def test_a_pair_is_used_however_it_was_saved(tmp_path: Path, encoding: str) -> None:
+def test_certificate_and_key_load_in_any_file_encoding(tmp_path: Path, encoding: str) -> None:
     issued = trustme.CA().issue_cert("localhost")
     chain = "".join(each.bytes().decode() for each in issued.cert_chain_pems)
     certificate, key = tmp_path / "c.pem", tmp_path / "k.pem"
@@ -35,7 +35,7 @@ def test_a_pair_is_used_however_it_was_saved(tmp_path: Path, encoding: str) -> N
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_an_authority_is_known_however_its_file_was_saved(tmp_path: Path, encoding: str) -> None:
+def test_ca_file_loads_in_any_file_encoding(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "ca.pem"
     file.write_text("# Hitelesítő\n" + trustme.CA().cert_pem.bytes().decode(), encoding)
     assert len(_tls_context(str(file)).get_ca_certs()) == 1

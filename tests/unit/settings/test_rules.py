@@ -1,4 +1,4 @@
-"""What must hold between settings, inside their strings, and of the files that they name."""
+"""Validation of settings, their combinations and the files that they name."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def problems(*values: tuple[str, object], dev: bool = False) -> list[str]:
         ("http.tls_certificate", "c.pem", "http.tls_certificate also requires http.tls_key"),
     ],
 )
-def test_a_broken_rule_is_told(path: str, value: object, message: str) -> None:
+def test_invalid_setting_is_reported_with_its_rule(path: str, value: object, message: str) -> None:
     (found,) = problems((path, value))
     assert message in found
 
@@ -64,7 +64,7 @@ def test_a_broken_rule_is_told(path: str, value: object, message: str) -> None:
         ("media.addresses", "127.0.0.1,::1"),
     ],
 )
-def test_a_kept_rule_is_silent(path: str, value: object) -> None:
+def test_valid_setting_has_no_problems(path: str, value: object) -> None:
     assert problems((path, value)) == []
 
 
@@ -88,7 +88,7 @@ def test_a_kept_rule_is_silent(path: str, value: object) -> None:
         ),
     ],
 )
-def test_no_port_is_taken_twice(values: dict[str, object], message: str) -> None:
+def test_port_conflict_between_listeners_is_refused(values: dict[str, object], message: str) -> None:
     (found,) = problems(*values.items())
     assert message in found
 
@@ -99,7 +99,7 @@ def test_ports_of_different_addresses_may_be_the_same() -> None:
     assert problems(("cluster.port", 7880)) == [], "there is no cluster"
 
 
-def test_the_line_that_broke_the_rule_is_blamed(tmp_path: Path) -> None:
+def test_problem_points_to_the_offending_line(tmp_path: Path) -> None:
     path = tmp_path / "palaver.toml"
     path.write_text("[rooms]\ngrace_ms = 5\n[gateway]\norigins = [\n  'https://a.b',\n  'https://c.d/',\n]\n")
     assert [(problem.where, problem.line) for problem in read(path)[1]] == [(str(path), 2), (str(path), 6)]
@@ -115,7 +115,7 @@ def test_a_secret_has_32_bytes_unless_in_development() -> None:
 
 
 @pytest.mark.parametrize("key_id", ["a\nb", "x" * 129])
-def test_a_key_id_is_a_name(key_id: str) -> None:
+def test_key_id_must_be_1_to_128_printable_characters(key_id: str) -> None:
     (found,) = problems(("auth.keys." + key_id, SECRET))
     assert "must be 1–128 printable characters" in found
 
@@ -164,7 +164,7 @@ def test_an_admin_token_is_long_and_fits_a_header() -> None:
     assert problems(("http.admin_token", "t" * 32)) == []
 
 
-def test_webhooks_are_signed_with_a_secret_of_the_node() -> None:
+def test_webhook_settings_need_a_signing_secret_and_http_urls() -> None:
     urls = ("webhooks.urls", "https://a.example/hook,http://127.0.0.1:9000")
     assert "webhooks.key must be the id of a secret" in problems(urls)[0]
     assert "webhooks.key must be the id of a secret" in problems(urls, ("webhooks.key", "a"))[0]
@@ -172,7 +172,7 @@ def test_webhooks_are_signed_with_a_secret_of_the_node() -> None:
     assert "webhooks.urls must be http:// or https:// URLs" in problems(("webhooks.urls", "ftp://a"))[0]
 
 
-def test_questions_about_joins_are_signed_with_a_secret_of_the_node() -> None:
+def test_auth_ask_needs_a_signing_secret_and_an_http_url() -> None:
     ask = ("auth.ask", "https://a.example/joins")
     assert "auth.ask_key must be the id of a secret" in problems(ask)[0]
     assert "auth.ask_key must be the id of a secret" in problems(ask, ("auth.ask_key", "a"))[0]
@@ -207,7 +207,7 @@ def test_turn_servers_need_their_secret() -> None:
 
 
 @pytest.mark.parametrize("more", ["", "x", "\n"])
-def test_what_a_node_says_of_itself_fits_into_its_record_in_a_cluster(more: str) -> None:
+def test_node_name_region_and_zone_must_fit_the_cluster_record(more: str) -> None:
     def is_refused(make: Callable[[], object]) -> bool:
         try:
             make()

@@ -1,11 +1,11 @@
-"""Receivers of webhooks have names that tell them apart and tell no secret."""
+"""Names of webhook receivers, which are distinct and contain no secrets."""
 
 from __future__ import annotations
 
 from palaver.settings.groups import receiver_names
 
 
-def test_a_receiver_is_called_by_its_host_and_by_its_number_where_that_is_not_enough() -> None:
+def test_receiver_is_named_by_host_and_numbered_if_ambiguous() -> None:
     urls = (
         "https://hooks.example.org/palaver?key=secret",
         "http://user:secret@127.0.0.1:1/secret",

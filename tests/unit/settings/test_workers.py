@@ -1,4 +1,4 @@
-"""What each worker makes of the settings that all share."""
+"""Per-worker settings derived from the shared settings."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_the_first_worker_has_the_ports_as_set_and_each_has_its_own_name_and_sta
     assert (first.node.state_dir, third.node.state_dir) == ("/state/node-1", "/state/node-3")
 
 
-def test_in_a_cluster_the_others_greet_the_first_worker_beside_the_seeds() -> None:
+def test_later_workers_add_the_first_worker_to_their_seeds() -> None:
     settings = shared(enabled=True, seeds=("192.0.2.1:7882",))
     first, second = (worker_settings(settings, Worker(number, 7880, PORTS, SIDE_PORTS)) for number in (1, 2))
     assert first.cluster.seeds == ("192.0.2.1:7882",)
@@ -45,7 +45,7 @@ def test_in_a_cluster_the_others_greet_the_first_worker_beside_the_seeds() -> No
         ("", ""),
     ],
 )
-def test_others_find_each_worker_at_a_port_of_its_own(advertise: str, second: str) -> None:
+def test_each_worker_advertises_its_own_port(advertise: str, second: str) -> None:
     settings = shared(enabled=True, advertise=advertise)
     told = [worker_settings(settings, Worker(each, 7880, PORTS, SIDE_PORTS)).cluster.advertise for each in (1, 2)]
     assert told == [advertise, second]
@@ -59,7 +59,7 @@ def test_others_find_each_worker_at_a_port_of_its_own(advertise: str, second: st
         ({"worker_url": "wss://example.org:{port}"}, r"wss://example\.org:7[89][019]0"),
     ],
 )
-def test_the_address_of_a_worker_is_as_the_settings_say(gateway: dict[str, str], url: str) -> None:
+def test_worker_urls_are_distinct_and_follow_the_gateway_settings(gateway: dict[str, str], url: str) -> None:
     settings = GatewaySettings(workers=3, **gateway)  # type: ignore[arg-type]
     told = worker_urls(settings, Worker(1, 7880, PORTS, SIDE_PORTS), "[::1]")
     assert len(set(told)) == 3

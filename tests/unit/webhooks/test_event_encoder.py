@@ -1,4 +1,4 @@
-"""What happens in rooms, in LiveKit's words, numbered."""
+"""Encoding of room changes as numbered webhook events in LiveKit's format."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def body(record: JournalRecord) -> dict[str, Any]:
     return decoded
 
 
-def test_a_call_from_its_beginning_to_its_end() -> None:
+def test_events_of_a_whole_call_are_encoded_in_livekit_format() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     alice = stage.enter("alice", name="Alice", attributes={"team": "red"})
@@ -55,7 +55,7 @@ def test_a_call_from_its_beginning_to_its_end() -> None:
     assert published["node"] == "node-1"
 
 
-def test_a_room_that_begins_again_is_another_life() -> None:
+def test_restarted_room_gets_a_new_incarnation_and_sequence() -> None:
     tell = narrator(last=41)
     records = [
         tell.encode(RoomChangeEvent(event, "room", 1)) for event in ("room_started", "room_finished", "room_started")
@@ -67,7 +67,7 @@ def test_a_room_that_begins_again_is_another_life() -> None:
     assert [each.is_last for each in records] == [False, True, False]
 
 
-def test_a_life_that_a_crash_cut_off_is_ended() -> None:
+def test_room_interrupted_by_a_crash_gets_room_finished_with_reason_restart() -> None:
     record = narrator(last=7).record_end(RoomIncarnation("RM_x", "room", 1, 3), "restart")
     told = body(record)
     assert (told["event"], told["reason"], told["seq"], told["number"]) == ("room_finished", "restart", 4, 8)

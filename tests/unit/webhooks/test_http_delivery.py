@@ -29,12 +29,12 @@ NOW = 1_800_000_000.0
         ("soon", 0),
     ],
 )
-def test_a_receiver_says_when_it_wants_more(retry_after: str, seconds: float) -> None:
+def test_retry_after_header_is_parsed(retry_after: str, seconds: float) -> None:
     assert parse_retry_after(retry_after, NOW) == seconds
 
 
 @given(st.text())
-def test_whatever_it_says_is_a_rest_within_bounds(retry_after: str) -> None:
+def test_any_retry_after_value_gives_a_bounded_delay(retry_after: str) -> None:
     assert 0 <= parse_retry_after(retry_after, NOW) <= MAX_RETRY_AFTER_SECONDS
 
 
@@ -51,7 +51,7 @@ def test_whatever_it_says_is_a_rest_within_bounds(retry_after: str) -> None:
         ([200, 403, 200, 200], ["bare", "bare", "written", "written"]),
     ],
 )
-async def test_each_answer_decides_which_signature_comes_next(answers: list[int], posted: list[str]) -> None:
+async def test_response_status_selects_the_next_signature(answers: list[int], posted: list[str]) -> None:
     async def body(number: int) -> bytes:
         return b"{}"
 
@@ -76,7 +76,7 @@ async def test_each_answer_decides_which_signature_comes_next(answers: list[int]
     assert seen == posted
 
 
-async def test_a_rest_that_ends_while_the_process_waits_for_a_processor_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_delivery_resumes_when_a_pause_expires_between_two_clock_reads(monkeypatch: pytest.MonkeyPatch) -> None:
     """The clock moves on each time that somebody looks at it."""
     ticks, arrived = count(), asyncio.Event()
     monkeypatch.setattr(delivery, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 100))

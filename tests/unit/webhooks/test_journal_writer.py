@@ -1,4 +1,4 @@
-"""A disk that takes no more: said, waited for, and got over; nothing that was noted is lost for it."""
+"""JournalWriter: batching, bounded buffering and recovery from a full disk."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def record(number: int) -> JournalRecord:
     return JournalRecord(number, RoomIncarnation("RM_a", "room", 1, number), 0.0, b"{}")
 
 
-async def test_a_full_disk_is_said_and_got_over(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_writer_reports_a_full_disk_and_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.0)
     written: asyncio.Queue[int] = asyncio.Queue()
     disk = Disk()
@@ -83,7 +83,7 @@ async def test_events_during_a_pause_share_a_transaction(monkeypatch: pytest.Mon
     await writer.close()
 
 
-async def test_what_waits_in_memory_is_bounded() -> None:
+async def test_pending_records_are_bounded() -> None:
     recorder = JournalWriter(Journal(None, (), 10), 3, lambda records: None)
     for number in range(1, 6):
         recorder.add(record(number))
@@ -91,7 +91,7 @@ async def test_what_waits_in_memory_is_bounded() -> None:
     await recorder.close()
 
 
-async def test_closing_keeps_what_was_noted() -> None:
+async def test_close_writes_pending_records() -> None:
     kept: list[int] = []
     recorder = JournalWriter(Journal(None, (), 10), 10, lambda records: kept.extend(each.number for each in records))
     recorder.add(record(1))

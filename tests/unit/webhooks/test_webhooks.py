@@ -1,4 +1,4 @@
-"""The parts together, without a node."""
+"""Webhooks across stops, crashes and takeovers, without a node."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def begin(state_dir: Path) -> WebhookService:
     )
 
 
-async def test_a_crash_ends_the_rooms_at_the_next_start(tmp_path: Path) -> None:
+async def test_rooms_open_at_a_crash_are_finished_at_the_next_start(tmp_path: Path) -> None:
     crashed = begin(tmp_path)
     await crashed.start()
     crashed.observe(RoomChangeEvent("room_started", "room", 1))
@@ -51,7 +51,7 @@ async def test_a_crash_ends_the_rooms_at_the_next_start(tmp_path: Path) -> None:
     await crashed.close()
 
 
-async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_path: Path) -> None:
+async def test_ban_event_does_not_clear_an_interrupted_room(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "events.sqlite", (), 10)
     journal.write([JournalRecord(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
     journal.close()
@@ -61,7 +61,7 @@ async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_pat
     await again.close()
 
 
-async def test_a_stop_ends_the_rooms(tmp_path: Path) -> None:
+async def test_shutdown_finishes_open_rooms(tmp_path: Path) -> None:
     webhooks = begin(tmp_path)
     await webhooks.start()
     webhooks.observe(RoomChangeEvent("room_started", "room", 1))
@@ -72,7 +72,7 @@ async def test_a_stop_ends_the_rooms(tmp_path: Path) -> None:
     await again.close()
 
 
-async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_crash(tmp_path: Path) -> None:
+async def test_rooms_taken_over_by_another_node_are_not_finished_by_a_stop_or_crash(tmp_path: Path) -> None:
     async def is_elsewhere(life: RoomIncarnation) -> bool:
         return life.room == "elsewhere"
 
@@ -101,7 +101,7 @@ async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_cr
     await again.close()
 
 
-def test_each_journal_that_is_left_has_one_heir(tmp_path: Path) -> None:
+def test_each_orphaned_journal_is_adopted_by_one_worker(tmp_path: Path) -> None:
     """Three workers were there, and before them a node without any; now there are two."""
     for name in ("", "node-1", "node-2", "node-3", "other"):
         journal = Journal(tmp_path / name / "events.sqlite", ("http://one",), 10)

@@ -1,4 +1,4 @@
-"""The words of the meeting page: one file a language, and all of them say the same."""
+"""Translations of the meeting page: one file per language, all with the same keys."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SPEAK = r"""async () => {
 }"""
 
 
-def test_each_language_says_everything_with_the_same_values() -> None:
+def test_each_language_has_the_same_keys_and_placeholders() -> None:
     told = run_in_node(SPEAK)
     english = told.pop("en")
     assert len(told) >= 4
@@ -33,7 +33,7 @@ def test_each_language_says_everything_with_the_same_values() -> None:
         assert words == english, language
 
 
-def test_the_page_asks_for_words_that_there_are_and_for_all_of_them() -> None:
+def test_page_uses_exactly_the_defined_translation_keys() -> None:
     known = set(run_in_node(SPEAK)["en"])
     html = (STATIC / "index.html").read_text("utf-8")
     asked = set(re.findall(r'data-(?:text|label|placeholder)="([^"]+)"', html))
@@ -49,7 +49,7 @@ def test_the_page_asks_for_words_that_there_are_and_for_all_of_them() -> None:
     assert {key for key in unsaid if not key.startswith(tuple(families)) and not key.endswith(tuple(families))} == set()
 
 
-def test_a_text_has_its_values_as_they_are_and_the_plural_of_its_count() -> None:
+def test_translation_inserts_values_literally_and_selects_plurals() -> None:
     script = """async () => {
         const { translate } = await import("./demo-language.js");
         return [

@@ -1,4 +1,4 @@
-"""What is shown again and again, on the terminals that there are."""
+"""Repeatedly refreshed views on a terminal without cursor control."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ watch(look, 0.0, json=False)
 """
 
 
-def test_a_terminal_that_can_replace_nothing_shows_one_view_after_the_other() -> None:
+def test_dumb_terminal_prints_views_one_after_another() -> None:
     ours, terminal = pty.openpty()
     try:
         environ = os.environ | {"TERM": "dumb"}

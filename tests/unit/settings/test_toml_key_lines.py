@@ -65,21 +65,21 @@ def test_a_key_is_found_on_its_line(path: KeyPath, line: int) -> None:
 
 
 @pytest.mark.parametrize("path", [("inside",), ("not",), ("comment",), ("gateway", "text", "key")])
-def test_what_stands_in_strings_and_comments_is_no_key(path: KeyPath) -> None:
+def test_strings_and_comments_are_not_scanned_for_keys(path: KeyPath) -> None:
     assert path not in key_lines(DOCUMENT)
 
 
-def test_a_path_without_a_line_gets_that_of_what_holds_it() -> None:
+def test_unknown_path_gets_the_line_of_its_parent_table() -> None:
     assert line_of(key_lines(DOCUMENT), ("gateway", "nothing")) == 4
     assert line_of(key_lines(DOCUMENT), ("nothing",)) is None
 
 
-def test_deep_nesting_ends_the_scan_and_not_the_process() -> None:
+def test_deep_nesting_does_not_crash_the_scanner() -> None:
     assert ("a",) in key_lines("a = " + "[" * 100_000)
 
 
 @given(st.text() | st.text(alphabet="ab.=[]{}\"'#,\n\\ 1"))
-def test_no_text_makes_it_raise(text: str) -> None:
+def test_scanner_never_raises_on_arbitrary_text(text: str) -> None:
     key_lines(text)
 
 

@@ -1,4 +1,4 @@
-"""What a service manager is told, on a real datagram socket."""
+"""Notifications to systemd over a real datagram socket."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def heard(manager: socket.socket) -> dict[str, str]:
     return dict(line.split("=", 1) for line in manager.recv(4096).decode().splitlines())
 
 
-def test_it_hears_of_start_reload_and_stop(manager: socket.socket) -> None:
+def test_notifier_reports_start_reload_and_stop_to_systemd(manager: socket.socket) -> None:
     environ = {"NOTIFY_SOCKET": address(manager), "HOME": "/"}
     service = SystemdNotifier(environ)
     assert environ == {"HOME": "/"}, "processes that this one starts have nothing to tell it"
@@ -45,9 +45,7 @@ def test_it_hears_of_start_reload_and_stop(manager: socket.socket) -> None:
 
 
 @pytest.mark.parametrize("watched", [None, str(os.getpid())], ids=["any process", "this process"])
-async def test_a_loop_that_turns_beats_twice_in_the_time_of_the_watchdog(
-    manager: socket.socket, watched: str | None
-) -> None:
+async def test_watchdog_gets_two_heartbeats_per_interval(manager: socket.socket, watched: str | None) -> None:
     environ = {"NOTIFY_SOCKET": address(manager), "WATCHDOG_USEC": "40000"}
     service = SystemdNotifier(environ | ({"WATCHDOG_PID": watched} if watched else {}))
     beats = asyncio.create_task(service.send_heartbeat(lambda: "rooms: 1"))
@@ -62,7 +60,7 @@ async def test_a_loop_that_turns_beats_twice_in_the_time_of_the_watchdog(
         await beats
 
 
-async def test_a_watchdog_that_is_off_does_not_keep_the_loop_busy() -> None:
+async def test_disabled_watchdog_does_not_cause_a_busy_loop() -> None:
     beats = []
     task = asyncio.create_task(SystemdNotifier({"WATCHDOG_USEC": "0"}).send_heartbeat(lambda: beats.append(1) or ""))
     for _ in range(10):
@@ -71,6 +69,6 @@ async def test_a_watchdog_that_is_off_does_not_keep_the_loop_busy() -> None:
     assert len(beats) == 1
 
 
-def test_nobody_need_listen(tmp_path: Path) -> None:
+def test_notifier_tolerates_a_missing_socket(tmp_path: Path) -> None:
     SystemdNotifier({}).ready()
     SystemdNotifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()

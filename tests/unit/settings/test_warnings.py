@@ -1,4 +1,4 @@
-"""What keeps no node from starting, and is hardly meant, is said."""
+"""Warnings about settings that are valid but probably unintended."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ KEY = {"PALAVER_AUTH__KEYS__prod": "a secret for tests, of more than 32 bytes"}
 @pytest.mark.parametrize(
     ("name", "value"), [("nats", "nats://localhost"), ("invitation", "file:b.token"), ("seeds", "127.0.0.1")]
 )
-def test_a_cluster_that_is_off_is_remarked_on(name: str, value: str) -> None:
+def test_cluster_setting_without_an_enabled_cluster_gets_a_warning(name: str, value: str) -> None:
     settings = load(environ={**KEY, f"PALAVER_CLUSTER__{name.upper()}": value})
     assert list(remarks(settings)) == [f"cluster.{name} has no effect while cluster.enabled is false"]
 
@@ -23,18 +23,18 @@ def test_a_cluster_that_is_off_is_remarked_on(name: str, value: str) -> None:
     [("192.0.2.1:7882,127.0.0.1:7882", ["192.0.2.1:7882"]), ("[2001:db8::1]:7882", ["[2001:db8::1]:7882"]),
      ("localhost:7882,[::1],file:seeds", [])],
 )  # fmt: skip
-def test_seeds_that_loopback_does_not_reach_are_remarked_on(seeds: str, out_of_reach: list[str]) -> None:
+def test_seeds_unreachable_from_loopback_get_a_warning(seeds: str, out_of_reach: list[str]) -> None:
     told = list(remarks(load(environ={**KEY, "PALAVER_CLUSTER__ENABLED": "true", "PALAVER_CLUSTER__SEEDS": seeds})))
     assert [each.split("from which ")[1].split(" is unreachable")[0] for each in told] == out_of_reach
 
 
 @pytest.mark.parametrize("url", ["http://[::1/sesame", "http://app.example:sesame/", "http://a:99999"])
-def test_a_webhook_for_no_url_is_remarked_on(url: str) -> None:
+def test_invalid_webhook_url_gets_a_warning(url: str) -> None:
     settings = load(environ={**KEY, "PALAVER_WEBHOOKS__URLS": url, "PALAVER_WEBHOOKS__KEY": "prod"})
     assert [each.partition(", so")[0] for each in remarks(settings)] == ["webhooks.urls: entry 1 is not a valid URL"]
 
 
-def test_a_loopback_address_advertised_to_another_machine_is_remarked_on() -> None:
+def test_loopback_address_advertised_to_another_machine_gets_a_warning() -> None:
     values = {
         "ENABLED": "true",
         "HOST": "0.0.0.0",
@@ -50,7 +50,7 @@ def test_a_loopback_address_advertised_to_another_machine_is_remarked_on() -> No
     assert finding.message == remark
 
 
-def test_a_port_that_firefox_blocks_is_remarked_on() -> None:
+def test_port_that_firefox_blocks_gets_a_warning() -> None:
     """A refusal would break what works in other browsers."""
     servers = "stun:a.example:3478,TURN:b.example:110?transport=tcp,turns:[2001:db8::1]:5061,stun:c.example"
     (remark,) = remarks(load(environ={**KEY, "PALAVER_MEDIA__ICE_SERVERS": servers}))

@@ -1,4 +1,4 @@
-"""A public key is found in whatever form it is pasted; taken for a secret, it would let everybody sign."""
+"""Recognition of public keys in every pasted format. One mistaken for a secret would let anyone sign tokens."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def test_a_public_key_is_the_same_in_every_form(private: Any) -> None:
         assert problems(text) == [], form
 
 
-def test_a_certificate_stands_for_its_key() -> None:
+def test_certificate_is_accepted_as_a_public_key() -> None:
     certificate = trustme.CA().cert_pem.bytes().decode()
     assert problems(certificate) == []
 
 
-def test_a_private_key_is_named_in_every_form() -> None:
+def test_private_key_is_refused_in_every_form() -> None:
     pem = PRIVATE[2].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     for form, text in forms(pem).items():
         (found,) = problems(text)
@@ -66,11 +66,11 @@ def test_a_private_key_is_named_in_every_form() -> None:
 @pytest.mark.parametrize(
     "text", ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA== me", '{"kty": "oct", "k": "AAAAAAAAAAAAAAAA"}']
 )
-def test_a_key_of_another_kind_is_told_with_the_way_to_mend_it(text: str) -> None:
+def test_ssh_key_or_jwk_is_refused_with_a_conversion_hint(text: str) -> None:
     (found,) = problems(text)
     assert "not an ssh key or a JSON Web Key (convert an ssh key with ssh-keygen" in found
 
 
 @given(secret=st.binary(min_size=32, max_size=64).map(base64.b64encode) | st.text(min_size=32).map(str.encode))
-def test_what_is_no_public_key_is_a_secret(secret: bytes) -> None:
+def test_ordinary_secret_is_not_taken_for_a_public_key(secret: bytes) -> None:
     assert pem_of(secret.decode("utf-8", "replace")) is None

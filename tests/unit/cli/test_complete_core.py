@@ -1,4 +1,4 @@
-"""Commands that need a whole native core build it, where `make run` has left it half."""
+"""Rebuild of a partial native core for commands that need all of it."""
 
 from __future__ import annotations
 
@@ -29,14 +29,12 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     return seen
 
 
-def test_a_whole_core_is_taken_as_it_is(started: list[Any]) -> None:
+def test_complete_core_is_not_rebuilt(started: list[Any]) -> None:
     ensure_complete_core()
     assert started == []
 
 
-def test_half_a_core_is_built_whole_and_the_command_begins_again(
-    started: list[Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_partial_core_is_rebuilt_and_the_command_restarts(started: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
     def missing() -> None:
         raise CoreError("without load client and simulator")
 

@@ -1,4 +1,4 @@
-"""What a URL shows of itself in reports and logs."""
+"""Redaction of URLs in reports and logs."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ WORDS = st.text(ascii_letters + digits, min_size=12, max_size=20)
         ("", ""),
     ],
 )
-def test_enough_stays_to_tell_one_from_the_next(url: str, shown: str) -> None:
+def test_redacted_url_keeps_its_identifying_parts(url: str, shown: str) -> None:
     assert redacted_url(url) == shown
 
 
 @given(WORDS, WORDS, WORDS, WORDS)
-def test_no_secret_stays(name: str, password: str, value: str, path: str) -> None:
+def test_redacted_url_hides_credentials_and_query_values(name: str, password: str, value: str, path: str) -> None:
     shown = redacted_url(f"https://{name}:{password}@app.example/{path}?key={value}&{value}&={value}")
     assert not any(secret in shown.replace(path, "") for secret in (name, password, value))
     assert urlsplit(shown).path == f"/{path}", "a doctor finds the way"

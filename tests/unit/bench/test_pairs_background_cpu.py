@@ -1,4 +1,4 @@
-"""What strangers take of the machine while the gateway is compared (`benches/pairs.py`)."""
+"""CPU time of unrelated processes during a gateway comparison (`benches/pairs.py`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TICKS = 25
 """Half of what the child used, so that little else of the parent's is in doubt."""
 
 
-def test_a_child_that_ends_does_not_count_with_all_that_it_ever_used() -> None:
+def test_cpu_time_of_a_reaped_child_is_not_charged_to_its_parent() -> None:
     others = import_program("pairs", "benches").other_processes_ticks
     with subprocess.Popen((sys.executable, "-c", PARENT), stdin=-1, stdout=-1, text=True) as parent:
         assert parent.stdin and parent.stdout

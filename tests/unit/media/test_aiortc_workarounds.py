@@ -1,4 +1,4 @@
-"""Ordinary peers that aiortc alone does not get on with."""
+"""Workarounds for interoperability problems of aiortc."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.rtc.workarounds import MAX_KNOWN_SOURCES, MIN_AIORTC_VERSION, require_release
 
 
-def test_an_aiortc_that_connects_nobody_is_refused() -> None:
+def test_aiortc_below_the_minimum_version_is_refused() -> None:
     """It is the one that pyproject.toml asks for."""
     assert f'"aiortc>={MIN_AIORTC_VERSION},<' in (Path(__file__).parents[3] / "pyproject.toml").read_text()
     for good in (MIN_AIORTC_VERSION, "1.18", "2.0.0"):
@@ -29,7 +29,7 @@ def test_an_aiortc_that_connects_nobody_is_refused() -> None:
             require_release(old)
 
 
-async def test_a_picture_goes_on_after_a_frame_that_was_only_padding() -> None:
+async def test_video_decoding_continues_after_a_padding_only_frame() -> None:
     codec = RTCRtpCodecParameters(mimeType="video/H264", clockRate=90_000, payloadType=102)
     encoder, decoder = get_encoder(codec), rtcrtpreceiver.get_decoder(codec)
     source, decoded = TestPicture(), 0
@@ -41,7 +41,7 @@ async def test_a_picture_goes_on_after_a_frame_that_was_only_padding() -> None:
     assert decoded >= 4
 
 
-def test_two_cameras_of_one_payload_type_are_told_apart_by_the_mid_of_their_packets() -> None:
+def test_tracks_with_one_payload_type_are_routed_by_mid() -> None:
     router = rtcdtlstransport.RtpRouter()
     for mid in "01":
         router.register_receiver(mid, ssrcs=[], payload_types=[96], mid=mid)
@@ -85,7 +85,7 @@ async def test_a_receiver_estimates_the_bandwidth_of_all_its_videos_together(mon
 
 
 @pytest.mark.parametrize("url", RIGHT)
-async def test_every_server_that_the_settings_take_can_be_had(url: str) -> None:
+async def test_peer_connection_accepts_every_valid_ice_server_url(url: str) -> None:
     pc = peer_connection([IceServer(url, "user", "password")])
     try:
         pc.addTransceiver("audio")
@@ -95,7 +95,7 @@ async def test_every_server_that_the_settings_take_can_be_had(url: str) -> None:
 
 @pytest.mark.parametrize("sides", [(1, 1), (0, 1), (1, 0)], ids=["both", "right", "left"])
 @pytest.mark.parametrize(("volume", "level"), [(1.0, -3), (0.1, -23), (0.0, -127)])
-async def test_how_loud_sound_is_is_measured_once_for_all(volume: float, level: int, sides: tuple[int, int]) -> None:
+async def test_audio_level_is_computed_once_per_frame(volume: float, level: int, sides: tuple[int, int]) -> None:
     frame = await TestTone(volume=volume).recv()
     samples = memoryview(bytes(frame.planes[0])).cast("h")
     frame.planes[0].update(array("h", [each * sides[n % 2] for n, each in enumerate(samples)]).tobytes())

@@ -1,4 +1,4 @@
-"""Which engine a node's media go through: the native one where it can be had, by the usual port or a free one."""
+"""Choice of a node's media engine and media port."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def settings(engine: str = "auto", **more: object) -> MediaSettings:
     return MediaSettings(**{"engine": engine, "addresses": LOOPBACK, "port": 0} | more)
 
 
-async def test_it_is_the_native_one() -> None:
+async def test_native_engine_is_the_default() -> None:
     node = media_node(settings(), "n1", RecordedMediaEvents())
     assert isinstance(node, NativeMediaNode)
     await node.close()
@@ -43,7 +43,7 @@ async def test_a_node_offers_pipes_unless_they_are_switched_off(pipes: bool) -> 
     await node.close()
 
 
-async def test_the_usual_port_gives_way_to_that_of_another_node(
+async def test_default_media_port_in_use_falls_back_to_a_free_port(
     taken: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(engine_choice, "DEFAULT_PORT", taken)
@@ -54,7 +54,7 @@ async def test_the_usual_port_gives_way_to_that_of_another_node(
     await node.close()
 
 
-def test_the_usual_port_is_left_to_a_gateway_that_has_it() -> None:
+def test_default_media_port_yields_to_a_gateway_on_the_same_port() -> None:
     assert with_free_port(Settings(gateway=GatewaySettings(port=7883))).port == 0
     assert with_free_port(Settings()).port == 7883
 
@@ -65,7 +65,7 @@ def test_a_chosen_port_that_is_taken_stops_the_start(engine: str, taken: int) ->
         media_node(settings(engine, port=taken), "n1", RecordedMediaEvents())
 
 
-async def test_without_the_engine_it_is_aiortc_unless_that_was_ruled_out(
+async def test_missing_native_engine_falls_back_to_aiortc_unless_required(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.delitem(sys.modules, "palaver.media.native")
@@ -78,7 +78,7 @@ async def test_without_the_engine_it_is_aiortc_unless_that_was_ruled_out(
         media_node(settings("native"), "n1", RecordedMediaEvents())
 
 
-async def test_an_address_of_another_machine_is_named() -> None:
+async def test_non_local_media_address_is_refused_by_name() -> None:
     with pytest.raises(StartError, match=r"^media cannot use 192\.0\.2\.1: media\.addresses must be addresses of this"):
         media_node(settings("native", addresses=("192.0.2.1",)), "n1", RecordedMediaEvents())
 

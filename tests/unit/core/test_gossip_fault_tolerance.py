@@ -29,7 +29,7 @@ def test_a_partition_heals_without_an_operator(seconds: int, seed: int) -> None:
 
 
 @pytest.mark.parametrize("hours", [1, -1])
-def test_a_wall_clock_that_jumps_by_an_hour_is_no_fault(hours: int) -> None:
+def test_wall_clock_jump_of_an_hour_is_harmless(hours: int) -> None:
     faults = f"[[faults]]\nkind = 'clock'\nat = 5\nnodes = 3\nby = {hours * 3_600}\n"
     found = survived("clock", 20, 120, faults)
     assert found["one_view"] < 5
@@ -38,9 +38,7 @@ def test_a_wall_clock_that_jumps_by_an_hour_is_no_fault(hours: int) -> None:
 
 @pytest.mark.parametrize(("inbound", "outbound"), [(1.0, 0.0), (0.0, 1.0)])
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
-def test_a_link_that_works_one_way_costs_nobody_else_their_membership(
-    inbound: float, outbound: float, seed: int
-) -> None:
+def test_one_way_link_does_not_evict_other_members(inbound: float, outbound: float, seed: int) -> None:
     faults = (
         "[[faults]]\nkind = 'links'\nat = 5\nnodes = 1\nuntil = 65\n"
         f"inbound_loss = {inbound}\noutbound_loss = {outbound}\n"
@@ -52,7 +50,7 @@ def test_a_link_that_works_one_way_costs_nobody_else_their_membership(
 
 
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
-def test_a_third_of_all_datagrams_lost_the_rest_out_of_order_and_doubled_kills_nobody(seed: int) -> None:
+def test_packet_loss_reordering_and_duplication_evict_no_member(seed: int) -> None:
     quality = "quality = { delay = 0.001, jitter = 0.05, loss = 0.02, duplicate = 0.1 }"
     faults = "[[faults]]\nkind = 'weather'\nat = 5\nloss = 0.3\nduplicate = 0.3\nuntil = 125\n"
     found = survived("weather", 30, 300, faults, quality, seed=seed)
@@ -60,7 +58,7 @@ def test_a_third_of_all_datagrams_lost_the_rest_out_of_order_and_doubled_kills_n
     assert found["one_view"] < 90
 
 
-def test_two_hundred_nodes_that_come_and_go_end_with_one_view() -> None:
+def test_two_hundred_nodes_converge_after_churn() -> None:
     faults = ""
     for at in range(5, 25, 5):
         faults += f"[[faults]]\nkind = 'crash'\nat = {at}\nnodes = 10\nrestart_after = 8\n"

@@ -1,4 +1,4 @@
-"""What authorities have said outlasts a restart, of the cluster that it was said in."""
+"""Persistence of bans and incarnations in a cluster over NATS."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def decrees(directory: Path, cluster: str) -> AuthorityNoticeReceiver:
     return AuthorityNoticeReceiver(NodeCredentialManager(settings(cluster), directory), directory)
 
 
-def test_bans_hold_in_the_cluster_that_they_are_from(tmp_path: Path) -> None:
+def test_stored_bans_apply_only_to_their_own_cluster(tmp_path: Path) -> None:
     one, other = KeyManager().node_id, KeyManager().node_id
     decrees(tmp_path, "garden").apply(sign_ban(ADMINISTRATOR, "garden", one))
     elsewhere = decrees(tmp_path, "forest")
@@ -34,7 +34,7 @@ def test_bans_hold_in_the_cluster_that_they_are_from(tmp_path: Path) -> None:
     assert decrees(tmp_path, "forest").bans.keys() == {other}
 
 
-def test_bans_that_are_damaged_are_named_and_never_passed_over(tmp_path: Path) -> None:
+def test_damaged_ban_file_is_refused_by_name(tmp_path: Path) -> None:
     decrees(tmp_path, "garden").apply(sign_ban(ADMINISTRATOR, "garden", KeyManager().node_id))
     file = tmp_path / BANS
     whole = file.read_bytes()
@@ -44,7 +44,7 @@ def test_bans_that_are_damaged_are_named_and_never_passed_over(tmp_path: Path) -
             decrees(tmp_path, "garden")
 
 
-async def test_a_damaged_reservation_is_a_reason_not_to_start(tmp_path: Path) -> None:
+async def test_damaged_incarnation_file_prevents_the_start(tmp_path: Path) -> None:
     (tmp_path / "view").mkdir()
     (tmp_path / "view" / "incarnation").write_bytes(b"what a broken disk gives")
     with pytest.raises(StartError, match="incarnation file is damaged; remove it"):

@@ -1,4 +1,4 @@
-"""Who counts as a member where there is no gossip."""
+"""The roster of members in a cluster over NATS."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def roll_with(names: str) -> Heard:
     return roll
 
 
-def test_nothing_is_told_before_members_had_time_to_answer() -> None:
+def test_first_membership_event_waits_until_members_had_time_to_answer() -> None:
     roll = Heard()
     roll.wait(10 * FIRST_REPORT_HEARTBEATS)  # no connection yet
     roll.connected()
@@ -41,7 +41,7 @@ def test_nothing_is_told_before_members_had_time_to_answer() -> None:
     assert roll_with("").events == [told.Alone()]
 
 
-def test_who_says_goodbye_is_gone_and_who_does_not_is_missed() -> None:
+def test_departed_member_is_removed_and_a_silent_one_is_unreachable() -> None:
     roll = roll_with("ab")
     roll.departed(NodeIncarnation("a", 1))
     for name in "ab":
@@ -52,7 +52,7 @@ def test_who_says_goodbye_is_gone_and_who_does_not_is_missed() -> None:
     assert roll.standing() == {"b": "alive"}
 
 
-def test_the_larger_part_forgets_whom_it_misses_and_the_smaller_one_does_not() -> None:
+def test_only_the_majority_forgets_unreachable_members() -> None:
     larger, smaller = roll_with("ab"), roll_with("ab")
     larger.unlinked(NodeIncarnation("b", 1))
     smaller.unlinked(NodeIncarnation("a", 1))

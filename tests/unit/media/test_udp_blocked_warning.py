@@ -1,4 +1,4 @@
-"""A firewall that lets no UDP through shows at the node: clients come, and all of them over TCP."""
+"""The warning about blocked UDP when all clients connect over TCP."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PACKET = b"\x00\x04ping"
 """With its length before it (RFC 4571)."""
 
 
-async def test_tcp_alone_is_told_until_a_datagram_comes() -> None:
+async def test_tcp_only_traffic_is_reported_until_a_udp_datagram_arrives() -> None:
     node = NativeMediaNode("n1", RecordedMediaEvents(), LOOPBACK)
     try:
         at = (LOOPBACK[0], node.port)

@@ -1,4 +1,4 @@
-"""How urgently a process is to end, by the signals that came."""
+"""Shutdown urgency derived from the received signals."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def heard() -> Iterator[list[int]]:
         ((signal.SIGINT, signal.SIGTERM, signal.SIGINT), [GRACEFUL, IMMEDIATE, 3]),
     ],
 )
-def test_a_stop_that_comes_by_two_ways_is_one(
+def test_stop_request_delivered_by_two_signals_counts_once(
     heard: list[int], numbers: tuple[signal.Signals, ...], urgencies: list[int]
 ) -> None:
     for each in numbers:

@@ -1,4 +1,4 @@
-"""Which kind of call the meeting page makes among those who are there."""
+"""The meeting page's choice between a peer-to-peer call and the media node."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KIND = """async (cases) => {
 }"""
 
 
-def test_the_page_does_as_the_room_and_as_those_who_cannot_read_that() -> None:
+def test_call_kind_follows_the_room_and_legacy_participants() -> None:
     """Each of the people says a kind, or not, and sends something with a label, or nothing."""
     silent, old_page, sender = (None, None), ("p2p", None), (None, "")
     cases: list[tuple[str, list[Any], str | None, str]] = [

@@ -16,12 +16,12 @@ from palaver.client.room import Room
     ("code", "reconnect"),
     [(1006, True), (1001, True), (1011, True), (4001, True), (4499, True), (4500, False), (4999, False)],
 )
-def test_the_close_code_says_whether_to_come_back(code: int, reconnect: bool) -> None:
+def test_close_code_determines_whether_to_reconnect(code: int, reconnect: bool) -> None:
     assert ConnectionLost(code).reconnect is reconnect
 
 
 @given(st.binary(max_size=200), st.sampled_from(["json", "msgpack"]))
-def test_any_bytes_are_messages_or_refused(data: bytes, encoding: str) -> None:
+def test_codec_decodes_arbitrary_bytes_or_raises_value_error(data: bytes, encoding: str) -> None:
     try:
         messages = Codec(encoding).decode(data)
     except ValueError:
@@ -30,14 +30,14 @@ def test_any_bytes_are_messages_or_refused(data: bytes, encoding: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["json", "msgpack"])
-def test_a_request_is_json_rpc(encoding: str) -> None:
+def test_codec_round_trips_a_json_rpc_request(encoding: str) -> None:
     codec = Codec(encoding)
     (message,) = codec.decode(codec.request(7, "join", {"room": "r"}))
     assert (message.id, message.method, message.params) == (7, "join", {"room": "r"})
 
 
 @pytest.mark.parametrize("form", [*FORMS, *ENDS], ids=str)
-def test_candidates_of_every_form_are_taken(form: object) -> None:
+def test_ice_candidates_of_every_form_are_parsed(form: object) -> None:
     from palaver.client.peer_call import _Candidate
     from palaver.rtc.connection import mline_of, parse_candidate
 
@@ -46,7 +46,7 @@ def test_candidates_of_every_form_are_taken(form: object) -> None:
     assert (parse_candidate(candidate.candidate) is None) == (form in ENDS)
 
 
-async def test_a_reader_that_is_too_slow_is_told_what_it_lost() -> None:
+async def test_slow_event_reader_gets_events_dropped_with_a_count() -> None:
     stream = EventStream()
     for number in range(BACKLOG + 3):
         stream.put(Event("e", {"number": number}))
@@ -115,7 +115,7 @@ def lived(events: list[Event]) -> Room:
 
 
 @given(st.lists(EVENTS), st.lists(EVENTS))
-def test_the_differences_of_a_snapshot_lead_from_the_old_picture_to_the_new(
+def test_events_derived_from_a_snapshot_turn_the_old_room_state_into_the_new(
     before: list[Event], after: list[Event]
 ) -> None:
     """Whoever only hears events sees what the room shows."""

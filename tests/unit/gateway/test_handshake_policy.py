@@ -13,11 +13,11 @@ def test_a_mapped_ipv4_address_is_that_ipv4_address() -> None:
 
 
 @pytest.mark.parametrize("origin", ["a.example", "https://", "https://a.example/path", "ftp//x"])
-def test_an_origin_in_the_settings_that_is_none_is_told(origin: str) -> None:
+def test_invalid_origin_setting_is_refused(origin: str) -> None:
     with pytest.raises(SettingsError, match=r"gateway\.origins"):
         HandshakePolicy("/v1", [origin])
 
 
-def test_a_proxy_in_the_settings_that_is_none_is_told() -> None:
+def test_invalid_trusted_proxy_setting_is_refused() -> None:
     with pytest.raises(SettingsError, match=r"gateway\.trusted_proxies"):
         HandshakePolicy("/v1", [], ["proxy.example"])

@@ -1,4 +1,4 @@
-"""Two members that reach each other only through a third have a link: the laws of links hold on it, and what indirect add."""
+"""Indirect links between two members that reach each other only through a third."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ class Strict(RecordingListener):
 
 
 @pytest.mark.parametrize("seed", seeds(10, quick=3))
-def test_whatever_breaks_no_link_has_a_gap_and_all_are_back_afterwards(seed: int) -> None:
+def test_links_have_no_gaps_under_random_faults_and_become_direct_again(seed: int) -> None:
     time, chance = VirtualTime(), random.Random(seed)
     network = MemoryNetwork(time.later, chance)
     people = [Strict(IndirectLinks(network.join(name, 1), time.later, lambda: time.now)) for name in "abcd"]
@@ -159,7 +159,7 @@ def test_whatever_breaks_no_link_has_a_gap_and_all_are_back_afterwards(seed: int
         assert len(each.links) == 0, "all links are direct"  # type: ignore[arg-type]
 
 
-def test_the_end_of_a_link_is_told_together_with_the_way_around() -> None:
+def test_broken_direct_link_is_reported_together_with_its_indirect_replacement() -> None:
     triangle = Triangle()
     a, b = triangle.a, triangle.b
     heard: list[str] = []
@@ -195,7 +195,7 @@ def test_the_direct_link_takes_over_without_a_break(seed: int) -> None:
     assert len(a.links) == len(b.links) == 0, "nobody is in between any more"  # type: ignore[arg-type]
 
 
-def test_who_is_killed_is_unlinked_at_once() -> None:
+def test_killed_member_is_unlinked_at_once() -> None:
     triangle = Triangle()
     triangle.network.kill(triangle.a.links.me)
     triangle.time.run(0.01)
@@ -204,7 +204,7 @@ def test_who_is_killed_is_unlinked_at_once() -> None:
     assert triangle.a.links.me not in triangle.b.linked_with
 
 
-def test_who_is_lost_with_the_machine_is_given_up() -> None:
+def test_member_on_a_lost_machine_is_unlinked_after_the_timeout() -> None:
     triangle = Triangle()
     triangle.network.lose_machine(triangle.a.links.me)
     triangle.time.run(SILENCE_SECONDS + SEARCH_SECONDS + 0.3)
@@ -212,7 +212,7 @@ def test_who_is_lost_with_the_machine_is_given_up() -> None:
         assert each.unlinked_from == [triangle.a.links.me]
 
 
-def test_without_the_one_in_between_there_is_no_link() -> None:
+def test_indirect_link_ends_when_its_relay_is_killed() -> None:
     triangle = Triangle()
     triangle.cut()
     triangle.network.kill(triangle.m.links.me)
@@ -222,7 +222,7 @@ def test_without_the_one_in_between_there_is_no_link() -> None:
     assert not triangle.a.links.send(triangle.b.links.me, b"to nobody")
 
 
-def test_a_cut_in_one_direction_is_gone_around_too() -> None:
+def test_one_way_cut_is_bypassed_by_an_indirect_link() -> None:
     triangle = Triangle()
     a, b = triangle.a, triangle.b
     triangle.network.cut(a.links.me, b.links.me, one_way=True)

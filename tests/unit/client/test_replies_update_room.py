@@ -1,4 +1,4 @@
-"""What a request of yours changes in the room no event tells you: both clients take it from the reply, in the same way."""
+"""Room changes that both clients take from the reply to their own request, which causes no event."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ console.log(JSON.stringify(views));
 
 
 @pytest.mark.parametrize(("method", "params", "result", "changes"), CASES)
-def test_the_python_client_takes_it(
+def test_python_client_applies_replies_to_its_room_state(
     method: str, params: dict[str, Any], result: dict[str, Any], changes: dict[str, Any]
 ) -> None:
     room = Room(JOINED)
@@ -125,7 +125,7 @@ def test_the_python_client_takes_it(
 
 
 @needs_websocket
-def test_the_typescript_client_takes_it() -> None:
+def test_typescript_client_applies_replies_to_its_room_state() -> None:
     script = SCRIPT % (CLIENT, json.dumps([JOINED, CASES, TRIED]))
     views = json.loads(run(*node_command(), "--input-type=module", "--eval", script, cwd=CLIENT))
     assert views == [BEFORE | changes for *_, changes in CASES]

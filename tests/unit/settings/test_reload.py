@@ -24,7 +24,7 @@ def secure(group: str, name: str = "own") -> Settings:
     return replace(OLD, **{group: kind(tls_certificate=f"{name}.pem", tls_key=f"{name}.key")})
 
 
-def test_what_can_change_does_and_what_cannot_is_named() -> None:
+def test_reload_applies_reloadable_settings_and_names_those_that_need_a_restart() -> None:
     new = Settings(
         node=NodeSettings(region="x"), gateway=GatewaySettings(port=1, origins=("*",)), limits=LimitSettings(rooms=7)
     )
@@ -34,30 +34,30 @@ def test_what_can_change_does_and_what_cannot_is_named() -> None:
     assert reload.settings == replace(OLD, gateway=GatewaySettings(origins=("*",)), limits=LimitSettings(rooms=7))
 
 
-def test_the_same_settings_change_nothing() -> None:
+def test_reload_of_equal_settings_changes_nothing() -> None:
     assert reloaded(OLD, Settings()) == (OLD, (), ())
 
 
 @pytest.mark.parametrize("group", ["gateway", "http"])
 @pytest.mark.parametrize("there", [True, False])
-def test_tls_is_neither_turned_on_nor_off(there: bool, group: str) -> None:
+def test_reload_cannot_enable_or_disable_tls(there: bool, group: str) -> None:
     old, new = (secure(group), OLD) if there else (OLD, secure(group))
     assert reloaded(old, new) == (old, (), (f"{group}.tls_certificate", f"{group}.tls_key"))
 
 
 @pytest.mark.parametrize("group", ["gateway", "http"])
-def test_a_certificate_may_move(group: str) -> None:
+def test_reload_can_change_the_certificate_path(group: str) -> None:
     assert reloaded(secure(group, "a"), secure(group, "b")).settings == secure(group, "b")
 
 
-def test_what_is_live_exists() -> None:
+def test_every_reloadable_setting_exists() -> None:
     names = {(setting.group, setting.name) for setting in all_settings()}
     for group, fields in RELOADABLE.items():
         assert group in Settings.__struct_fields__
         assert {(group, name) for name in fields or ()} <= names
 
 
-def test_the_settings_in_force_are_those_of_the_last_replacement() -> None:
+def test_live_settings_return_the_latest_replacement() -> None:
     live = LiveSettings(OLD)
     kept = live.limits
     live.replace(Settings(limits=LimitSettings(rooms=7)))
