@@ -23,9 +23,9 @@ from palaver.sharing.router import RoomRouter
 from palaver.sharing.takeover import PartitionMerger
 from properties import test_nothing_missed as talks
 from properties.test_cluster_machine import Moving, history
-from unit.sharing import test_copies as copies
-from unit.sharing import test_one_life as life
-from unit.sharing import test_reunions as reunions
+from unit.sharing import test_partition_merge as reunions
+from unit.sharing import test_replicas as copies
+from unit.sharing import test_room_event_continuity as life
 from unit.sharing import test_rooms_across_nodes as across
 
 Patches = dict[tuple[type, str], Callable[..., Any]]
@@ -102,7 +102,7 @@ def three_sides_go_on_from_one_owner() -> None:
 
 
 def a_link_is_cut() -> None:
-    across.test_a_cut_link_is_gone_around(Cluster("a", "b", "c"), one_way=False)
+    across.test_clients_are_routed_through_a_third_node_around_a_broken_link(Cluster("a", "b", "c"), one_way=False)
 
 
 def a_node_stands_still() -> None:
@@ -121,11 +121,11 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     ),
     "an answer goes out before the successor has it": (
         CONFIRM_AT_ONCE,
-        copies.test_whoever_opens_a_room_is_answered_when_the_successor_knows,
+        copies.test_first_join_of_a_room_waits_for_the_successor,
     ),
     "numbers are used again after a machine was lost": (
         {(ReplicaStore, "mark_incomplete"): never},
-        life.test_no_number_of_a_lost_machine_is_used_again,
+        life.test_sequence_numbers_are_not_reused_after_machine_loss,
     ),
     "the copy of before goes before the next successor has one": (
         {(ReplicaSender, "begin"): drops_the_last_copy_first},
@@ -139,7 +139,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     "both sides go on with a room when a cut ends": ({(Ownership, "resolve_conflicts"): never}, histories),
     "who left on one side is brought back by the other": (
         {(DepartedPeers, "add"): never},
-        reunions.test_who_left_on_one_side_is_not_brought_back_by_the_other,
+        reunions.test_merge_does_not_restore_participants_who_left,
     ),
     "numbers of the other side are taken for those of this one": (
         {(SessionManager, "resume"): trusts_all_numbers},
@@ -152,7 +152,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     ),
     "the copy of who gives a room up overrules that of its owner": (
         {(ReplicaSender, "send_complete"): never},
-        reunions.test_who_keeps_a_room_has_it_copied_anew,
+        reunions.test_merge_winner_replaces_the_other_sides_replica_at_its_successor,
     ),
 }
 

@@ -1,4 +1,4 @@
-"""The short way between nodes says what the long way says, and leaves to that what is not plain."""
+"""The native fast path between nodes matches the slow path, and leaves unusual messages to the slow path."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def proxy(link: ClientTrafficLink, client: int, sink: Sink, bookmark: ResumePoin
 
 @pytest.mark.parametrize("client", CLIENTS)
 @pytest.mark.parametrize("size", [100, 255, 256, 65_535, 65_536])
-def test_messages_are_written_as_the_long_way_writes_them(client: int, size: int) -> None:
+def test_fast_path_encodes_messages_like_the_slow_path(client: int, size: int) -> None:
     sent: list[bytes] = []
     link = ClientTrafficLink("there", sent.append, None, {})
     message = REQUEST + b" " * (size - len(REQUEST))
@@ -43,7 +43,7 @@ def test_messages_are_written_as_the_long_way_writes_them(client: int, size: int
     assert box.waiting_bytes == 0
 
 
-def test_what_is_not_plain_is_left_with_nothing_changed() -> None:
+def test_fast_path_declines_unusual_messages_without_side_effects() -> None:
     sent: list[bytes] = []
     link = ClientTrafficLink("there", sent.append, None, {})
     bookmark, sink = ResumePoint("s", False), Sink()
@@ -70,7 +70,7 @@ def test_what_is_not_plain_is_left_with_nothing_changed() -> None:
     assert not link.take(wire.encode(wire.FramesToClient(5, reply)))
 
 
-def test_a_relay_to_a_room_elsewhere_is_no_matter_of_python(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_relay_to_a_remote_room_is_not_decoded_in_python(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
     people = [cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")]
     home = next(each for each in people if isinstance(each.fast_path, ClientProxy))

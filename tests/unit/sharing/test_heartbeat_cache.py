@@ -1,4 +1,4 @@
-"""Heartbeats that tell the owner of a room nothing new are answered where the client is."""
+"""Heartbeats without news for the room's owner are answered by the client's own node."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ class Call:
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_the_owner_hears_a_heartbeat_once_in_a_while(binary: bool) -> None:
+def test_unchanged_heartbeats_are_forwarded_to_the_owner_periodically(binary: bool) -> None:
     call = Call(binary)
     heard = [call.beat() for _ in range(13)]
     assert heard == [*[False] * 5, True] * 2 + [False]
     assert HEARTBEAT_FORWARD_SECONDS == 6 * BEAT
 
 
-def test_the_owner_hears_what_is_new() -> None:
+def test_heartbeat_is_forwarded_after_an_event_or_with_a_new_seq_seen() -> None:
     call = Call()
     assert not call.beat()
     call.bob.call("updatePeer", name="Bob")
@@ -54,7 +54,7 @@ def test_the_owner_hears_what_is_new() -> None:
     assert not call.beat(seqSeen=call.alice.seq)
 
 
-def test_who_says_it_all_the_time_is_the_owners_to_count() -> None:
+def test_too_frequent_heartbeats_are_forwarded_for_rate_limiting() -> None:
     call = Call()
     assert not call.beat()
     assert call.beat(after=MIN_HEARTBEAT_SECONDS / 2)
@@ -62,7 +62,7 @@ def test_who_says_it_all_the_time_is_the_owners_to_count() -> None:
     assert not call.beat(after=MIN_HEARTBEAT_SECONDS)
 
 
-def test_the_next_owner_hears_everybody() -> None:
+def test_first_heartbeat_after_a_takeover_is_forwarded() -> None:
     call = Call()
     assert not call.beat()
     call.cluster.kill(call.owner)

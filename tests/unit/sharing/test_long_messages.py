@@ -1,4 +1,4 @@
-"""What is said between nodes may be longer than a link takes: the more people a room has, the longer is the reply to a join."""
+"""Messages between nodes that exceed a link's size limit, such as the join reply of a large room."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ def enter(cluster: Cluster, name: str, identity: str) -> ClusterClient:
     return client
 
 
-def test_a_room_with_more_people_than_fit_in_a_message_spans_nodes(cluster: Cluster) -> None:
+def test_join_reply_larger_than_a_link_message_reaches_another_node(cluster: Cluster) -> None:
     for number in range(10):
         enter(cluster, "a", f"at a {number}")
     late = enter(cluster, "b", "late")
     assert len(late.call("roomInfo")["peers"]) == 11
 
 
-def test_a_seat_that_does_not_fit_in_a_message_outlives_its_node(cluster: Cluster) -> None:
+def test_participant_record_larger_than_a_link_message_survives_a_takeover(cluster: Cluster) -> None:
     first, *others = (enter(cluster, name, f"at {name}") for name in ("a", "b"))
     clients = [first, *others]
     first.call("createProducer", id="p", transport="t", kind="data", source="data")

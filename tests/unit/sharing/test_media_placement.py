@@ -129,7 +129,7 @@ def test_placements_stop_counting_after_ten_seconds() -> None:
     assert chooser.choose("home", ["home", "b"], {}) == "home"
 
 
-def test_questions_without_a_client_do_not_count_as_placements() -> None:
+def test_node_choices_without_a_client_do_not_count_as_placements() -> None:
     cluster = MediaCluster("a", "b")
     cluster.advance(0.1)
     node = cluster.nodes["a"]

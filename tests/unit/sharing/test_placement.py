@@ -133,7 +133,7 @@ def test_calls_open_in_the_region_of_their_first_client() -> None:
         assert steered == {cluster.nodes[home].member for home in homes}
 
 
-def test_a_name_that_was_used_abroad_opens_in_the_region_of_its_next_client() -> None:
+def test_room_id_last_used_in_another_region_opens_in_the_region_of_its_next_client() -> None:
     cluster, rooms = cluster_of(TWO_REGIONS), room_names(8)
     for client in [client for home in "acd" for client in join_at_once(cluster, home, rooms)]:
         client.call("leave")

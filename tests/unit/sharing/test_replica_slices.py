@@ -10,7 +10,7 @@ from harness.nodes import Cluster, ClusterClient, Node
 from palaver.sharing import wire
 from palaver.sharing.replica import replica_sender, replica_store
 from palaver.sharing.replica.replica_sender import ReplicaSender
-from unit.sharing.test_copies import copies, copy_is_whole
+from unit.sharing.test_replicas import copies, copy_is_whole
 
 PEOPLE = 12
 TURN_SECONDS = 0.003
@@ -113,7 +113,7 @@ def test_joins_are_answered_only_when_a_complete_replica_has_them(room: LargeRoo
     copy_is_whole(room.cluster)
 
 
-def test_nobody_takes_over_from_a_part_of_a_room(room: LargeRoom) -> None:
+def test_incomplete_replica_is_not_used_for_a_takeover(room: LargeRoom) -> None:
     room.lose_successor()
     room.cluster.kill(room.owner)
     room.cluster.advance(1.0)

@@ -1,4 +1,4 @@
-"""Rooms that span nodes: any node reaches any room, and there is one of each name."""
+"""Rooms that span nodes: every node reaches every room, and each room ID has one owner."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from harness.settings import node_settings
 from palaver.sharing import wire
 
 
-def test_each_room_has_one_owner_and_they_are_spread(cluster: Cluster) -> None:
+def test_each_room_has_one_owner_and_rooms_spread_over_nodes(cluster: Cluster) -> None:
     for number in range(60):
         for node in ("a", "b", "c"):
             cluster.enter_at(node, f"user at {node}", f"room {number}")
@@ -22,7 +22,7 @@ def test_each_room_has_one_owner_and_they_are_spread(cluster: Cluster) -> None:
     assert min(rooms.values()) >= 10
 
 
-def test_those_who_come_at_once_from_everywhere_meet(cluster: Cluster) -> None:
+def test_concurrent_first_joins_at_all_nodes_enter_one_room(cluster: Cluster) -> None:
     clients = [cluster.connect_at(node) for node in ("a", "b", "c") for _ in range(3)]
     for number, client in enumerate(clients):
         request = {"jsonrpc": "2.0", "id": 1, "method": "join"}
@@ -33,7 +33,7 @@ def test_those_who_come_at_once_from_everywhere_meet(cluster: Cluster) -> None:
     assert len(cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].participants) == 9
 
 
-def test_a_node_that_joins_takes_no_room_from_its_people(cluster: Cluster) -> None:
+def test_new_node_does_not_take_over_occupied_rooms(cluster: Cluster) -> None:
     alice = cluster.enter_at("a", "alice")
     before = cluster.owner()
     for name in ("d", "e", "f", "g"):
@@ -45,7 +45,7 @@ def test_a_node_that_joins_takes_no_room_from_its_people(cluster: Cluster) -> No
     assert len(alice.take("peerJoined")) == 4
 
 
-def test_what_a_client_sends_with_its_join_goes_with_it(cluster: Cluster) -> None:
+def test_requests_sent_with_a_join_are_forwarded_with_the_join(cluster: Cluster) -> None:
     alice, owner = cluster.enter_at("a", "alice"), cluster.owner()
     away = cluster.others(owner)[0]
     bob = cluster.connect_at(away, bearer=cluster.token("bob"))
@@ -61,7 +61,7 @@ def test_what_a_client_sends_with_its_join_goes_with_it(cluster: Cluster) -> Non
     assert [each["event"] for each in alice.take()] == ["peerJoined", "producerAdded"] * 2
 
 
-def test_a_session_keeps_its_id_on_the_way(cluster: Cluster) -> None:
+def test_session_id_is_unchanged_by_forwarding_to_the_owner(cluster: Cluster) -> None:
     for node in cluster.nodes:
         client = cluster.connect_at(node)
         known = client.call("auth", token=cluster.token(f"user at {node}"))["session"]
@@ -69,7 +69,7 @@ def test_a_session_keeps_its_id_on_the_way(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("one_way", [False, True], ids=["both ways", "one way"])
-def test_a_cut_link_is_gone_around(cluster: Cluster, one_way: bool) -> None:
+def test_clients_are_routed_through_a_third_node_around_a_broken_link(cluster: Cluster, one_way: bool) -> None:
     alice, owner = cluster.enter_at("a", "alice"), cluster.owner()
     between, cut_off = cluster.others(owner)
     bob, carol = cluster.enter_at(between, "bob"), cluster.enter_at(cut_off, "carol")
@@ -89,7 +89,7 @@ def test_a_cut_link_is_gone_around(cluster: Cluster, one_way: bool) -> None:
     assert len(bob.take("producerAdded")) == 2
 
 
-def test_a_room_whose_owner_is_too_far_is_unavailable_but_not_taken() -> None:
+def test_room_whose_owner_is_three_hops_away_is_unavailable_but_not_taken_over() -> None:
     """Each of four reaches its neighbours alone, so that between the ends there are two."""
     cluster = Cluster("a", "b", "c", "d")
     cluster.enter_at("a", "alice")
@@ -112,7 +112,7 @@ def test_a_room_whose_owner_is_too_far_is_unavailable_but_not_taken() -> None:
     assert len(client.join(token=cluster.token("dave"))["peers"]) >= 1
 
 
-def test_a_slow_reader_is_known_where_its_room_is(cluster: Cluster) -> None:
+def test_backpressure_of_a_slow_remote_client_reaches_the_room_owner(cluster: Cluster) -> None:
     alice, owner = cluster.enter_at("a", "alice"), cluster.owner()
     bob = cluster.enter_at(cluster.others(owner)[0], "bob")
     offer = {"transport": "p", "direction": "p2p", "to": bob.peer, "sdp": SDP}
@@ -126,7 +126,7 @@ def test_a_slow_reader_is_known_where_its_room_is(cluster: Cluster) -> None:
     assert len(bob.take("transportOffer")) == 2
 
 
-def test_a_room_that_is_over_is_everybodys_again(cluster: Cluster) -> None:
+def test_closed_room_leaves_no_ownership_or_replica(cluster: Cluster) -> None:
     for number in range(5):
         for node in ("a", "b", "c"):
             client = cluster.enter_at(node, f"user {number}")
@@ -137,7 +137,7 @@ def test_a_room_that_is_over_is_everybodys_again(cluster: Cluster) -> None:
     assert all(len(node.router.replicas) == 0 for node in cluster.nodes.values())
 
 
-def test_an_epoch_is_above_that_of_a_room_whose_node_is_lost(cluster: Cluster) -> None:
+def test_epoch_of_a_reopened_room_increases_after_the_previous_owner_is_lost(cluster: Cluster) -> None:
     epochs = []
     for is_back in (True, False, False):
         client = cluster.connect_at(cluster.others()[0])
@@ -152,7 +152,7 @@ def test_an_epoch_is_above_that_of_a_room_whose_node_is_lost(cluster: Cluster) -
     assert epochs == sorted(set(epochs))
 
 
-def test_the_smaller_side_of_a_cut_can_refuse_and_the_room_goes_on_at_the_other() -> None:
+def test_minority_can_refuse_during_a_partition_while_the_majority_serves_the_room() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     clients = {name: cluster.enter_at(name, f"user at {name}") for name in cluster.nodes}
     owner = cluster.owner()
@@ -173,11 +173,11 @@ def test_the_smaller_side_of_a_cut_can_refuse_and_the_room_goes_on_at_the_other(
     assert all(node.router.replicas.rooms_of(node.member) == [] for node in cluster.nodes.values())
 
 
-def test_a_node_takes_every_kind_of_message() -> None:
+def test_router_has_a_handler_for_every_wire_message() -> None:
     assert set(Cluster("a").nodes["a"].router._handlers) == set(get_args(wire.AnyMessage))
 
 
-def test_a_batch_that_asks_for_rooms_of_two_nodes_does_not_go_to_and_fro_between_them() -> None:
+def test_batch_joining_rooms_of_two_owners_is_not_forwarded_in_a_loop() -> None:
     cluster = DelayedCluster("a", "b")
     at: dict[str, str] = {}
     for room in map(str, range(12)):

@@ -1,4 +1,4 @@
-"""A node that runs again after a stall handles nothing that waited before it knows what others took over and decided."""
+"""After a stall, a node learns of takeovers and bans before it handles queued work."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def ban(cluster: Cluster, node: str, identity: str) -> None:
 
 @pytest.mark.parametrize("seconds", STALLS)
 @pytest.mark.parametrize("is_at_owner", [False, True], ids=["at another node", "at the owner"])
-def test_a_join_that_waited_is_refused_to_somebody_banned_meanwhile(
+def test_join_queued_during_a_stall_is_refused_if_banned_meanwhile(
     cluster: Cluster, seconds: float, is_at_owner: bool, clients_first: bool
 ) -> None:
     people = {name: cluster.enter_at(name, f"at {name}") for name in cluster.nodes}
@@ -45,7 +45,7 @@ def test_a_join_that_waited_is_refused_to_somebody_banned_meanwhile(
     assert not [each for client in people.values() for each in client.take("peerJoined") if "bob" in str(each)]
 
 
-def test_an_operator_of_a_woken_node_reaches_the_owner_of_today(clients_first: bool) -> None:
+def test_admin_request_after_a_stall_reaches_the_current_owner(clients_first: bool) -> None:
     takeover = Takeover("frozen")
     cluster, before = takeover.cluster, takeover.owner
     takeover.cause_failure()
@@ -75,7 +75,7 @@ class Observed(Cluster):
         return observe
 
 
-def test_a_woken_node_ends_no_seat_that_was_resumed_elsewhere(clients_first: bool) -> None:
+def test_stalled_former_owner_does_not_expire_sessions_resumed_elsewhere(clients_first: bool) -> None:
     """By the timers of the woken node the grace period is over: the client lost its socket just before the stall."""
     cluster = Observed("a", "b", "c", "d")
     takeover = Takeover("frozen", cluster)

@@ -1,4 +1,4 @@
-"""Rooms that go from one node to another are counted, and told in few lines."""
+"""Takeovers and handovers of rooms are counted, and logged in few lines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from harness.nodes import Cluster
 from palaver.sharing import takeover as takeovers
 
 
-def test_the_rooms_of_a_lost_node_are_one_line_at_each_that_takes_them_up(caplog: pytest.LogCaptureFixture) -> None:
+def test_takeover_of_many_rooms_logs_one_line_per_new_owner(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b", "c")
     for number in range(60):
         cluster.enter_at("a", "alice", f"room{number}")
@@ -30,7 +30,7 @@ def test_the_rooms_of_a_lost_node_are_one_line_at_each_that_takes_them_up(caplog
         assert set(line["names"]) <= rooms and len(line["names"]) <= takeovers.MAX_LOGGED_NAMES
 
 
-def test_a_room_that_two_nodes_decided_is_given_up_by_one_and_that_is_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_room_released_in_a_partition_merge_is_counted_and_logged(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b")
     a, b = cluster.nodes["a"], cluster.nodes["b"]
     cluster.network.cut(a.member, b.member)
@@ -47,7 +47,7 @@ def test_a_room_that_two_nodes_decided_is_given_up_by_one_and_that_is_told(caplo
     assert (line["member"], line["names"], line["people"]) == (owner.member.node, ["room"], 1)
 
 
-def test_a_room_that_a_draining_node_gives_away_is_told_at_both(caplog: pytest.LogCaptureFixture) -> None:
+def test_drain_handover_is_logged_at_both_nodes(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
     cluster.advance(0.1)

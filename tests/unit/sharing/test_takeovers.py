@@ -1,4 +1,4 @@
-"""The node that decides a room goes, in one way or another: what its people see of that."""
+"""What participants observe when the owner of their room is killed, frozen or drained."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def takeover(request: pytest.FixtureRequest) -> Takeover:
 
 @pytest.mark.parametrize("binary", [False, True], ids=["json", "msgpack"])
 @pytest.mark.parametrize("fault", KNOWN)
-def test_it_costs_nobody_at_another_node_a_socket_or_an_event(fault: str, binary: bool) -> None:
+def test_clients_at_other_nodes_lose_no_socket_or_event_in_a_takeover(fault: str, binary: bool) -> None:
     takeover = Takeover(fault, binary=binary)
     one, other, _ = takeover.away
     takeover.cause_failure()
@@ -38,7 +38,7 @@ def test_it_costs_nobody_at_another_node_a_socket_or_an_event(fault: str, binary
     assert not before.runs or not len(before.router.remote_clients)
 
 
-def test_all_are_there_afterwards_with_what_they_send(takeover: Takeover) -> None:
+def test_participants_and_producers_survive_a_takeover(takeover: Takeover) -> None:
     takeover.away[0].call("createProducer", id="cam", transport="t", kind="video", source="camera")
     people = takeover.fail_and_resume()
     for client in people:
@@ -49,7 +49,7 @@ def test_all_are_there_afterwards_with_what_they_send(takeover: Takeover) -> Non
     assert len(people[1].take("peerLeft")) == 1
 
 
-def test_a_join_meanwhile_waits_for_it(takeover: Takeover) -> None:
+def test_join_during_a_takeover_waits_for_the_new_owner(takeover: Takeover) -> None:
     late = takeover.cluster.connect_at(takeover.away[0].node.name)
     takeover.cause_failure()
     request = late.request("join", room="room", token=takeover.cluster.token("late"))
@@ -57,7 +57,7 @@ def test_a_join_meanwhile_waits_for_it(takeover: Takeover) -> None:
     assert {each["identity"] for each in late.result(request)["peers"]} == {f"at {name}" for name in "abcd"}
 
 
-def test_what_the_owner_has_not_answered_is_asked_again_and_told_once() -> None:
+def test_unanswered_requests_are_retried_at_the_new_owner_and_announced_once() -> None:
     takeover = Takeover("killed")
     cluster, (one, other, _) = takeover.cluster, takeover.away
     cluster.network.stall(cluster.nodes[takeover.owner].member)
@@ -71,7 +71,7 @@ def test_what_the_owner_has_not_answered_is_asked_again_and_told_once() -> None:
     assert len(late.result(joining)["peers"]) == 4
 
 
-def test_what_was_said_is_there_for_those_who_come_later(takeover: Takeover) -> None:
+def test_retained_messages_survive_a_takeover(takeover: Takeover) -> None:
     alice = takeover.away[0]
     for number in range(102):
         alice.call("sendMessage", topic="chat", data=number, keep=True, id=str(number))
@@ -81,7 +81,7 @@ def test_what_was_said_is_there_for_those_who_come_later(takeover: Takeover) -> 
     assert [each["data"] for each in reply["messages"]] == [*range(2, 102)]
 
 
-def test_offers_and_answers_go_on_from_what_peers_have_agreed_on(takeover: Takeover) -> None:
+def test_p2p_negotiation_generations_continue_after_a_takeover(takeover: Takeover) -> None:
     one, other, _ = takeover.away
     for generation in range(1, 4):  # the later ones go by the fast path
         one.call("sdpOffer", transport="p", direction="p2p", to=other.peer, sdp=SDP, generation=generation)
@@ -100,14 +100,14 @@ def test_offers_and_answers_go_on_from_what_peers_have_agreed_on(takeover: Takeo
     assert [each["generation"] for each in one.take("transportAnswer")] == [3, 4, 5]
 
 
-def test_a_ticket_outlives_it(takeover: Takeover) -> None:
+def test_resume_ticket_stays_valid_after_a_takeover(takeover: Takeover) -> None:
     one, other, *_ = takeover.fail_and_resume()
     one.lose()
     other.call("createProducer", id="missed", **TRACK)
     assert [each["id"] for each in takeover.resumed_client(one).take("producerAdded")] == ["missed"]
 
 
-def test_those_who_do_not_come_back_leave_when_their_time_is_over(takeover: Takeover) -> None:
+def test_disconnected_participant_expires_after_a_takeover(takeover: Takeover) -> None:
     takeover.cause_failure()
     takeover.away[1].lose()
     takeover.settle()
@@ -117,7 +117,7 @@ def test_those_who_do_not_come_back_leave_when_their_time_is_over(takeover: Take
     assert takeover.away[1].peer in [each["peer"] for each in alice.take("peerLeft")]
 
 
-def test_locks_roles_and_mutes_hold(takeover: Takeover) -> None:
+def test_locks_roles_and_mutes_survive_a_takeover(takeover: Takeover) -> None:
     moderator, bob, _ = takeover.away
     takeover.promote(moderator)
     moderator.call("lockRoom", admit=["carol"])
@@ -132,7 +132,7 @@ def test_locks_roles_and_mutes_hold(takeover: Takeover) -> None:
     assert carol.call("createProducer", **TRACK)["paused"] is True
 
 
-def test_an_operators_lock_and_mute_hold(takeover: Takeover) -> None:
+def test_operators_lock_and_mute_survive_a_takeover(takeover: Takeover) -> None:
     lock = RoomLock("closed", "we have begun", frozenset({"bob"}))
     takeover.cluster.nodes[takeover.owner].plane.administration.set_lock(takeover.room, lock, OPERATOR)
     mute_as(takeover.room, OPERATOR, MuteTarget(all_except=[]))  # of people who send nothing
@@ -143,7 +143,7 @@ def test_an_operators_lock_and_mute_hold(takeover: Takeover) -> None:
 
 
 @pytest.mark.parametrize("fault", KNOWN)
-def test_those_who_speak_meanwhile_fall_silent_all_the_same(fault: str) -> None:
+def test_active_speaker_times_out_after_a_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     speaker, listener, _ = takeover.away
     speaker.call("audioLevel", level=0.5)
@@ -155,7 +155,7 @@ def test_those_who_speak_meanwhile_fall_silent_all_the_same(fault: str) -> None:
 
 
 @pytest.mark.parametrize("fault", KNOWN)
-def test_those_who_wait_at_the_door_need_not_show_their_token_again(fault: str) -> None:
+def test_knocking_client_stays_authenticated_through_a_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     takeover.promote(takeover.away[0])
     takeover.away[0].call("lockRoom", mode="knock")
@@ -181,7 +181,9 @@ REQUESTS: dict[str, tuple[str, dict[str, Any], str, str]] = {
 @pytest.mark.parametrize("milliseconds", [0, 8, 16, 24, 32])
 @pytest.mark.parametrize("fault", KNOWN)
 @pytest.mark.parametrize("request_name", REQUESTS)
-def test_what_is_done_in_that_moment_is_answered_as_done(request_name: str, fault: str, milliseconds: int) -> None:
+def test_request_racing_a_takeover_succeeds_and_is_announced_once(
+    request_name: str, fault: str, milliseconds: int
+) -> None:
     """Done again by the next owner, it would find nobody to kick, and another version of the room."""
     method, params, done, event = REQUESTS[request_name]
     takeover = Takeover(fault, DelayedCluster("a", "b", "c", "d"))
@@ -206,7 +208,7 @@ def test_what_is_done_in_that_moment_is_answered_as_done(request_name: str, faul
 
 @pytest.mark.parametrize("milliseconds", [0, 8, 16, 24, 32])
 @pytest.mark.parametrize("fault", KNOWN)
-def test_a_join_in_that_moment_is_answered_as_done(fault: str, milliseconds: int) -> None:
+def test_join_racing_a_takeover_succeeds_and_is_announced_once(fault: str, milliseconds: int) -> None:
     takeover = Takeover(fault, DelayedCluster("a", "b", "c"))
     home, guest = takeover.away
     late = takeover.cluster.connect_at(home.node.name)
@@ -224,7 +226,7 @@ def test_a_join_in_that_moment_is_answered_as_done(fault: str, milliseconds: int
 
 
 @pytest.mark.parametrize("milliseconds", [0, 10, 25])
-def test_nodes_that_drain_one_after_the_other_close_no_socket_of_others(milliseconds: int) -> None:
+def test_consecutive_drains_close_no_socket_at_other_nodes(milliseconds: int) -> None:
     takeover = Takeover("drained", DelayedCluster("a", "b", "c", "d"))
     takeover.cause_failure()
     while not any(node.plane.sessions.rooms for node in takeover.cluster.nodes.values()):
@@ -236,7 +238,7 @@ def test_nodes_that_drain_one_after_the_other_close_no_socket_of_others(millisec
     assert [each.closed for each in takeover.away if each.node.name != second] == [None, None]
 
 
-def test_a_join_that_the_media_node_works_on_follows_its_room() -> None:
+def test_join_waiting_for_the_media_node_follows_a_handover() -> None:
     takeover = Takeover("drained", MediaCluster("a", "b", "c"))
     for node in takeover.cluster.nodes.values():
         node.engine.seconds = 0.5
@@ -250,7 +252,7 @@ def test_a_join_that_the_media_node_works_on_follows_its_room() -> None:
     assert takeover.cluster.owner() != takeover.owner
 
 
-def test_a_connection_with_the_media_node_that_went_too_is_told_as_failed() -> None:
+def test_transport_on_a_media_node_lost_with_the_owner_is_reported_as_failed() -> None:
     takeover = Takeover("killed", MediaCluster("a", "b"))
     bob = takeover.at_owner
     bob.call("sdpOffer", transport="send", direction="send", sdp=SDP, generation=1)

@@ -1,4 +1,4 @@
-"""A room has one copy, at its successor, with all that clients were shown. The copy ends with the room."""
+"""A room has one replica, at its successor, with everything that clients have seen. The replica ends with the room."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def copies(cluster: Cluster) -> dict[str, list[str]]:
     return found
 
 
-def test_two_nodes_that_start_at_once_leave_no_copy_behind() -> None:
+def test_two_nodes_starting_together_leave_one_replica_per_room() -> None:
     cluster = DelayedCluster("a", "b", locations=BETTER_SUCCESSORS)
     fill(cluster)
     cluster.start("c")
@@ -56,7 +56,7 @@ def test_two_nodes_that_start_at_once_leave_no_copy_behind() -> None:
     assert [len(holders) for holders in copies(cluster).values()] == [1] * len(ROOMS)
 
 
-def test_of_two_copies_of_a_lost_owner_none_stays_behind() -> None:
+def test_duplicate_replicas_of_a_lost_owner_are_both_dropped() -> None:
     cluster = DelayedCluster("a", "b", locations=BETTER_SUCCESSORS)
     fill(cluster)
     cluster.start("c")
@@ -70,7 +70,7 @@ def test_of_two_copies_of_a_lost_owner_none_stays_behind() -> None:
         assert enter(cluster, room, "b")[1] == []
 
 
-def test_a_room_that_cannot_be_copied_silences_nobody(
+def test_replication_error_does_not_block_replies(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster = Cluster("a", "b")
@@ -84,7 +84,7 @@ def test_a_room_that_cannot_be_copied_silences_nobody(
     assert [each.name for each in copy.snapshot().participants] == ["B"]
 
 
-def test_a_successor_gives_no_copy_away_while_it_sees_the_owner() -> None:
+def test_successor_keeps_its_replica_while_linked_to_the_owner() -> None:
     """Who does not see the owner may ask for the room: here the third node, which has a link with the successor alone."""
     cluster = Cluster("a", "b", "c")
     cluster.enter_at("a", "alice")
@@ -97,7 +97,7 @@ def test_a_successor_gives_no_copy_away_while_it_sees_the_owner() -> None:
     assert copies(cluster) == {"room": [successor]}
 
 
-def test_a_room_that_ended_while_its_successor_was_cut_off_is_over() -> None:
+def test_room_closed_during_a_partition_is_not_revived_by_its_successor() -> None:
     cluster = DelayedCluster("a", "b", "c", settings=node_settings(rooms={"partition": "refuse"}))
     fill(cluster)
     cut_off = "b"
@@ -117,7 +117,7 @@ class Workers(Cluster):
     workers = ("a", "b", "c")
 
 
-def test_the_copy_of_a_room_is_at_another_machine_where_there_is_one() -> None:
+def test_replica_is_placed_on_another_machine_if_possible() -> None:
     cluster = Workers("a", "b", "c", "d")
     for number in range(20):
         cluster.enter_at("a", "alice", f"room {number}")
@@ -147,7 +147,7 @@ def settled(seat: replica.ParticipantRecord) -> replica.ParticipantRecord:
     return replace(seat, session=replace(seat.session, last_seq=0, seq_seen=0, seq_done=0))
 
 
-def test_each_next_successor_gets_all_of_the_room() -> None:
+def test_each_new_successor_gets_a_complete_replica() -> None:
     cluster = Cluster("a", "b", "c", "d")
     alice, bob = cluster.enter_at("a", "alice", role="owner"), cluster.enter_at("b", "bob")
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
@@ -167,7 +167,7 @@ def test_each_next_successor_gets_all_of_the_room() -> None:
     copy_is_whole(cluster)
 
 
-def test_a_room_that_was_taken_up_answers_first_and_is_copied_a_moment_later() -> None:
+def test_new_owner_replies_first_and_replicates_after_a_delay() -> None:
     takeover = Takeover("killed")
     takeover.cause_failure()
     takeover.away[0].call("heartbeat", t=0)
@@ -176,7 +176,7 @@ def test_a_room_that_was_taken_up_answers_first_and_is_copied_a_moment_later() -
     copy_is_whole(takeover.cluster)
 
 
-def test_what_is_answered_in_that_moment_survives_the_next_owner() -> None:
+def test_join_during_the_replication_delay_survives_the_next_takeover() -> None:
     takeover = Takeover("killed")
     cluster = takeover.cluster
     takeover.cause_failure()
@@ -188,7 +188,7 @@ def test_what_is_answered_in_that_moment_survives_the_next_owner() -> None:
     takeover.resumed_client(carol)
 
 
-def test_whoever_opens_a_room_is_answered_when_the_successor_knows() -> None:
+def test_first_join_of_a_room_waits_for_the_successor() -> None:
     cluster = Cluster("a", "b")
     cluster.nodes["a"].router.ownership.find("room", lambda owner: None)
     cluster.pump()
@@ -222,12 +222,12 @@ SMALL_CHANGES = {
 """Requests that change something, but not the sender's seat."""
 
 
-def test_all_methods_that_copy_no_seat_are_tested() -> None:
+def test_all_methods_that_replicate_no_participant_record_are_tested() -> None:
     assert LOOKS.keys() | SMALL_CHANGES == {name for name, method in METHODS.items() if method.copied == "never"}
 
 
 @pytest.mark.parametrize("method", SMALL_CHANGES)
-def test_a_small_change_copies_no_seat(method: str) -> None:
+def test_small_change_does_not_replicate_the_participant_record(method: str) -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice", agent=True)
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
@@ -239,7 +239,7 @@ def test_a_small_change_copies_no_seat(method: str) -> None:
     copy_is_whole(cluster)
 
 
-def test_a_message_repeated_after_takeovers_is_answered_as_before_and_not_said_again() -> None:
+def test_message_repeated_after_takeovers_gets_the_same_reply_and_is_delivered_once() -> None:
     cluster = Cluster("a", "b", "c", "d")
     people = {name: cluster.enter_at(name, name) for name in cluster.nodes}
     first, second = cluster.owner(), cluster.successor()
@@ -253,7 +253,7 @@ def test_a_message_repeated_after_takeovers_is_answered_as_before_and_not_said_a
     assert [each["id"] for each in bob.take("message")] == ["m1"]
 
 
-def test_a_copy_that_goes_to_another_member_has_the_replies_to_messages() -> None:
+def test_transferred_replica_includes_message_replies() -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice")
     alice.call("sendMessage", topic="chat", data="hello", id="m1")
@@ -265,7 +265,7 @@ def test_a_copy_that_goes_to_another_member_has_the_replies_to_messages() -> Non
     assert [*another["room"].snapshot().participants[0].sent_messages] == ["m1"]
 
 
-def test_a_successor_of_an_older_release_gets_the_replies_to_messages_with_the_seat() -> None:
+def test_older_successor_gets_message_replies_in_the_participant_record() -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice")
     successor = cluster.nodes[cluster.successor()]
@@ -277,7 +277,7 @@ def test_a_successor_of_an_older_release_gets_the_replies_to_messages_with_the_s
 
 
 @pytest.mark.parametrize("method", LOOKS)
-def test_whoever_only_looks_costs_the_successor_nothing(method: str) -> None:
+def test_read_only_request_does_not_replicate_the_participant_record(method: str) -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice", role="owner")
     for kind, source in (("audio", "microphone"), ("video", "camera")):
@@ -289,7 +289,7 @@ def test_whoever_only_looks_costs_the_successor_nothing(method: str) -> None:
     copy_is_whole(cluster)
 
 
-def test_the_successor_knows_what_a_client_says_to_have_seen() -> None:
+def test_seq_seen_of_a_heartbeat_is_replicated() -> None:
     cluster = Cluster("a", "b")
     alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")
     bob.call("updatePeer", name="Bob")

@@ -1,4 +1,4 @@
-"""What is prepared at one node is prepared at all, whoever was away, cut off or of an earlier release."""
+"""Register entries reach all nodes, despite downtime, partitions and mixed releases."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def known(cluster: Cluster) -> set[tuple[tuple[str, bytes], ...]]:
     return {tuple((each.id, each.body) for each in register(cluster, name).after("room")) for name in running}
 
 
-def test_what_is_prepared_is_at_all_nodes_at_once_and_after_all_were_killed(cluster: Cluster) -> None:
+def test_register_entry_reaches_all_nodes_and_survives_their_restart(cluster: Cluster) -> None:
     heard: list[str] = []
     register(cluster, "d").subscribe("room", lambda entry: heard.append(entry.id))
     register(cluster, "a").put("room", "daily", b"1")
@@ -39,7 +39,7 @@ def test_what_is_prepared_is_at_all_nodes_at_once_and_after_all_were_killed(clus
     assert known(cluster) == {(("daily", b"1"),)}
 
 
-def test_a_node_that_was_away_learns_what_was_changed_and_brings_back_nothing(
+def test_returning_node_catches_up_and_revives_no_deleted_entry(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("palaver.signaling.invitations.KEEP_ENDED_SECONDS", 60.0)  # a day takes a minute to play
@@ -59,7 +59,7 @@ def test_a_node_that_was_away_learns_what_was_changed_and_brings_back_nothing(
     assert known(cluster) == {(("changed", b"2"),)}
 
 
-def test_two_sides_of_a_partition_agree_on_the_later_change_however_their_clocks_differ(cluster: Cluster) -> None:
+def test_register_converges_on_the_later_write_despite_clock_skew_and_partitions(cluster: Cluster) -> None:
     cluster.skews |= {"b": 3600.0}
     register(cluster, "b").put("room", "x", b"by the fast clock")
     cluster.advance(0.1)
@@ -75,7 +75,7 @@ def test_two_sides_of_a_partition_agree_on_the_later_change_however_their_clocks
     assert known(cluster) in ({(("x", b"1"),)}, {(("x", b"2"),)})
 
 
-def test_an_entry_of_a_kind_that_only_a_later_release_has_is_kept_for_it(cluster: Cluster) -> None:
+def test_entry_of_an_unknown_kind_is_kept_for_newer_releases(cluster: Cluster) -> None:
     register(cluster, "a").put("pipeline", "x", b"?")
     message = wire.RoomSetupRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
     cluster.nodes["b"].router.received(cluster.nodes["a"].member, [wire.encode(message)])

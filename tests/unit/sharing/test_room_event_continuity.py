@@ -1,4 +1,4 @@
-"""Whoever waits for the end of a room hears of one room, at however many nodes it is."""
+"""A room has one lifecycle and unique event sequence numbers across takeovers and partitions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Narrated(Cluster):
 
 
 @pytest.mark.parametrize("leave", [drain, Cluster.kill])
-def test_a_room_that_goes_on_at_another_node_has_not_finished(leave: Callable[[Cluster, str], None]) -> None:
+def test_takeover_does_not_emit_room_finished(leave: Callable[[Cluster, str], None]) -> None:
     cluster = Narrated("a", "b", "c")
     alice = cluster.enter_at("a", "alice")
     cluster.advance(0.1)
@@ -59,7 +59,7 @@ def test_a_room_that_goes_on_at_another_node_has_not_finished(leave: Callable[[C
     assert cluster.records[-1][1].is_last
 
 
-def test_of_two_rooms_that_a_cut_has_made_the_one_that_is_given_up_finishes_at_once() -> None:
+def test_room_that_loses_a_partition_merge_emits_room_finished_immediately() -> None:
     cluster = Narrated("a", "b", "c", "d")
     cluster.partition("ab", "cd")
     cluster.advance(3.0)
@@ -88,7 +88,7 @@ def numbers(cluster: Narrated) -> list[int]:
     return [each["seq"] for each in cluster.told if each["room"]["sid"] == sid]
 
 
-def test_two_sides_of_a_cut_never_tell_two_events_under_one_number() -> None:
+def test_sides_of_a_partition_never_share_an_event_sequence_number() -> None:
     cluster = Distant("a", "b", "c", "d")
     people = [cluster.enter_at(node, f"at {node}") for node in cluster.nodes]
     owner = cluster.owner()
@@ -108,7 +108,7 @@ def test_two_sides_of_a_cut_never_tell_two_events_under_one_number() -> None:
     assert min(told[len(apart) :]) > max(apart), "whatever comes later has a higher number"
 
 
-def test_no_number_of_a_lost_machine_is_used_again() -> None:
+def test_sequence_numbers_are_not_reused_after_machine_loss() -> None:
     cluster = Distant("a", "b", "c")
     people = {node: cluster.enter_at(node, f"at {node}") for node in cluster.nodes}
     owner = cluster.owner()
@@ -120,7 +120,7 @@ def test_no_number_of_a_lost_machine_is_used_again() -> None:
     assert told == sorted({*told})
 
 
-def test_no_number_is_used_again_by_a_successor_that_stood_still_meanwhile() -> None:
+def test_sequence_numbers_are_not_reused_by_a_successor_that_stalled() -> None:
     """The owner has gone on alone, and is killed in the moment in which the other one wakes."""
     cluster = Cluster("a", "b")
     people = {name: cluster.enter_at(name, name) for name in cluster.nodes}
@@ -141,7 +141,7 @@ def test_no_number_is_used_again_by_a_successor_that_stood_still_meanwhile() -> 
     assert back.resume(people[owner])["missed"] == "snapshot"
 
 
-def test_no_number_is_used_again_by_a_successor_that_the_owner_did_not_hear() -> None:
+def test_sequence_numbers_are_not_reused_after_a_one_way_link_failure() -> None:
     """The owner has ended the link and gone on alone, while the other one has heard it all the time; then it is killed."""
     cluster = Cluster("a", "b")
     for name in cluster.nodes:

@@ -1,4 +1,4 @@
-"""Bans and revocations hold at every node of a cluster, whoever was told, was away, or was cut off meanwhile."""
+"""Bans and revocations apply at every node of a cluster, including nodes that were down or partitioned."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def bans(cluster: Cluster) -> dict[str, list[tuple[str, str, int | None]]]:
     }
 
 
-def test_a_shorter_ban_of_higher_rank_ends_a_stay_that_a_longer_one_leaves(cluster: Cluster) -> None:
+def test_shorter_ban_of_higher_rank_ends_a_session_that_a_longer_ban_spared(cluster: Cluster) -> None:
     cluster.enter_at("a", "bob", "lobby")
     moderator, stay = (
         cluster.enter_at("a", identity, room, role="moderator") for identity, room in (("mo", "lobby"), ("bob", "two"))
@@ -61,7 +61,7 @@ def test_a_shorter_ban_of_higher_rank_ends_a_stay_that_a_longer_one_leaves(clust
     assert stay.closed is not None
 
 
-def test_a_ban_told_at_one_node_ends_stays_and_stops_joins_at_all(cluster: Cluster) -> None:
+def test_ban_at_one_node_ends_sessions_and_refuses_joins_at_all_nodes(cluster: Cluster) -> None:
     rooms = [f"room {number}" for number in range(12)]
     stays = [cluster.enter_at("a", "bob", room) for room in rooms]
     witnesses = [cluster.enter_at("b", "carol", room) for room in rooms]
@@ -87,7 +87,7 @@ def test_a_revocation_holds_at_all_nodes(cluster: Cluster) -> None:
     cluster.enter_at("b", "bob", "room")
 
 
-def test_who_stands_above_the_moderator_stays_and_cannot_come_again(cluster: Cluster) -> None:
+def test_moderators_ban_spares_sessions_of_higher_rank_but_refuses_new_joins(cluster: Cluster) -> None:
     moderator = cluster.enter_at("a", "mo", "here", role="moderator")
     cluster.enter_at("a", "olivia", "here")
     stays = [cluster.enter_at("b", "olivia", str(number), role="owner") for number in range(12)]
@@ -103,7 +103,7 @@ def test_who_stands_above_the_moderator_stays_and_cannot_come_again(cluster: Clu
         cluster.enter_at("c", "olivia", "another")
 
 
-def test_a_node_that_was_away_learns_what_was_ruled_with_its_disk_or_without(cluster: Cluster) -> None:
+def test_returning_or_new_node_learns_existing_bans(cluster: Cluster) -> None:
     cluster.kill("e")
     held = sorted((ban(cluster, "a"), ban(cluster, "b", "carol")), key=lambda each: each.id)
     cluster.start("e")
@@ -113,7 +113,7 @@ def test_a_node_that_was_away_learns_what_was_ruled_with_its_disk_or_without(clu
     assert {each.id for each in cluster.ledgers["e"].load()} == {each.id for each in held}
 
 
-def test_bans_of_two_sides_are_one_after_a_partition(cluster: Cluster) -> None:
+def test_bans_from_both_sides_of_a_partition_are_merged(cluster: Cluster) -> None:
     cluster.partition("ab", "cde")
     cluster.advance(3.0)
     first = ban(cluster, "a", seconds=600)
@@ -132,7 +132,7 @@ def test_bans_of_two_sides_are_one_after_a_partition(cluster: Cluster) -> None:
     assert {len(each) for each in bans(cluster).values()} == {1}
 
 
-def test_a_node_that_was_away_does_not_bring_back_what_was_lifted(cluster: Cluster) -> None:
+def test_returning_node_does_not_revive_a_lifted_ban(cluster: Cluster) -> None:
     lifted = [ban(cluster, "a", seconds=600), ban(cluster, "a", "carol")]
     cluster.advance(0.1)
     cluster.kill("e")
@@ -151,7 +151,7 @@ def test_a_node_that_was_away_does_not_bring_back_what_was_lifted(cluster: Clust
     assert all([each.identity for each in disk.lifted()] == ["carol"] for disk in cluster.ledgers.values())
 
 
-def test_a_ban_that_was_made_longer_outlives_its_lifting_elsewhere(cluster: Cluster) -> None:
+def test_ban_extended_during_a_partition_survives_being_lifted_on_the_other_side(cluster: Cluster) -> None:
     held = ban(cluster, "a", seconds=600)
     cluster.advance(0.1)
     cluster.partition("ab", "cde")
@@ -163,7 +163,7 @@ def test_a_ban_that_was_made_longer_outlives_its_lifting_elsewhere(cluster: Clus
     assert {tuple(each) for each in bans(cluster).values()} == {((held.id, "bob", 3597),)}
 
 
-def test_a_ban_holds_as_long_at_nodes_whose_clocks_differ_by_an_hour(cluster: Cluster) -> None:
+def test_ban_duration_is_unaffected_by_clock_skew(cluster: Cluster) -> None:
     cluster.skews |= {"b": 3600.0, "c": -3600.0}
     cluster.kill("e")
     ban(cluster, "a", seconds=600)
@@ -182,7 +182,7 @@ def test_a_ban_holds_as_long_at_nodes_whose_clocks_differ_by_an_hour(cluster: Cl
     assert {len(each) for each in bans(cluster).values()} == {0}
 
 
-def test_a_node_that_is_reached_by_one_neighbour_after_the_other_hears_of_it_by_those(cluster: Cluster) -> None:
+def test_ban_spreads_along_a_chain_of_nodes_by_periodic_sync(cluster: Cluster) -> None:
     members = [node.member for node in cluster.nodes.values()]
     for place, member in enumerate(members):
         for other in members[place + 2 :]:
@@ -195,7 +195,7 @@ def test_a_node_that_is_reached_by_one_neighbour_after_the_other_hears_of_it_by_
     assert {len(each) for each in bans(cluster).values()} == {1}
 
 
-def test_little_is_said_where_nodes_know_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ban_sync_sends_only_the_missing_record(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
     known = [BanRecord(f"b{number}", "ban", f"guest {number}", 1_700_000_000.0, "operator") for number in range(5000)]
     operator(cluster, "a").apply_replicated(known, operator(cluster, "a").wall())
@@ -223,7 +223,7 @@ class FullDisk(MemoryBanStorage):
         super().record(rulings)
 
 
-def test_only_what_is_on_disk_is_told() -> None:
+def test_ban_that_cannot_be_stored_is_not_replicated() -> None:
     cluster = Cluster("a", "b")
     cluster.ledgers["c"] = FullDisk()
     cluster.start("c")
@@ -234,7 +234,7 @@ def test_only_what_is_on_disk_is_told() -> None:
     assert {len(each) for each in bans(cluster).values()} == {0}
 
 
-def test_a_ban_of_another_node_holds_before_a_full_disk_takes_it() -> None:
+def test_replicated_ban_applies_despite_a_full_disk_and_is_stored_later() -> None:
     cluster = Cluster("a", "b")
     disk = cluster.ledgers["c"] = FullDisk()
     cluster.start("c")
@@ -247,7 +247,7 @@ def test_a_ban_of_another_node_holds_before_a_full_disk_takes_it() -> None:
     assert [each.identity for each in disk.load()] == ["bob"]
 
 
-def test_a_ruling_of_a_kind_that_only_a_later_release_has_is_passed_over(cluster: Cluster) -> None:
+def test_ban_record_of_an_unknown_kind_is_skipped(cluster: Cluster) -> None:
     message = wire.BanRecords(0.0, [wire.encode({"id": "x", "kind": "warn"}), b"\xc1"])
     cluster.nodes["a"].router.received(cluster.nodes["b"].member, [wire.encode(message)])
     assert {len(each) for each in bans(cluster).values()} == {0}

@@ -1,4 +1,4 @@
-"""Clients whose room is at another node: what their home remembers of them, and what happens when it finds the room no more."""
+"""Clients of a room on another node: their resume point at the home node, and what happens when the room is unreachable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from palaver.rooms.room import RoomLock
 from palaver.sharing.clients.resume_point import ResumePoint
 
 
-def test_whoever_has_resumed_on_another_socket_keeps_that() -> None:
+def test_late_reattach_does_not_displace_the_sessions_current_socket() -> None:
     stage = Stage()
     alice = stage.enter("alice")
     session = stage.plane.sessions.rooms["room"].participants[alice.peer].session
@@ -36,7 +36,7 @@ def without_a_way() -> tuple[Cluster, ClusterClient]:
     return cluster, clients[home]
 
 
-def test_requests_wait_three_seconds_for_a_room_that_nobody_may_take() -> None:
+def test_requests_to_a_room_without_owner_fail_as_unavailable_after_three_seconds() -> None:
     cluster, client = without_a_way()
     request = client.request("heartbeat", t=1)
     cluster.advance(1.6 + 2.8)  # the link is silent, then the owner is looked for
@@ -49,7 +49,7 @@ def test_requests_wait_three_seconds_for_a_room_that_nobody_may_take() -> None:
     assert client.closed[0] == 4010
 
 
-def test_a_bookmark_reads_batches_and_what_is_no_request() -> None:
+def test_resume_point_handles_batches_notifications_and_invalid_requests() -> None:
     bookmark = ResumePoint("s", binary=False)
     batch = b'[{"jsonrpc":"2.0","id":1,"method":"m"},{"jsonrpc":"2.0","id":"x","method":"m"},7]'
     refused, notification = b'{"id":-1}', b'{"jsonrpc":"2.0","method":"m"}'
@@ -62,7 +62,7 @@ def test_a_bookmark_reads_batches_and_what_is_no_request() -> None:
     assert bookmark.take_unanswered() == []
 
 
-def test_a_bookmark_does_not_grow_by_requests_whose_answers_have_another_id() -> None:
+def test_resume_point_stays_bounded_when_reply_ids_do_not_match() -> None:
     bookmark = ResumePoint("s", binary=False)
     for number in range(1000):
         bookmark.record_request(b'{"jsonrpc":"2.0","id":%d,"method":"m","id":0}' % number)
@@ -70,7 +70,7 @@ def test_a_bookmark_does_not_grow_by_requests_whose_answers_have_another_id() ->
     assert len(bookmark.take_unanswered()) <= ResumePoint.MAX_UNANSWERED
 
 
-def test_who_floods_a_room_that_cannot_be_found_is_sent_away() -> None:
+def test_client_flooding_an_unreachable_room_is_disconnected() -> None:
     cluster, client = without_a_way()
     cluster.advance(2.5)
     for _ in range(20):
@@ -81,7 +81,7 @@ def test_who_floods_a_room_that_cannot_be_found_is_sent_away() -> None:
 
 @pytest.mark.parametrize("codec", [JSON, MSGPACK], ids=["json", "msgpack"])
 @pytest.mark.parametrize("id", [0, 7, 2**62, "a", 'an "id"'])
-def test_a_bookmark_knows_what_is_answered(codec: Codec, id: int | str) -> None:
+def test_resume_point_tracks_unanswered_requests_and_last_seq(codec: Codec, id: int | str) -> None:
     bookmark = ResumePoint("s", binary=codec is MSGPACK)
     encode = msgspec.json.encode if codec is JSON else msgspec.msgpack.encode
     other = encode({"jsonrpc": "2.0", "id": 1, "method": "m"})
@@ -96,7 +96,7 @@ def test_a_bookmark_knows_what_is_answered(codec: Codec, id: int | str) -> None:
         assert bookmark.last_seq == seq
 
 
-def test_whoever_was_refused_one_room_does_not_depend_on_its_node_in_another() -> None:
+def test_client_refused_by_one_room_does_not_depend_on_its_owner_in_the_next() -> None:
     cluster = Cluster("a", "b", "c")
     for room in map(str, range(20)):
         cluster.enter_at("a", "owner", room, role="owner")
@@ -115,7 +115,7 @@ def test_whoever_was_refused_one_room_does_not_depend_on_its_node_in_another() -
 
 
 @pytest.mark.xfail(strict=True, reason="EventLogTail does not know the receivers of dropped events")
-def test_who_speaks_more_than_they_hear_keeps_the_socket() -> None:
+def test_client_that_mostly_sends_keeps_its_socket_through_a_takeover() -> None:
     takeover = Takeover("killed")
     one, guest = takeover.away[0], takeover.at_owner
     offer = {"transport": "p", "direction": "p2p", "to": guest.peer, "sdp": SDP + "a=x\r\n" * 5000}

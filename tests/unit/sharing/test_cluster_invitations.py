@@ -1,4 +1,4 @@
-"""An invitation is good at every node, over the death of any, and lets in as many as it is for wherever they ask."""
+"""Invitations are valid at every node, survive restarts, and count their uses across the cluster."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def ask(cluster: Cluster, node: str, code: str, own: str) -> str:
     return "in"
 
 
-def test_made_at_one_node_it_is_good_at_all_and_so_is_its_end(cluster: Cluster) -> None:
+def test_invitation_and_its_revocation_apply_at_every_node(cluster: Cluster) -> None:
     olga = cluster.enter_at("a", "olga", role="owner")
     invitation = olga.call("createInvitation")
     assert [ask(cluster, node, invitation["code"], node) for node in "abc"] == ["in"] * 3
@@ -24,7 +24,7 @@ def test_made_at_one_node_it_is_good_at_all_and_so_is_its_end(cluster: Cluster) 
     assert [ask(cluster, node, invitation["code"], f"{node}2") for node in "abc"] == ["revoked"] * 3
 
 
-def test_two_who_ask_at_once_at_two_nodes_are_one_too_many(cluster: Cluster) -> None:
+def test_single_use_invitation_admits_one_of_two_concurrent_guests(cluster: Cluster) -> None:
     code = cluster.enter_at("a", "olga", role="owner").call("createInvitation", uses=1)["code"]
     clients = [cluster.connect_at(node) for node in "bc"]
     for client in clients:
@@ -35,7 +35,7 @@ def test_two_who_ask_at_once_at_two_nodes_are_one_too_many(cluster: Cluster) -> 
     assert sorted("result" in client.replies[1] for client in clients) == [False, True]
 
 
-def test_it_holds_when_all_nodes_were_restarted(cluster: Cluster) -> None:
+def test_invitation_and_its_use_count_survive_a_restart_of_all_nodes(cluster: Cluster) -> None:
     olga = cluster.enter_at("a", "olga", role="owner")
     code = olga.call("createInvitation", uses=2)["code"]
     assert ask(cluster, "b", code, "anna") == "in"
@@ -47,7 +47,7 @@ def test_it_holds_when_all_nodes_were_restarted(cluster: Cluster) -> None:
     assert [ask(cluster, "c", code, own) for own in ("ben", "carl", "anna")] == ["in", "used", "in"]
 
 
-def test_what_one_side_of_a_cut_revokes_the_other_does_not_bring_back(cluster: Cluster) -> None:
+def test_revocation_during_a_partition_wins_after_healing(cluster: Cluster) -> None:
     olga = cluster.enter_at("a", "olga", role="owner")
     cluster.enter_at("c", "carla")
     invitation = olga.call("createInvitation", uses=5)
@@ -61,7 +61,7 @@ def test_what_one_side_of_a_cut_revokes_the_other_does_not_bring_back(cluster: C
     assert [ask(cluster, node, invitation["code"], "after") for node in "abc"] == ["revoked"] * 3
 
 
-def test_guests_of_both_sides_of_a_cut_stay_guests(cluster: Cluster) -> None:
+def test_guests_admitted_on_both_sides_of_a_partition_stay_admitted(cluster: Cluster) -> None:
     """More guests than `uses` may come in while the cluster is cut. Afterwards no more do, and all who were in may come back."""
     code = cluster.enter_at("a", "olga", role="owner").call("createInvitation", uses=4)["code"]
     cluster.enter_at("c", "carla")

@@ -1,4 +1,4 @@
-"""Who may list rooms is answered about every room of the cluster, through any node, and opens none by asking."""
+"""Room queries work for every room through any node, and never open a room."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def lobby(cluster: Cluster, node: str, identity: str = "lobby") -> ClusterClient
     return cluster.connect_at(node, bearer=cluster.token(identity, roomList=True))
 
 
-def test_a_room_is_shown_alike_through_any_node(cluster: Cluster) -> None:
+def test_room_info_is_identical_through_every_node(cluster: Cluster) -> None:
     alice = cluster.enter_at("a", "alice")
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
     seen = [lobby(cluster, node).call("roomInfo", room="room") for node in cluster.nodes]
@@ -28,7 +28,7 @@ def test_a_room_is_shown_alike_through_any_node(cluster: Cluster) -> None:
         assert again == {"unchanged": True}
 
 
-def test_who_is_in_a_room_may_ask_about_another(cluster: Cluster) -> None:
+def test_participant_with_room_list_grant_can_query_another_room(cluster: Cluster) -> None:
     for number in range(6):
         cluster.enter_at("a", "alice", f"room {number}")
     for node in cluster.nodes:
@@ -38,14 +38,14 @@ def test_who_is_in_a_room_may_ask_about_another(cluster: Cluster) -> None:
             assert info["counts"]["peers"] == 1
 
 
-def test_who_may_not_list_rooms_learns_nothing(cluster: Cluster) -> None:
+def test_room_info_without_room_list_grant_is_forbidden_at_every_node(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     for node in cluster.nodes:
         with pytest.raises(Refusal, match="forbidden"):
             cluster.connect_at(node, bearer=cluster.token("bob")).call("roomInfo", room="room")
 
 
-def test_asking_about_a_room_that_is_not_there_opens_none(cluster: Cluster) -> None:
+def test_query_for_an_unknown_room_does_not_open_the_room(cluster: Cluster) -> None:
     for node in cluster.nodes:
         with pytest.raises(Refusal, match="not_found"):
             lobby(cluster, node).call("roomInfo", room="nowhere")
@@ -54,7 +54,7 @@ def test_asking_about_a_room_that_is_not_there_opens_none(cluster: Cluster) -> N
     assert [len(node.router.ownership) for node in cluster.nodes.values()] == [0, 0, 0]
 
 
-def test_who_wants_to_enter_meanwhile_does(cluster: Cluster) -> None:
+def test_join_succeeds_during_concurrent_queries_for_an_unopened_room(cluster: Cluster) -> None:
     for number in range(6):
         asks = [lobby(cluster, node) for node in cluster.nodes]
         room = f"room {number}"
@@ -72,7 +72,7 @@ def test_who_wants_to_enter_meanwhile_does(cluster: Cluster) -> None:
     assert sum(len(node.router.ownership) for node in cluster.nodes.values()) == 6
 
 
-def test_a_role_that_was_taken_away_is_known_through_any_node(cluster: Cluster) -> None:
+def test_validate_token_reflects_a_demotion_at_every_node(cluster: Cluster) -> None:
     owner = cluster.enter_at("a", "alice", role="owner")
     bob = cluster.enter_at("a", "bob", role="moderator")
     owner.call("setRole", peer=bob.peer, role="participant")
@@ -82,7 +82,7 @@ def test_a_role_that_was_taken_away_is_known_through_any_node(cluster: Cluster) 
         assert (told["valid"], told["wouldAllow"]) == (True, False)
 
 
-def test_a_room_whose_node_does_not_answer_is_unavailable(cluster: Cluster) -> None:
+def test_query_to_a_stalled_owner_fails_as_unavailable(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     asker = lobby(cluster, cluster.others(owner)[0])
@@ -94,7 +94,7 @@ def test_a_room_whose_node_does_not_answer_is_unavailable(cluster: Cluster) -> N
         asker.result(request)
 
 
-def test_a_far_room_is_asked_about_a_token_whose_key_has_to_be_read_first(cluster: Cluster) -> None:
+def test_validate_token_for_a_remote_room_waits_for_the_key_fetch(cluster: Cluster) -> None:
     rooms = [f"room {number}" for number in range(6)]
     for room in rooms:
         cluster.enter_at("a", "alice", room)

@@ -1,4 +1,4 @@
-"""Some answers wait until the room's successor knows of them. Nobody notices more of that than the time it takes."""
+"""Replies that wait for the successor's acknowledgement: clients notice only the delay."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def request(id: str, method: str, **params: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("last", ["leave", "disconnect"])
-def test_who_goes_at_once_hears_what_they_have_done(cluster: Cluster, last: str) -> None:
+def test_client_that_leaves_immediately_still_gets_its_pending_reply(cluster: Cluster, last: str) -> None:
     bob, owner = cluster.enter_at("a", "bob"), cluster.enter_at("a", "owner", role="owner")
     kick, go = request("kick", "kickUser", peer=bob.peer), request("go", last)
     owner.receive(json.dumps(kick).encode(), json.dumps(go).encode())
@@ -30,7 +30,7 @@ def test_who_goes_at_once_hears_what_they_have_done(cluster: Cluster, last: str)
     assert owner.replies["kick"]["result"]["kicked"] is True
 
 
-def test_no_event_overtakes_the_reply_of_a_join_by_way_of_a_batch(cluster: Cluster) -> None:
+def test_batch_does_not_let_events_overtake_the_join_reply(cluster: Cluster) -> None:
     alice, bob = cluster.enter_at("a", "alice"), cluster.connect_at("a")
     bob.receive(json.dumps(request("join", "join", room="room", token=cluster.token("bob"))).encode())
     alice.call("updatePeer", name="Alice")
@@ -41,7 +41,7 @@ def test_no_event_overtakes_the_reply_of_a_join_by_way_of_a_batch(cluster: Clust
     assert [each["method"] for each in others] == ["peerUpdated"]
 
 
-def test_who_joins_twice_is_shown_the_room_as_it_is(cluster: Cluster) -> None:
+def test_repeated_join_returns_a_snapshot_consistent_with_later_events(cluster: Cluster) -> None:
     alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("a", "bob")
     bob.receive(json.dumps(request("again", "join", room="room")).encode())
     alice.call("updatePeer", name="Alice")
@@ -51,7 +51,7 @@ def test_who_joins_twice_is_shown_the_room_as_it_is(cluster: Cluster) -> None:
     assert event["params"]["prev"] == reply["result"]["seq"]
 
 
-def test_who_is_sent_out_before_they_know_that_they_are_in_hears_nothing_of_the_room(cluster: Cluster) -> None:
+def test_client_kicked_before_its_join_reply_receives_no_room_data(cluster: Cluster) -> None:
     owner, bob = cluster.enter_at("a", "owner", role="owner"), cluster.connect_at("a")
     bob.receive(json.dumps(request("join", "join", room="room", token=cluster.token("bob"))).encode())
     owner.receive(json.dumps(request("kick", "kickUser", identity="bob")).encode())
@@ -84,7 +84,7 @@ def test_a_join_does_not_wait_for_a_worker_and_survives_a_kill() -> None:
     assert peer in successor.plane.sessions.rooms["room"].participants
 
 
-def test_other_decisions_wait_for_a_worker() -> None:
+def test_lock_room_waits_for_a_successor_on_the_same_machine() -> None:
     cluster = Workers("a", "b")
     cluster.enter_at("a", "alice")
     bob, _ = join_beside_a_stalled_successor(cluster)

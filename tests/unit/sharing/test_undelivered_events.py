@@ -1,4 +1,4 @@
-"""What an owner had not told to every receiver when it was lost is told by the successor of its room."""
+"""Events that a lost owner had not delivered to every receiver are delivered by the room's successor."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def two() -> tuple[WebhookCluster, str, str, ClusterClient]:
     return cluster, owner, other, cluster.enter_at(other, "mo", role="owner")
 
 
-def test_what_every_receiver_has_taken_is_kept_by_nobody() -> None:
+def test_delivered_events_are_dropped_by_owner_and_successor() -> None:
     cluster, owner, other, mo = two()
     mo.call("lockRoom")
     copy = cluster.nodes[other].router.replicas["room"]
@@ -26,7 +26,7 @@ def test_what_every_receiver_has_taken_is_kept_by_nobody() -> None:
     assert cluster.nodes[owner].plane.sessions.rooms["room"].undelivered_events.events == {}
 
 
-def test_a_node_that_drains_tells_by_itself_what_it_has_begun_to() -> None:
+def test_draining_node_keeps_its_queued_events_after_a_handover() -> None:
     cluster, owner, other, mo = two()
     mo.call("lockRoom")
     assert cluster.nodes[owner].router.hand_over("room")

@@ -1,4 +1,4 @@
-"""After a partition that both sides went on in there is one room again, with the people and the decisions of both."""
+"""After a partition heals, the two sides of a room merge into one room with the participants and decisions of both."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Parted:
         return views[0]
 
 
-def test_all_are_in_one_room_again_under_their_own_ids() -> None:
+def test_merge_keeps_participants_of_both_sides_with_their_peer_ids() -> None:
     parted = Parted("owner here", "bob here", "carol there")
     parted.part()
     parted.enter("dave there", "there")
@@ -85,7 +85,7 @@ def test_all_are_in_one_room_again_under_their_own_ids() -> None:
     assert "peerLeft" not in dict(told), "who was in all the while has not gone"
 
 
-def test_who_was_given_up_by_the_one_side_has_not_gone_on_the_other() -> None:
+def test_participant_expired_on_one_side_is_restored_by_the_merge() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.advance(37.0)
@@ -94,7 +94,7 @@ def test_who_was_given_up_by_the_one_side_has_not_gone_on_the_other() -> None:
     assert parted.roster().keys() == {"owner here", "bob there"}
 
 
-def test_what_people_send_on_the_losing_side_is_there_afterwards() -> None:
+def test_merge_applies_producer_changes_of_the_losing_side() -> None:
     parted = Parted("owner here", "bob there", "carol there")
     track = {"transport": "t", "kind": "video", "source": "camera"}
     bob = parted.people["bob there"]
@@ -114,7 +114,7 @@ def test_what_people_send_on_the_losing_side_is_there_afterwards() -> None:
     parted.people["carol there"].call("closeConsumer", id="c")
 
 
-def test_of_two_who_hold_the_same_the_later_one_stays() -> None:
+def test_merge_gives_a_contested_lease_to_the_later_claim() -> None:
     parted = Parted("bob here", "carol there")
     first = parted.people["carol there"].call("claim", name="wheel")["number"]
     parted.part()
@@ -132,7 +132,7 @@ def test_of_two_who_hold_the_same_the_later_one_stays() -> None:
     assert min(each["number"] for each in leases[0].values()) > max(first, second, alone)
 
 
-def test_the_smaller_side_of_a_partition_gives_no_lease_away() -> None:
+def test_minority_side_of_a_partition_grants_no_lease() -> None:
     cluster = Cluster("a", "b", "c")
     clients = {node: cluster.enter_at(node, f"{node} {node}") for node in "abc"}
     held = clients["a"].call("claim", name="arm")["number"]
@@ -150,7 +150,7 @@ def test_the_smaller_side_of_a_partition_gives_no_lease_away() -> None:
 
 
 @pytest.mark.parametrize("side", ["here", "there"])
-def test_what_moderators_decide_on_either_side_holds_afterwards(side: str) -> None:
+def test_merge_keeps_locks_roles_and_mutes_of_either_side(side: str) -> None:
     parted = Parted("owner here", "owner there", "bob here", "bob there")
     parted.part()
     owner, bob = parted.people[f"owner {side}"], parted.people[f"bob {side}"]
@@ -166,7 +166,7 @@ def test_what_moderators_decide_on_either_side_holds_afterwards(side: str) -> No
 
 
 @pytest.mark.parametrize("side", ["here", "there"])
-def test_who_was_banned_or_sent_out_on_either_side_is_out(side: str) -> None:
+def test_merge_enforces_bans_and_kicks_of_either_side(side: str) -> None:
     parted = Parted("owner here", "owner there", "bob here", "bob there", "carol here", "carol there")
     parted.part()
     other = "there" if side == "here" else "here"
@@ -190,7 +190,7 @@ def test_who_was_banned_or_sent_out_on_either_side_is_out(side: str) -> None:
     assert parted.roster().keys() == {"owner here", "owner there", f"bob {side}", f"carol {side}"}
 
 
-def test_who_left_on_one_side_is_not_brought_back_by_the_other() -> None:
+def test_merge_does_not_restore_participants_who_left() -> None:
     parted = Parted("owner here", "bob here", "bob there", "carol there")
     parted.part()
     parted.people.pop("bob here").call("leave")
@@ -199,7 +199,7 @@ def test_who_left_on_one_side_is_not_brought_back_by_the_other() -> None:
     assert parted.roster().keys() == {"owner here", "carol there"}
 
 
-def test_of_two_stays_of_one_person_the_later_holds() -> None:
+def test_merge_keeps_the_newer_of_two_sessions_of_one_identity() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     before = parted.people.pop("bob there")
@@ -210,7 +210,7 @@ def test_of_two_stays_of_one_person_the_later_holds() -> None:
     assert parted.people["bob there"].closed is None
 
 
-def test_rooms_that_were_opened_on_both_sides_become_one() -> None:
+def test_rooms_opened_on_both_sides_of_a_partition_are_merged() -> None:
     cluster = Cluster("a", "b", "c", "d")
     cluster.partition("ab", "cd")
     cluster.advance(CUT_SECONDS)
@@ -229,7 +229,7 @@ def test_rooms_that_were_opened_on_both_sides_become_one() -> None:
         assert len(info["producers"]) == 1, "an id is one producer's for whoever sees it"
 
 
-def test_who_is_in_stays_above_the_cap_and_nobody_new_comes_in() -> None:
+def test_merged_room_above_its_limit_keeps_participants_and_refuses_joins() -> None:
     parted = Parted(settings=node_settings(limits={"room_participants": 3}))
     parted.enter("one here", "here")
     parted.part()
@@ -244,7 +244,7 @@ def test_who_is_in_stays_above_the_cap_and_nobody_new_comes_in() -> None:
     parted.enter("new", "here")
 
 
-def test_the_successor_of_the_winner_has_it_all() -> None:
+def test_merged_room_is_replicated_to_the_winners_successor() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.heal_partition()
@@ -255,7 +255,7 @@ def test_the_successor_of_the_winner_has_it_all() -> None:
     assert parted.roster().keys() == {"owner here", "bob there"}
 
 
-def test_a_reply_that_was_lost_is_not_taken_for_the_numbers_of_the_other_side() -> None:
+def test_resume_repeated_after_a_merge_gets_a_snapshot_again() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.heal_partition()
@@ -266,7 +266,7 @@ def test_a_reply_that_was_lost_is_not_taken_for_the_numbers_of_the_other_side() 
     assert parted.cluster.connect_at(before.node.name, bearer=token).resume(before)["missed"] == "snapshot"
 
 
-def test_a_room_that_only_the_refusing_side_knows_goes_on_after_the_cut() -> None:
+def test_room_known_only_to_the_refusing_minority_resumes_after_healing() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     bob = cluster.enter_at("a", "bob")
     successor = cluster.successor()
@@ -280,7 +280,7 @@ def test_a_room_that_only_the_refusing_side_knows_goes_on_after_the_cut() -> Non
     assert again.resume(bob)["resumed"]
 
 
-def test_what_was_decided_on_the_refusing_side_is_taken_in_where_the_room_was_opened_anew() -> None:
+def test_state_of_the_refusing_minority_is_merged_into_the_reopened_room() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     alice = cluster.enter_at("a", "alice", role="owner")
     alice.call("lockRoom", admit=["bob"])
@@ -297,7 +297,7 @@ def test_what_was_decided_on_the_refusing_side_is_taken_in_where_the_room_was_op
     assert {*room.peer_of} == {"alice", "bob"}
 
 
-def test_a_room_whose_people_are_all_on_one_side_of_a_cut_stays_there() -> None:
+def test_room_stays_on_the_side_of_a_partition_that_has_all_participants() -> None:
     """The other side has gone on with its copy, later, and to nobody."""
     parted = Parted("alice there", "bob there")
     parted.part()
@@ -311,7 +311,7 @@ def test_a_room_whose_people_are_all_on_one_side_of_a_cut_stays_there() -> None:
     assert parted.roster().keys() == {"alice there", "bob there"}
 
 
-def test_who_keeps_a_room_has_it_copied_anew() -> None:
+def test_merge_winner_replaces_the_other_sides_replica_at_its_successor() -> None:
     """The successor held the copy of the other side, which has a higher term, for the right one."""
     for seed in range(1, 6):  # the links open in one order or another
         a_successor_is_started_on_the_other_side(Cluster("a", "b", "c", seed=seed))
@@ -343,7 +343,7 @@ class Slow(Cluster):
     delay = (0.001, 0.002)
 
 
-def test_nothing_is_lost_where_the_network_is_cut_again_in_that_moment() -> None:
+def test_second_partition_during_a_merge_loses_no_state() -> None:
     cluster = Slow("a", "b", "c", "d")
     cluster.enter_at("a", "alice", role="owner")
     owner = cluster.owner()
@@ -365,7 +365,7 @@ def test_nothing_is_lost_where_the_network_is_cut_again_in_that_moment() -> None
 
 
 @pytest.mark.parametrize("first", ["here", "there"])
-def test_both_sides_drain_to_one_node_before_they_see_each_other(first: str) -> None:
+def test_both_sides_draining_to_one_node_are_merged_there(first: str) -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.enter("dave there", "there")
@@ -383,7 +383,7 @@ def test_both_sides_drain_to_one_node_before_they_see_each_other(first: str) -> 
     assert parted.roster().keys() == {"owner here", "bob there", "dave there"}
 
 
-def test_a_room_that_is_left_to_who_has_decided_it_too_is_taken_into_that() -> None:
+def test_handover_to_a_node_that_also_owns_the_room_merges_both() -> None:
     """The other side of a cut drains in the moment in which the network is whole again."""
     cluster, elsewhere = Cluster("a", "b"), Stage()
     here = cluster.enter_at("a", "here")
@@ -408,7 +408,7 @@ def say(client: ClusterClient, *ids: str, **more: Any) -> None:
         client.call("sendMessage", topic="chat", data="", id=id, **more)
 
 
-def test_a_client_that_changed_sides_gets_no_message_again() -> None:
+def test_client_that_changed_sides_gets_no_duplicate_messages() -> None:
     parted = Parted("alice here", "bob there", "carol there")
     carol = parted.people["carol there"]
     parted.cluster.partition(*parted.sides.values())
@@ -443,7 +443,7 @@ def test_a_message_repeated_by_its_sender_after_the_merge_is_sent_once() -> None
 
 
 @pytest.mark.parametrize("is_kept", [False, True], ids=["plain", "retained"])
-def test_messages_from_before_a_cut_are_not_sent_again_once_the_log_has_dropped_them(is_kept: bool) -> None:
+def test_merge_does_not_resend_old_messages_that_the_log_has_dropped(is_kept: bool) -> None:
     """The other side, which has nobody, still has them in its replica."""
     parted = Parted(settings=node_settings(limits={"kept_messages": 2}))
     alice, bob = (parted.cluster.enter_at(parted.loser, name) for name in ("alice", "bob"))

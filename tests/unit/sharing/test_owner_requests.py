@@ -1,4 +1,4 @@
-"""What an operator asks of a room is answered by the node that decides it, or not at all within two seconds."""
+"""Admin requests about a room are answered by its owner, or time out after two seconds."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def name_of(cluster: Cluster, member: Any) -> str:
     return next((name for name, node in cluster.nodes.items() if node.member == member), "nobody")
 
 
-def test_whoever_is_asked_the_owner_answers(cluster: Cluster) -> None:
+def test_request_at_any_node_is_answered_by_the_room_owner(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     for node in cluster.nodes:
@@ -42,7 +42,7 @@ def test_whoever_is_asked_the_owner_answers(cluster: Cluster) -> None:
         assert ask(cluster, node) == [(owner, answer)]
 
 
-def test_a_room_that_is_over_is_looked_for_anew(cluster: Cluster) -> None:
+def test_stale_cached_owner_of_a_closed_room_is_looked_up_again(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     asker = cluster.others(owner)[0]
@@ -54,7 +54,7 @@ def test_a_room_that_is_over_is_looked_for_anew(cluster: Cluster) -> None:
     assert ask(cluster, asker) == [("nobody", None)]
 
 
-def test_a_node_that_stands_still_is_not_waited_for(cluster: Cluster) -> None:
+def test_request_to_a_stalled_owner_times_out(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     asker = cluster.others(owner)[0]
@@ -66,7 +66,7 @@ def test_a_node_that_stands_still_is_not_waited_for(cluster: Cluster) -> None:
     assert told == [(owner, None)]
 
 
-def test_an_answer_that_comes_too_late_is_passed_over(cluster: Cluster) -> None:
+def test_reply_after_link_loss_is_ignored(cluster: Cluster) -> None:
     a, b = cluster.nodes["a"], cluster.nodes["b"]
     told: list[Any] = []
     a.router.owner_requests.send(b.member, b"done", told.append)

@@ -1,4 +1,4 @@
-"""Rooms whose media are at another node than the one that decides them: what dies, and who sees whom afterwards."""
+"""Rooms whose media node is not their owner: media after the loss of either node."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def call() -> Call:
     return Call("a", "b", "c", "d")
 
 
-def test_the_home_of_whoever_begins_carries_the_room(call: Call) -> None:
+def test_first_participants_home_node_becomes_the_media_node(call: Call) -> None:
     call.begin()
     assert call.media_nodes == {call.home}
     assert call.cluster.nodes[call.owner].plane.sessions.rooms["room"].media.media_node == call.home
@@ -80,7 +80,9 @@ def cut(cluster: Cluster, owner: str, home: str) -> None:
     [lambda cluster, owner, _: cluster.kill(owner), lambda cluster, owner, _: drain(cluster, owner), cut],
     ids=["killed", "drained", "cut"],
 )
-def test_an_owner_that_goes_costs_no_picture(call: Call, lose_owner: Callable[[Cluster, str, str], None]) -> None:
+def test_loss_of_the_owner_does_not_interrupt_video(
+    call: Call, lose_owner: Callable[[Cluster, str, str], None]
+) -> None:
     call.begin()
     lose_owner(call.cluster, call.owner, call.home)
     for _ in range(20):
@@ -99,7 +101,7 @@ def test_an_owner_that_goes_costs_no_picture(call: Call, lose_owner: Callable[[C
     [Cluster.kill, lambda cluster, name: cluster.nodes[name].router.set_capacity(0, 0)],
     ids=["killed", "drained"],
 )
-def test_a_media_node_that_goes_is_replaced_at_once(call: Call, lose: Callable[[Cluster, str], None]) -> None:
+def test_lost_media_node_is_replaced_immediately(call: Call, lose: Callable[[Cluster, str], None]) -> None:
     call.begin()
     lose(call.cluster, call.home)
     call.run(0.3)
@@ -108,7 +110,7 @@ def test_a_media_node_that_goes_is_replaced_at_once(call: Call, lose: Callable[[
     assert call.home not in call.media_nodes
 
 
-def test_a_successor_that_carries_the_room_goes_on_with_it() -> None:
+def test_successor_that_is_the_media_node_takes_over_without_interruption() -> None:
     call = Call("a", "b")
     call.begin()
     call.cluster.kill(call.owner)
@@ -122,7 +124,7 @@ def test_a_successor_that_carries_the_room_goes_on_with_it() -> None:
     assert call.media_nodes == set()
 
 
-def test_the_next_media_node_knows_how_large_a_picture_is_to_be(call: Call) -> None:
+def test_replacement_media_node_keeps_preferred_layers(call: Call) -> None:
     call.begin()
     room = call.cluster.nodes[call.owner].plane.sessions.rooms["room"]
     (consumer,) = room.participants[call.bob.peer].consumers.values()
@@ -134,7 +136,7 @@ def test_the_next_media_node_knows_how_large_a_picture_is_to_be(call: Call) -> N
 
 
 @pytest.mark.parametrize("sync", [True, False])
-def test_the_next_media_node_knows_whether_a_consumer_is_played_in_sync(call: Call, sync: bool) -> None:
+def test_replacement_media_node_keeps_the_sync_setting_of_a_consumer(call: Call, sync: bool) -> None:
     call.begin()
     room = call.cluster.nodes[call.owner].plane.sessions.rooms["room"]
     consumers = room.participants[call.bob.peer].consumers
@@ -158,7 +160,7 @@ def test_a_media_node_that_falls_silent_is_replaced_within_two_seconds(call: Cal
     assert call.home not in call.media_nodes
 
 
-def test_media_that_nobody_orders_end(call: Call) -> None:
+def test_media_node_closes_transports_of_a_room_without_owner(call: Call) -> None:
     call.begin()
     engine = call.cluster.nodes[call.home].engine
     call.cluster.partition({call.home}, call.cluster.nodes.keys() - {call.home})
@@ -169,7 +171,7 @@ def test_media_that_nobody_orders_end(call: Call) -> None:
     assert not len(call.cluster.nodes[call.home].router.hosted_media)
 
 
-def test_an_offer_under_way_is_answered_although_the_owner_is_killed(call: Call) -> None:
+def test_pending_offer_is_answered_after_the_owner_is_killed(call: Call) -> None:
     call.begin()
     for node in call.cluster.nodes.values():
         node.engine.seconds = 0.5
@@ -232,7 +234,7 @@ def test_the_answer_to_an_offer_of_the_media_node_reaches_it_although_the_owner_
     assert carol.peer in {handle.peer for handle in call.cluster.nodes[call.home].engine.connected}
 
 
-def test_a_join_with_an_offer_outlives_the_media_node_that_works_on_it(call: Call) -> None:
+def test_join_with_an_offer_fails_over_to_another_media_node(call: Call) -> None:
     call.begin()
     call.cluster.nodes[call.home].engine.seconds = 0.5
     carol = call.cluster.connect_at(call.spare)
@@ -244,7 +246,7 @@ def test_a_join_with_an_offer_outlives_the_media_node_that_works_on_it(call: Cal
     assert node_of(carol.result(request)["answer"]["sdp"]) != call.home
 
 
-def test_a_media_node_that_has_started_again_outlives_the_doubt_about_its_earlier_life(call: Call) -> None:
+def test_restarted_media_node_is_not_removed_with_its_previous_incarnation(call: Call) -> None:
     """The owner of the room has stood still, and hears of the new process before it has given up the old one."""
     call.begin()
     media = call.cluster.nodes[call.owner].router.media
@@ -264,7 +266,7 @@ class Slow(MediaCluster):
 
 
 @pytest.mark.parametrize("starting", [("a",), ("a", "server"), ("server", "a")])
-def test_a_node_that_starts_knows_the_media_nodes_before_it_decides_a_room(starting: tuple[str, ...]) -> None:
+def test_starting_node_learns_the_media_nodes_before_owning_a_room(starting: tuple[str, ...]) -> None:
     """Else its first rooms would be peer-to-peer calls for as long as they live."""
     cluster = Slow("a", "server", "b")
     for name in starting:

@@ -1,4 +1,4 @@
-"""Clients that ask for rooms before their node has links with others wait, and can do no harm meanwhile."""
+"""Requests that arrive before a node has joined its cluster are buffered, up to a limit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from palaver.signaling.ports import ForwardedClient
 
 
 @pytest.mark.parametrize("home", ["a", "b"])
-def test_who_has_waited_is_answered_all_that_they_asked(home: str) -> None:
+def test_requests_buffered_before_routing_starts_are_all_answered(home: str) -> None:
     """At the node that decides the room, and at the other."""
     cluster = Cluster("a", "b")
     node = cluster.nodes[home]
@@ -30,7 +30,7 @@ def test_who_has_waited_is_answered_all_that_they_asked(home: str) -> None:
     assert (joined["you"]["identity"], producer["id"], beat["t"]) == ("alice", "mic", 1)
 
 
-def test_who_says_more_than_can_wait_is_sent_away() -> None:
+def test_client_exceeding_the_startup_buffer_is_disconnected() -> None:
     client, early = Client(Stage(), 1, None, False), DeferredRoomRouter()
     early.forward(ForwardedClient(client, "room", "session", None, [b"join"]))
     message = b" " * (MAX_BUFFERED_BYTES // 16)

@@ -1,4 +1,4 @@
-"""What rooms that span nodes do on a bad day: clocks or keys that differ, half a network, a member that does not read."""
+"""Rooms across nodes under faults: clock skew, mismatched keys, partial connectivity and stalled members."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def long_lived(cluster: Cluster, identity: str) -> str:
 
 
 @pytest.mark.parametrize("hours", [-1, 1])
-def test_a_clock_that_is_off_by_an_hour_costs_no_seat_and_no_room(cluster: Cluster, hours: int) -> None:
+def test_sessions_resume_after_takeover_despite_hours_of_clock_skew(cluster: Cluster, hours: int) -> None:
     alice = cluster.enter_at("a", "alice")
     for _ in range(3):  # owners of either kind, one after another
         owner = cluster.owner()
@@ -45,7 +45,7 @@ def test_a_clock_that_is_off_by_an_hour_costs_no_seat_and_no_room(cluster: Clust
         cluster.advance(1.0)
 
 
-def test_a_token_that_only_the_clients_own_node_takes_is_refused_with_what_to_do(
+def test_token_refused_for_mismatched_node_keys_names_the_setting(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster.enter_at("a", "alice")
@@ -64,7 +64,7 @@ def test_a_token_that_only_the_clients_own_node_takes_is_refused_with_what_to_do
     assert "auth.keys" not in str(refused.value)
 
 
-def test_a_node_whose_clock_differs_is_named_once_by_each_other(caplog: pytest.LogCaptureFixture) -> None:
+def test_clock_skew_is_logged_once_per_member(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b")
     cluster.skews = {"b": HOUR}
     with caplog.at_level(logging.WARNING):
@@ -74,7 +74,7 @@ def test_a_node_whose_clock_differs_is_named_once_by_each_other(caplog: pytest.L
     assert sorted(told) == sorted([(b, 3600), (a, -3600)])
 
 
-def test_only_the_node_whose_clock_is_wrong_reports_that_until_it_is_right(cluster: Cluster) -> None:
+def test_only_the_skewed_node_reports_clock_skew_until_corrected(cluster: Cluster) -> None:
     def skews() -> list[int]:
         return [round(node.router.clock_skew) for node in cluster.nodes.values()]
 
@@ -87,7 +87,7 @@ def test_only_the_node_whose_clock_is_wrong_reports_that_until_it_is_right(clust
 
 
 @pytest.mark.parametrize("names", ["ab", "abc"])
-def test_a_successor_that_reads_nothing_holds_up_joins_for_as_long_as_it_may_be_silent(names: str) -> None:
+def test_stalled_successor_delays_joins_until_its_silence_timeout(names: str) -> None:
     """It is the last other node, or another one takes its place."""
     cluster = Cluster(*names)
     alice = cluster.enter_at("a", "alice")
@@ -130,7 +130,7 @@ def offers(client: ClusterClient) -> list[int]:
     return [each["generation"] for each in client.take("transportOffer")]
 
 
-def test_what_the_successor_has_not_is_shown_at_no_node() -> None:
+def test_unreplicated_event_is_delivered_at_no_node() -> None:
     cluster, people, last = with_a_full_link()
     assert offers(people["third"]) == [*range(1, last)]
     cluster.network.resume(people["successor"].node.member)
@@ -138,7 +138,7 @@ def test_what_the_successor_has_not_is_shown_at_no_node() -> None:
     assert offers(people["third"]) == [last]
 
 
-def test_who_was_told_that_they_have_left_is_out_though_the_owner_is_killed() -> None:
+def test_acknowledged_leave_survives_a_killed_owner() -> None:
     cluster, people, _ = with_a_full_link()
     request = people["third"].request("leave")
     cluster.advance(0.1)
@@ -150,7 +150,7 @@ def test_who_was_told_that_they_have_left_is_out_though_the_owner_is_killed() ->
     assert people["third"].peer not in room.participants
 
 
-def test_who_is_sent_on_is_shown_nothing_that_the_successor_has_not() -> None:
+def test_handover_delivers_no_unreplicated_event() -> None:
     cluster, people, last = with_a_full_link()
     assert people["owner"].node.router.hand_over("room")
     cluster.advance(0.1)
@@ -161,7 +161,9 @@ def test_who_is_sent_on_is_shown_nothing_that_the_successor_has_not() -> None:
     assert people["third"].closed is None
 
 
-def test_a_change_of_which_the_successor_has_a_part_is_made_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partly_replicated_change_is_repeated_and_announced_once_after_takeover(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Whatever part of it the link had taken when the owner was killed: others hear of the change once."""
     taken, is_answered = 1, False
     while not is_answered:
@@ -183,7 +185,7 @@ def test_a_change_of_which_the_successor_has_a_part_is_made_anew(monkeypatch: py
 
 
 @pytest.mark.parametrize(("with_machine", "reason"), [(False, "not_found"), (True, "unavailable")])
-def test_only_seats_that_may_live_on_out_of_reach_are_waited_for(
+def test_resume_is_retryable_only_if_the_session_may_exist_behind_a_partition(
     cluster: Cluster, with_machine: bool, reason: str
 ) -> None:
     """Owner and successor go together. An ended process has no seats; a silent machine may be on the other side of a cut."""
