@@ -12,7 +12,7 @@ from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
 
 
-def test_a_lock_keeps_out_but_evicts_nobody(stage: Stage, owner: Client, bob: Client) -> None:
+def test_lock_refuses_new_joins_and_removes_no_participant(stage: Stage, owner: Client, bob: Client) -> None:
     bob.take()
     reply = owner.call("lockRoom", mode="closed", message="we have begun")
     assert reply["changed"] is True
@@ -33,7 +33,7 @@ def test_a_lock_keeps_out_but_evicts_nobody(stage: Stage, owner: Client, bob: Cl
     stage.enter("carol")
 
 
-def test_a_lock_stops_no_resume_and_no_replacement(stage: Stage, owner: Client, bob: Client) -> None:
+def test_lock_does_not_block_resume_or_session_replacement(stage: Stage, owner: Client, bob: Client) -> None:
     bob.lose()
     owner.call("lockRoom", mode="closed")
     again = stage.connect(bearer=stage.token("bob"))
@@ -41,7 +41,7 @@ def test_a_lock_stops_no_resume_and_no_replacement(stage: Stage, owner: Client, 
     assert stage.enter("bob").peer != bob.peer
 
 
-def test_moderators_and_those_on_the_list_pass_a_lock(stage: Stage, owner: Client) -> None:
+def test_moderators_and_admitted_identities_pass_a_lock(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="closed", admit=["guest"])
     stage.enter("mo", role="moderator")
     stage.enter("guest")
@@ -49,7 +49,7 @@ def test_moderators_and_those_on_the_list_pass_a_lock(stage: Stage, owner: Clien
         stage.enter("stranger")
 
 
-def test_a_lock_can_keep_those_whom_the_one_before_lets_in(stage: Stage, owner: Client) -> None:
+def test_keep_admitted_extends_the_admit_list_of_the_previous_lock(stage: Stage, owner: Client) -> None:
     for guest in ("ada", "bob"):
         owner.call("lockRoom", mode="knock", admit=[guest], keepAdmitted=True)
     stage.enter("ada")
@@ -61,7 +61,7 @@ def test_a_lock_can_keep_those_whom_the_one_before_lets_in(stage: Stage, owner: 
         stage.enter("dan")
 
 
-def test_knocking_is_told_to_moderators_only(stage: Stage, owner: Client, bob: Client) -> None:
+def test_knock_is_announced_only_to_moderators(stage: Stage, owner: Client, bob: Client) -> None:
     owner.call("lockRoom", mode="knock")
     owner.take()
     bob.take()
@@ -72,7 +72,7 @@ def test_knocking_is_told_to_moderators_only(stage: Stage, owner: Client, bob: C
     assert bob.take() == []
 
 
-def test_who_knocks_in_one_flight_waits_on_the_same_socket(stage: Stage, owner: Client) -> None:
+def test_knocking_join_with_a_token_leaves_the_socket_authenticated(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     carol = stage.connect()
     with pytest.raises(Refusal, match="room_locked"):
@@ -92,7 +92,7 @@ def knock(stage: Stage, identity: str) -> None:
         stage.enter(identity)
 
 
-def test_a_knock_is_told_once_in_ten_seconds(stage: Stage, owner: Client) -> None:
+def test_repeated_knock_is_announced_once_in_ten_seconds(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     for _ in range(5):
         knock(stage, "carol")
@@ -106,7 +106,7 @@ def test_a_knock_is_told_once_in_ten_seconds(stage: Stage, owner: Client) -> Non
     assert [each["identity"] for each in owner.take()] == ["carol"]
 
 
-def test_many_who_knock_are_told_a_hundred_at_a_time(stage: Stage, owner: Client) -> None:
+def test_at_most_a_hundred_knocks_are_announced_in_ten_seconds(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     for number in range(150):
         knock(stage, f"guest{number}")
@@ -133,7 +133,7 @@ def test_a_stale_version_is_a_conflict(stage: Stage, owner: Client) -> None:
         ("changeEncoding", {"id": "cam", "encodings": [{"maxBitrate": 1000}]}),
     ],
 )
-def test_a_change_of_one_version_is_answered_as_done_after_a_lost_reply(
+def test_conditional_change_repeated_after_a_lost_reply_returns_the_first_result(
     stage: Stage, owner: Client, method: str, params: dict[str, object]
 ) -> None:
     owner.call("createProducer", id="cam", kind="video", source="camera", transport="t")
@@ -149,7 +149,9 @@ def test_a_change_of_one_version_is_answered_as_done_after_a_lost_reply(
         back.call(method, **{**change, "ifVersion": version - 1})
 
 
-def test_kick(stage: Stage, owner: Client, bob: Client, carol: Client) -> None:
+def test_kick_closes_the_session_notifies_the_room_and_prevents_resume(
+    stage: Stage, owner: Client, bob: Client, carol: Client
+) -> None:
     bob.take()
     carol.take()
     owner.take()
@@ -166,7 +168,7 @@ def test_kick(stage: Stage, owner: Client, bob: Client, carol: Client) -> None:
         stage.connect(bearer=stage.token("bob")).resume(bob)
 
 
-def test_nobody_kicks_at_or_above_their_own_role(stage: Stage, owner: Client) -> None:
+def test_kicking_an_equal_or_higher_role_is_forbidden(stage: Stage, owner: Client) -> None:
     moderator, other = stage.enter("mo", role="moderator"), stage.enter("mia", role="moderator")
     owner.take()
     for target in ({"peer": each.peer} for each in (owner, other, moderator)):
@@ -187,7 +189,7 @@ def test_a_suspended_participant_can_be_kicked(stage: Stage, owner: Client, bob:
     assert [each["reason"] for each in owner.take("peerLeft")] == ["kicked"]
 
 
-def test_a_ban_ends_when_it_says_and_not_before(stage: Stage, owner: Client, bob: Client) -> None:
+def test_room_ban_expires_after_its_ttl(stage: Stage, owner: Client, bob: Client) -> None:
     reply = owner.call("kickUser", peer=bob.peer, ban={"scope": "room", "ttlS": 60})
     assert reply["banId"]
     assert bob.closed == (4503, "kicked")
@@ -199,7 +201,7 @@ def test_a_ban_ends_when_it_says_and_not_before(stage: Stage, owner: Client, bob
     stage.enter("bob")
 
 
-def test_a_ban_from_everywhere_also_holds_for_who_is_absent(stage: Stage, owner: Client) -> None:
+def test_global_ban_applies_to_an_absent_identity(stage: Stage, owner: Client) -> None:
     reply = owner.call("kickUser", identity="mallory", ban={"scope": "all"})
     assert reply["kicked"] is False
     for room in ("room", "elsewhere"):
@@ -231,7 +233,7 @@ def test_bans_and_revocations_survive_a_restart(tmp_path: Path) -> None:
     reopened.close()
 
 
-def test_a_ban_at_another_worker_ends_the_stays_below_its_maker(ledgers: list[SqliteBanStorage]) -> None:
+def test_ban_at_another_worker_ends_only_sessions_of_a_lower_role(ledgers: list[SqliteBanStorage]) -> None:
     here, there = (Stage(ledger=ledger) for ledger in ledgers)
     moderator = here.enter("mo", role="moderator")
     here.enter("bob"), here.enter("olivia")
@@ -249,7 +251,7 @@ def test_a_ban_at_another_worker_ends_the_stays_below_its_maker(ledgers: list[Sq
             there.enter(identity, room="another")
 
 
-def test_a_ban_that_is_over_when_another_worker_hears_of_it_ends_no_stay(
+def test_ban_that_expired_before_another_worker_reads_it_ends_no_session(
     ledgers: list[SqliteBanStorage],
 ) -> None:
     here, there = (Stage(ledger=ledger) for ledger in ledgers)
@@ -260,7 +262,7 @@ def test_a_ban_that_is_over_when_another_worker_hears_of_it_ends_no_stay(
     assert bob.closed is None
 
 
-def test_what_cannot_be_kept_is_not_acknowledged_and_does_not_hold() -> None:
+def test_ban_that_cannot_be_stored_is_refused_and_has_no_effect() -> None:
     class FullDisk(MemoryBanStorage):
         def record(self, rulings: object) -> None:
             raise OSError(28, "No space left on device")
@@ -273,12 +275,12 @@ def test_what_cannot_be_kept_is_not_acknowledged_and_does_not_hold() -> None:
     stage.enter("bob")
 
 
-def test_a_ledger_that_cannot_be_opened_says_what_to_do(tmp_path: Path) -> None:
+def test_ban_storage_that_cannot_be_opened_names_the_state_dir_setting(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"node\.state_dir"):
         SqliteBanStorage(tmp_path)
 
 
-def test_set_role_up_to_ones_own(owner: Client, moderator: Client, bob: Client) -> None:
+def test_set_role_is_limited_to_the_callers_own_role(owner: Client, moderator: Client, bob: Client) -> None:
     for client in (owner, bob):
         client.take()
     reply = moderator.call("setRole", peer=bob.peer, role="moderator")
@@ -292,7 +294,7 @@ def test_set_role_up_to_ones_own(owner: Client, moderator: Client, bob: Client) 
     assert bob.call("lockRoom")["changed"] is True
 
 
-def test_a_demotion_outlives_the_seat_but_not_a_newer_token(stage: Stage, owner: Client) -> None:
+def test_demotion_persists_across_rejoins_until_a_newer_token(stage: Stage, owner: Client) -> None:
     stage.advance(2)
     old = stage.token("mo", role="moderator")
     moderator = stage.connect()
@@ -325,13 +327,13 @@ def test_a_demotion_outlives_the_seat_but_not_a_newer_token(stage: Stage, owner:
     assert stage.connect().join("elsewhere", token=old)["you"]["role"] == "moderator"
 
 
-def test_a_demotion_that_is_taken_back_is_forgotten(stage: Stage, owner: Client, moderator: Client) -> None:
+def test_reverted_demotion_does_not_affect_a_rejoin(stage: Stage, owner: Client, moderator: Client) -> None:
     for role in ("participant", "moderator"):
         owner.call("setRole", peer=moderator.peer, role=role)
     assert stage.connect().join(token=stage.token("mo", role="moderator"))["you"]["role"] == "moderator"
 
 
-def test_the_last_owner_stays(stage: Stage, owner: Client) -> None:
+def test_last_owner_cannot_be_demoted(stage: Stage, owner: Client) -> None:
     with pytest.raises(Refusal, match="conflict"):
         owner.call("setRole", peer=owner.peer, role="participant")
     second = stage.enter("second")
@@ -339,7 +341,7 @@ def test_the_last_owner_stays(stage: Stage, owner: Client) -> None:
     owner.call("setRole", peer=owner.peer, role="participant")
 
 
-def test_who_loses_the_right_to_publish_loses_the_producers(stage: Stage, owner: Client) -> None:
+def test_losing_the_publish_grant_closes_producers(stage: Stage, owner: Client) -> None:
     bob, carol = stage.enter("bob"), stage.enter("carol")
     bob.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     bob.take()

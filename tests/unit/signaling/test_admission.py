@@ -42,7 +42,7 @@ def connected(stage: Stage, identity: str, address: str) -> Client:
     return client
 
 
-def test_a_connection_has_its_burst_and_then_its_rate() -> None:
+def test_connection_is_limited_to_its_burst_and_then_its_rate() -> None:
     stage = tight(identity_factor=100, address_factor=100)
     client = connected(stage, "alice", "192.0.2.1")
     assert beats_until_refused(client) == (1, 1000)  # auth was the first
@@ -76,7 +76,7 @@ def test_addresses_of_one_ipv6_prefix_share_a_bucket() -> None:
     assert beats_until_refused(connected(stage, "carol", "2001:db8:0:1::1")) == (1, 1000)
 
 
-def test_coming_again_is_no_way_to_a_fresh_bucket() -> None:
+def test_reconnecting_does_not_reset_the_rate_limit() -> None:
     stage = tight(address_factor=1)
     client = connected(stage, "alice", "192.0.2.1")
     beats_until_refused(client)
@@ -85,7 +85,7 @@ def test_coming_again_is_no_way_to_a_fresh_bucket() -> None:
         connected(stage, "alice", "192.0.2.1")
 
 
-def test_a_refused_request_costs_nobody_anything() -> None:
+def test_rate_limited_request_is_not_charged_to_other_buckets() -> None:
     stage = tight(identity_factor=1, address_factor=2)
     alice = connected(stage, "alice", "192.0.2.1")
     beats_until_refused(alice)
@@ -95,7 +95,7 @@ def test_a_refused_request_costs_nobody_anything() -> None:
     assert beats_until_refused(connected(stage, "bob", "192.0.2.1"))[0] == 1
 
 
-def test_more_bytes_than_an_identity_may_send_close_with_4013() -> None:
+def test_exceeding_the_byte_rate_of_an_identity_closes_with_4013() -> None:
     stage = Stage(node_settings(limits={"request_burst": 10_000, "identity_factor": 1}))
     pad = {"jsonrpc": "2.0", "id": 1, "method": "heartbeat", "params": {"t": 1, "pad": "x" * 250_000}}
     message = msgspec.json.encode(pad)
@@ -120,7 +120,7 @@ def test_more_bytes_than_an_identity_may_send_close_with_4013() -> None:
 
 
 @pytest.mark.parametrize("large", ["createConsumer", "closeConsumer", "pauseConsumer", "join", "roomInfo", "mute"])
-def test_a_request_that_goes_through_many_things_counts_as_several(large: str) -> None:
+def test_request_with_many_items_is_charged_as_several_requests(large: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     for number in range(60):
         stage.enter(f"guest{number}")
@@ -144,7 +144,7 @@ def test_a_request_that_goes_through_many_things_counts_as_several(large: str) -
 
 
 @pytest.mark.parametrize("method", ["sendMessage", *slow("updatePeer", "pauseProducer")])
-def test_what_many_are_told_counts_as_one_more_for_every_four_hundred_of_them(method: str) -> None:
+def test_broadcast_is_charged_one_extra_request_per_400_recipients(method: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     client = stage.enter("alice")
     client.call("createProducer", id="cam", transport="t", kind="video", source="camera")
@@ -158,7 +158,7 @@ def test_what_many_are_told_counts_as_one_more_for_every_four_hundred_of_them(me
     assert beats_until_refused(client)[0] == 47
 
 
-def test_classes_do_not_eat_from_one_another() -> None:
+def test_rate_classes_have_separate_buckets() -> None:
     stage = tight(stats_per_second=1)
     client = stage.enter("alice")
     beats_until_refused(client)
@@ -174,7 +174,7 @@ def test_memory_is_flat_under_many_addresses() -> None:
     assert meters.of("kept") is kept, "who is connected has the same bucket as before"
 
 
-def test_a_reload_holds_for_connections_that_are_open() -> None:
+def test_reloaded_rate_limits_apply_to_open_connections() -> None:
     stage = tight()
     client = stage.enter("alice")
     beats_until_refused(client)
@@ -185,7 +185,7 @@ def test_a_reload_holds_for_connections_that_are_open() -> None:
 # --- before authentication ---
 
 
-def test_requests_before_authentication_are_few() -> None:
+def test_too_many_requests_before_authentication_close_with_4505() -> None:
     stage = Stage(node_settings(limits={"requests_before_auth": 3, "errors_per_window": 100}))
     client = stage.connect()
     for _ in range(3):
@@ -197,7 +197,7 @@ def test_requests_before_authentication_are_few() -> None:
     assert client.closed == (4505, "too many requests before authentication")
 
 
-def test_notifications_before_authentication_count_too() -> None:
+def test_notifications_count_towards_the_limit_before_authentication() -> None:
     stage = Stage(node_settings(limits={"requests_before_auth": 3, "errors_per_window": 100}))
     client = stage.connect()
     for _ in range(4):
@@ -243,7 +243,7 @@ def test_statistics_are_shed_first_then_quality_and_signaling_never(lag: float, 
     assert shed(client) == methods
 
 
-def test_what_was_shed_is_not_counted_against_the_client(stage: Stage, alice: Client) -> None:
+def test_shed_requests_do_not_count_as_client_errors(stage: Stage, alice: Client) -> None:
     stage.plane.admission.update_overload(LIMIT * 3)
     for _ in range(30):
         with pytest.raises(Refusal, match="rate_limited"):

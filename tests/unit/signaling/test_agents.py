@@ -96,7 +96,7 @@ def test_a_job_is_offered_to_a_worker_who_joins(office: Office) -> None:
 
 
 @pytest.mark.parametrize("how", ["killed", "frozen"])
-def test_the_next_agent_continues_in_the_same_seat(office: Office, how: str) -> None:
+def test_replacement_agent_takes_over_the_same_participant(office: Office, how: str) -> None:
     office.request()
     ann, ben = office.worker("ann"), office.worker("ben")
     office.run(0.1)
@@ -171,7 +171,7 @@ def test_a_job_ends_with_its_agent_or_with_the_last_caller(office: Office) -> No
     assert "room" not in office.plane.sessions.rooms
 
 
-def test_nobody_else_can_take_the_identity_of_an_agent_or_become_a_worker(office: Office) -> None:
+def test_agent_identity_and_worker_registration_require_the_agent_grant(office: Office) -> None:
     job = office.request()
     with pytest.raises(Refusal, match="conflict"):
         office.connect().join(token=office.token(job.id))
@@ -222,7 +222,7 @@ def test_a_job_fails_after_three_crashes_in_a_row(office: Office) -> None:
     assert "room" not in office.plane.sessions.rooms
 
 
-def test_failures_are_forgiven_after_a_healthy_time() -> None:
+def test_job_failure_count_resets_after_healthy_seconds() -> None:
     office = Office(node_settings(agents={"healthy_seconds": 2.0}))
     office.request()
     ann = office.worker("ann")
@@ -253,7 +253,7 @@ def test_a_message_that_kills_three_workers_fails_only_its_own_job(office: Offic
     assert (poisoned.attempts, poisoned.error) == (3, "the agent's worker was lost")
 
 
-def test_a_handover_is_no_failure_and_has_no_delay(office: Office) -> None:
+def test_agent_handover_is_immediate_and_not_counted_as_a_failure(office: Office) -> None:
     job, ann = office.request(), office.worker("ann")
     for _ in range(8):
         _, agent = start_agent(office, ann)
@@ -313,7 +313,7 @@ def test_avatars_and_hidden_participants_do_not_keep_a_job(office: Office) -> No
 
 
 @pytest.mark.parametrize("source", ["setting", "room"])
-def test_a_caller_who_returns_within_the_grace_time_meets_the_same_agent(source: str) -> None:
+def test_caller_returning_within_the_grace_period_keeps_the_same_agent(source: str) -> None:
     office = Office(node_settings(agents={"departure_seconds": 5.0 if source == "setting" else 0.0}))
     if source == "room":
         office.room.plan = PreparedRoomSettings(empty_seconds=5.0)
@@ -344,7 +344,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
     assert "later" not in office.plane.sessions.rooms
 
 
-def test_a_caller_stays_in_a_room_that_has_opened_for_a_dismissed_agent(office: Office) -> None:
+def test_room_opened_for_a_dismissed_agent_stays_open_for_a_caller(office: Office) -> None:
     sessions = office.plane.sessions
     room = office.plane.prepared.open("later", PreparedRoomSettings(empty_seconds=9.0), 5.0)
     sessions.end_job(room, sessions.request_agent(room, "helper").id, "dismissed")
@@ -355,7 +355,7 @@ def test_a_caller_stays_in_a_room_that_has_opened_for_a_dismissed_agent(office: 
     assert sessions.rooms["later"] is room
 
 
-def test_jobs_that_wait_for_the_same_agent_search_one_at_a_time(
+def test_jobs_waiting_for_the_same_agent_share_one_worker_search(
     office: Office, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     jobs = {office.request().id for _ in range(20)}
@@ -383,7 +383,9 @@ def test_a_job_is_not_offered_again_while_its_agent_is_starting(office: Office) 
 
 
 @pytest.mark.parametrize(("how", "seconds"), [("killed", 0.3), ("frozen", 1.3)])
-def test_a_job_moves_on_if_its_worker_is_lost_while_the_agent_starts(office: Office, how: str, seconds: float) -> None:
+def test_job_is_reoffered_if_its_worker_is_lost_while_the_agent_starts(
+    office: Office, how: str, seconds: float
+) -> None:
     office.request()
     ann = office.worker("ann")
     office.report_progress(ann, office.wait_for_offer(ann), "starting")
@@ -406,7 +408,7 @@ def test_a_job_can_end_before_its_agent_joins(office: Office, state: str, restar
     assert ann.take("jobOffered") == []
 
 
-def test_an_agent_that_fails_before_it_joins_is_started_less_often_and_then_given_up() -> None:
+def test_agent_failing_before_its_join_is_retried_with_backoff_up_to_max_attempts() -> None:
     office = Office(node_settings(agents={"max_attempts": 5}))
     job, ann = office.request(), office.worker("ann")
     times = []
@@ -469,7 +471,7 @@ def test_the_next_agent_gets_the_conversation_and_the_unacknowledged_messages(of
     assert not office.connect().join(token=offer["token"]).get("messages")
 
 
-def test_the_conversation_is_bounded_and_outlives_the_seat(office: Office) -> None:
+def test_job_conversation_is_bounded_and_outlives_the_agents_session(office: Office) -> None:
     office.request()
     ann = office.worker("ann")
     office.run(0.1)

@@ -56,7 +56,7 @@ def test_the_audience_is_counted_and_not_listed() -> None:
     assert [event.event for event in hall.observed].count("participant_joined") == 5
 
 
-def test_the_size_is_announced_at_most_every_two_seconds_and_ends_correct() -> None:
+def test_audience_size_is_announced_at_most_every_two_seconds_and_converges() -> None:
     hall = Hall()
     for number in range(50):
         hall.audience.append(hall.enter(f"guest-{number}"))
@@ -94,7 +94,7 @@ LISTING_REQUESTS = {
 
 
 @pytest.mark.parametrize("method", LISTING_REQUESTS)
-def test_a_request_that_others_learn_of_lists_its_sender_first(method: str) -> None:
+def test_request_visible_to_others_lists_its_unlisted_sender_first(method: str) -> None:
     hall = Hall(audience=4)
     speaker = hall.audience[0]
     speaker.call(method, **LISTING_REQUESTS[method](hall.host))
@@ -108,7 +108,7 @@ def test_a_request_that_others_learn_of_lists_its_sender_first(method: str) -> N
 
 
 @pytest.mark.parametrize("method", LISTING_REQUESTS)
-def test_a_full_list_refuses_such_a_request_and_keeps_places_for_moderators(method: str) -> None:
+def test_full_list_refuses_listing_requests_and_reserves_places_for_moderators(method: str) -> None:
     hall = Hall(audience=12, room_participants=10)
     for guest in hall.audience[:8]:
         guest.call("updatePeer", name="listed")
@@ -147,7 +147,7 @@ def test_max_peers_counts_the_audience() -> None:
         hall.enter("late")
 
 
-def test_the_size_of_the_list_is_set_like_the_size_of_the_room(stage: Stage) -> None:
+def test_listed_peers_is_set_by_prepare_room_and_update_room(stage: Stage) -> None:
     stage.plane.prepared.prepare(PrepareRoom(id="room", listed_peers=2))
     host, _, third = stage.enter("host", role="owner"), stage.enter("second"), stage.enter("third")
     room = host.call("roomInfo")["room"]
@@ -162,7 +162,7 @@ def test_the_size_of_the_list_is_set_like_the_size_of_the_room(stage: Stage) -> 
     assert "unlisted" not in stage.connect().join(token=stage.token("sixth"))["you"]
 
 
-def test_the_snapshot_for_the_audience_follows_every_change_of_the_listed() -> None:
+def test_audience_snapshot_reflects_changes_of_listed_participants() -> None:
     hall = Hall(audience=1)
     speaker = hall.audience[0]
 
@@ -178,7 +178,7 @@ def test_the_snapshot_for_the_audience_follows_every_change_of_the_listed() -> N
     assert seen_by_newcomer()["suspended"]
 
 
-def test_the_unlisted_chat_under_their_name_and_get_private_answers() -> None:
+def test_unlisted_participants_chat_under_their_name_and_get_private_replies() -> None:
     hall = Hall(audience=4)
     asker = hall.audience[0]
     asker.call("sendMessage", topic="chat", data="a question")
@@ -190,7 +190,7 @@ def test_the_unlisted_chat_under_their_name_and_get_private_answers() -> None:
     assert chat(hall.audience[1]) == ["a question"]
 
 
-def test_the_audience_shares_a_budget_of_messages_that_silences_nobody_else() -> None:
+def test_audience_shares_a_message_budget_that_spares_listed_participants() -> None:
     hall = Hall(audience=MESSAGES_AT_ONCE + 2)
     *senders, refused, listed = hall.audience
     listed.call("updatePeer", name="Speaker")
@@ -209,7 +209,7 @@ def test_the_audience_shares_a_budget_of_messages_that_silences_nobody_else() ->
     assert refusal.value.data["afterMs"] == 4000 // MESSAGES_PER_SECOND, "a long message counts as several"
 
 
-def test_a_batch_reaches_one_slice_in_each_turn_and_the_listed_never_wait() -> None:
+def test_audience_batches_go_out_in_slices_and_listed_participants_are_not_delayed() -> None:
     hall = Hall(audience=8)
     listed = hall.enter("moderator", role="moderator")
     hall.settle()
@@ -226,7 +226,7 @@ def test_a_batch_reaches_one_slice_in_each_turn_and_the_listed_never_wait() -> N
     assert [chat(guest) for guest in hall.audience] == [[0, 1, 2]] * 8
 
 
-def test_a_request_brings_only_its_sender_up_to_date() -> None:
+def test_request_flushes_batched_events_only_for_its_sender() -> None:
     hall = Hall(audience=4)
     asker, other = hall.audience[:2]
     hall.host.call("sendMessage", topic="chat", data="waiting")
@@ -236,21 +236,21 @@ def test_a_request_brings_only_its_sender_up_to_date() -> None:
     assert (chat(asker), chat(other)) == ([], ["waiting"])
 
 
-def test_a_batch_leaves_before_it_outgrows_the_log() -> None:
+def test_batch_is_flushed_before_it_outgrows_the_event_log() -> None:
     hall = Hall(audience=4, log_events=8)
     for number in range(3):
         hall.host.call("sendMessage", topic="chat", data=number)
     assert [chat(guest) for guest in hall.audience] == [[0, 1, 2]] * 4
 
 
-def test_the_last_words_reach_the_audience_of_a_room_that_closes() -> None:
+def test_closing_a_room_flushes_batched_events_to_the_audience() -> None:
     hall = Hall(audience=4)
     hall.host.call("sendMessage", topic="chat", data="goodbye")
     hall.plane.sessions.close_room(hall.plane.sessions.rooms["room"], "over")
     assert [(chat(guest), guest.closed) for guest in hall.audience] == [(["goodbye"], (4506, "over"))] * 4
 
 
-def test_a_client_without_subscriptions_gets_only_the_events_of_its_own_producers_in_a_batch() -> None:
+def test_batch_for_subscribe_none_has_only_events_of_consumed_producers() -> None:
     hall = Hall(audience=3)
     choosy = hall.enter("choosy", subscribe="none")
     hall.host.call("createProducer", **MICROPHONE)

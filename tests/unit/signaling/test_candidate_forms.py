@@ -1,4 +1,4 @@
-"""Candidates in the forms that browsers and WebRTC libraries hand them out: what a peer is told of each, and the sender."""
+"""Relaying of ICE candidates in the forms that browsers and WebRTC libraries produce."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def pair(fast: bool, binary: bool) -> tuple[Client, Client, Stage]:
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
-def test_both_ways_tell_a_peer_the_same_of_every_form(binary: bool) -> None:
+def test_fast_and_slow_path_relay_every_candidate_form_identically(binary: bool) -> None:
     for fast in (True, False):
         alice, bob, stage = pair(fast, binary)
         for given, told in FORMS:
@@ -62,7 +62,7 @@ def test_both_ways_tell_a_peer_the_same_of_every_form(binary: bool) -> None:
         assert count_framed_events(log) == (len(AS_THEY_ARE) if fast else 0), "those that are told as they came go fast"
 
 
-def test_null_for_all_of_them_ends_them() -> None:
+def test_null_candidates_are_relayed_as_end_of_candidates() -> None:
     alice, bob, _ = pair(fast=True, binary=False)
     alice.call("iceCandidate", transport="p", to=bob.peer, generation=1, candidates=None)
     assert [each["candidates"] for each in bob.take()] == [[""]]
@@ -79,7 +79,7 @@ class ListeningMedia(SlowMedia):
         self.told += candidates
 
 
-def test_the_media_node_is_told_the_same() -> None:
+def test_media_node_receives_the_same_normalized_candidates() -> None:
     media = ListeningMedia()
     stage = Stage(media={"slow": media})
     alice = stage.enter("alice")

@@ -77,7 +77,7 @@ def open_channel(stage: Stage, client: Client, transport: str = "t", is_open: bo
     stage.plane.media_reports.data_channel(at(client, transport), label, is_open)
 
 
-def test_a_message_reaches_the_handler_of_its_label_and_everybody_with_such_a_channel(
+def test_message_reaches_the_handler_of_its_label_and_all_open_channels(
     stage: Stage, media: DataMedia, echo: Echo, alice: Client, bob: Client, carol: Client
 ) -> None:
     open_channel(stage, alice)

@@ -1,4 +1,4 @@
-"""The clients with a fast path, the messages that it leaves to the long way, and that it keeps nobody alive."""
+"""Which clients get a fast path, which messages it leaves to the slow path, and that it leaks no references."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def trickle(sender: Client, receiver: Client) -> int:
     return sender.request("iceCandidate", transport="p2p", to=receiver.peer, generation=1, candidates=["c"])
 
 
-def test_whoever_relays_or_shows_life_has_one(alice: Client, bob: Client, carol: Client) -> None:
+def test_fast_path_is_created_by_a_relay_or_heartbeat(alice: Client, bob: Client, carol: Client) -> None:
     offer(alice, bob)
     carol.call("heartbeat", t=0)
     assert [each.fast_path is not None for each in (alice, bob, carol)] == [True, False, True]
@@ -32,7 +32,7 @@ def answers(client: Client, **heartbeat: Any) -> bool:
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
-def test_it_answers_who_has_nothing_new_to_say(stage: Stage, binary: bool) -> None:
+def test_fast_path_answers_an_unchanged_heartbeat(stage: Stage, binary: bool) -> None:
     client = stage.enter("alice", binary=binary)
     client.call("heartbeat", t=0, seqSeen=client.seq)
     assert answers(client, t=7, rttMs=3, seqSeen=client.seq)
@@ -40,7 +40,9 @@ def test_it_answers_who_has_nothing_new_to_say(stage: Stage, binary: bool) -> No
     assert (reply["t"], reply["seq"], sorted(reply)) == (7, client.seq, ["seq", "serverTime", "t"])
 
 
-def test_the_long_way_hears_what_is_new(stage: Stage, alice: Client, bob: Client) -> None:
+def test_heartbeat_with_new_seq_seen_or_changed_nodes_takes_the_slow_path(
+    stage: Stage, alice: Client, bob: Client
+) -> None:
     alice.call("heartbeat", t=0)
     seen = {"t": 7, "seqSeen": alice.seq}
     assert not answers(alice, **seen)
@@ -53,7 +55,7 @@ def test_the_long_way_hears_what_is_new(stage: Stage, alice: Client, bob: Client
     assert not answers(alice, t=7), "it has to be told of the other node"
 
 
-def test_a_notification_is_heard_and_not_answered(alice: Client) -> None:
+def test_fast_path_accepts_a_heartbeat_notification_without_replying(alice: Client) -> None:
     alice.call("heartbeat", t=0)
     before = len(alice.raw)
     assert alice.fast_path.pass_on(b'{"jsonrpc":"2.0","method":"heartbeat","params":{"t":1}}')
@@ -78,7 +80,7 @@ def test_a_suspended_sender_is_refused_while_its_socket_is_open() -> None:
     assert bob.take() == []
 
 
-def test_it_keeps_neither_those_who_left_nor_the_node() -> None:
+def test_fast_path_keeps_no_reference_to_departed_clients_or_the_node() -> None:
     stage = Stage()
     alice, bob = stage.enter("alice"), stage.enter("bob")
     offer(alice, bob)

@@ -1,4 +1,4 @@
-"""Who is hidden stays so for the stay, and shows its id to nobody (protocol § 4)."""
+"""A hidden participant stays hidden for the whole session, and its peer ID is never revealed (protocol § 4)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from harness.plane import SDP, Client, Refusal, Stage
 
 
-def test_a_token_in_mid_stay_neither_shows_nor_hides_its_owner(stage: Stage) -> None:
+def test_token_refresh_does_not_change_whether_a_session_is_hidden(stage: Stage) -> None:
     alice, bob, ghost = stage.enter("alice"), stage.enter("bob"), stage.enter_with("ghost", hidden=True)
     alice.take()
     ghost.call("refreshToken", token=stage.token("ghost"))
@@ -25,7 +25,7 @@ def test_a_token_in_mid_stay_neither_shows_nor_hides_its_owner(stage: Stage) -> 
     assert told == ["producerAdded", "producerClosed", "peerLeft"]
 
 
-def test_the_next_join_goes_by_the_newer_token(stage: Stage) -> None:
+def test_rejoin_takes_the_hidden_grant_from_the_newer_token(stage: Stage) -> None:
     alice, ghost = stage.enter("alice"), stage.enter_with("ghost", hidden=True)
     fresh = stage.token("ghost")
     ghost.call("refreshToken", token=fresh)
@@ -34,7 +34,7 @@ def test_the_next_join_goes_by_the_newer_token(stage: Stage) -> None:
     assert [each["event"] for each in alice.take()] == ["peerJoined"]
 
 
-def test_who_may_not_subscribe_any_more_loses_its_consumers(stage: Stage, alice: Client, bob: Client) -> None:
+def test_losing_the_subscribe_grant_closes_consumers(stage: Stage, alice: Client, bob: Client) -> None:
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     bob.call("createConsumer", id="c", producer="mic", transport="r", paused=False)
     bob.take(), alice.take()
@@ -45,7 +45,7 @@ def test_who_may_not_subscribe_any_more_loses_its_consumers(stage: Stage, alice:
     assert alice.take() == [{"event": "producerWanted", "id": "mic", "layers": []}]
 
 
-def test_who_is_hidden_is_nobodys_peer(stage: Stage) -> None:
+def test_hidden_participant_cannot_send_or_receive_p2p_signaling(stage: Stage) -> None:
     alice, ghost = stage.enter("alice"), stage.enter_with("ghost", hidden=True)
     link = {"transport": "p", "generation": 1}
     for method, more in (
@@ -63,14 +63,14 @@ def test_who_is_hidden_is_nobodys_peer(stage: Stage) -> None:
     assert alice.take() == ghost.take() == []
 
 
-def test_a_trace_of_who_is_hidden_names_nobody(stage: Stage) -> None:
+def test_trace_of_a_hidden_participant_omits_its_peer_id(stage: Stage) -> None:
     doctor, ghost = stage.enter_with("doctor", diag=True), stage.enter_with("ghost", hidden=True)
     doctor.call("traceEvent", subscribe=["*"])
     ghost.call("traceEvent", name="mark", t=1)
     assert [each["peer"] for each in doctor.take("trace")] == ["hidden"]
 
 
-def test_a_hidden_moderator_has_the_reply_and_not_the_event(stage: Stage) -> None:
+def test_hidden_moderators_actions_are_attributed_to_hidden(stage: Stage) -> None:
     alice, ghost = stage.enter("alice"), stage.enter_with("ghost", role="owner", hidden=True)
     ghost.call("lockRoom")
     ghost.call("unlockRoom")
@@ -82,7 +82,7 @@ def test_a_hidden_moderator_has_the_reply_and_not_the_event(stage: Stage) -> Non
     ]
 
 
-def test_nobody_sees_by_the_version_of_a_room_that_somebody_hidden_comes_changes_and_goes(stage: Stage) -> None:
+def test_hidden_participant_does_not_change_the_room_version(stage: Stage) -> None:
     alice, owner = stage.enter("alice"), stage.enter("owner", role="owner")
 
     def is_unchanged() -> bool:

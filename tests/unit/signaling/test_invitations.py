@@ -1,4 +1,4 @@
-"""An invitation lets in whom it is for, each as a guest of their own, and says why it lets in nobody else."""
+"""Invitations admit each guest under a separate identity, and give a reason for every refusal."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def why_not(stage: Stage, invitation: dict[str, Any], own: str) -> tuple[str, An
     return said[0]
 
 
-def test_each_guest_is_somebody_and_stays_so(stage: Stage) -> None:
+def test_each_guest_gets_a_distinct_stable_identity(stage: Stage) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", name="A friend")
     anna, ben = guest(stage, invitation, "anna", name="Anna"), guest(stage, invitation, "ben")
     seen = {each.peer: each for each in (anna, ben)}
@@ -49,7 +49,7 @@ def test_each_guest_is_somebody_and_stays_so(stage: Stage) -> None:
     assert guest(stage, invitation, "anna", name="Anna").call("roomInfo")["peers"][-1]["identity"] in shown
 
 
-def test_a_guest_comes_in_where_nodes_know_no_secret() -> None:
+def test_invitation_works_without_auth_keys() -> None:
     stage = Stage(node_settings(auth={"keys": {}}))
     made = stage.plane.administration.invite("room", CreateInvitation(), OPERATOR)
     client = stage.connect(bearer=f"{made.code}~abcdefgh")
@@ -60,7 +60,7 @@ def test_a_guest_comes_in_where_nodes_know_no_secret() -> None:
 
 
 @pytest.mark.parametrize("role", [role for role in get_args(Role) if RANK[role] >= RANK["moderator"]])
-def test_nobody_invites_above_their_own_role_or_sees_such_a_code(stage: Stage, role: Role) -> None:
+def test_invitations_above_the_callers_role_cannot_be_created_read_or_revoked(stage: Stage, role: Role) -> None:
     stage.enter("olga", role="owner").call("createInvitation", role="owner")
     host = stage.enter("host", role=role)
     for wanted in get_args(Role):
@@ -78,7 +78,7 @@ def test_nobody_invites_above_their_own_role_or_sees_such_a_code(stage: Stage, r
                 host.call("revokeInvitation", id=each["id"])
 
 
-def test_an_invitation_that_is_over_says_why(stage: Stage, owner: Client) -> None:
+def test_used_expired_or_revoked_invitation_is_refused_with_the_reason(stage: Stage, owner: Client) -> None:
     single, short, wrong = (owner.call("createInvitation", **how) for how in ({"uses": 1}, {"ttlS": 60}, {}))
     anna = guest(stage, single, "anna")
     assert why_not(stage, single, "ben") == ("invitation_over", "used")
@@ -97,7 +97,7 @@ def test_an_invitation_that_is_over_says_why(stage: Stage, owner: Client) -> Non
 
 @pytest.mark.parametrize("options", [{}, {"uses": 1}, {"knock": True}], ids=str)
 @pytest.mark.parametrize("end", ["ended", "revoked"])
-def test_a_guest_reloads_after_the_expiry_until_the_time_is_up_or_the_invitation_is_revoked(
+def test_guest_can_rejoin_after_expiry_until_the_rejoin_deadline_or_revocation(
     stage: Stage, owner: Client, options: dict[str, Any], end: str
 ) -> None:
     invitation = owner.call("createInvitation", ttlS=60, **options)
@@ -124,7 +124,7 @@ def test_a_stream_key_ends_with_its_invitation(stage: Stage, owner: Client) -> N
     assert why_not(stage, invitation, ENCODER_SUFFIX) == ("invitation_over", "ended")
 
 
-def test_a_guest_who_waits_outside_for_days_comes_too_late(stage: Stage) -> None:
+def test_authenticated_guest_cannot_join_after_the_invitation_is_swept(stage: Stage) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", ttlS=60)
     anna = stage.connect(bearer=f"{invitation['code']}~abcdefgh")
     stage.advance(KEEP_ENDED_SECONDS + 120)
@@ -134,7 +134,7 @@ def test_a_guest_who_waits_outside_for_days_comes_too_late(stage: Stage) -> None
         anna.join()
 
 
-def test_nothing_is_prepared_any_more_once_all_are_revoked(stage: Stage, owner: Client) -> None:
+def test_revoked_invitations_leave_no_live_register_entries(stage: Stage, owner: Client) -> None:
     made = [owner.call("createInvitation", ttlS=None, uses=3) for _ in range(3)]
     for invitation in made:
         guest(stage, invitation, "anna")
@@ -143,7 +143,7 @@ def test_nothing_is_prepared_any_more_once_all_are_revoked(stage: Stage, owner: 
     assert [*stage.plane.register.after("invitation")] == []
 
 
-def test_whoever_is_in_stays_and_comes_back_to_the_seat(stage: Stage, owner: Client) -> None:
+def test_revoking_an_invitation_lets_joined_guests_stay_and_resume(stage: Stage, owner: Client) -> None:
     invitation = owner.call("createInvitation")
     anna = guest(stage, invitation, "anna")
     owner.call("revokeInvitation", id=invitation["id"])
@@ -153,7 +153,7 @@ def test_whoever_is_in_stays_and_comes_back_to_the_seat(stage: Stage, owner: Cli
     assert back.resume(anna)["resumed"] is True
 
 
-def test_a_guest_who_has_to_knock_is_let_in_once(stage: Stage, owner: Client) -> None:
+def test_guest_of_a_knock_invitation_needs_admission_only_once(stage: Stage, owner: Client) -> None:
     invitation = owner.call("createInvitation", knock=True)
     with pytest.raises(Refusal, match="room_locked") as refused:
         guest(stage, invitation, "anna", name="Anna")
@@ -169,14 +169,14 @@ def test_a_guest_who_has_to_knock_is_let_in_once(stage: Stage, owner: Client) ->
         guest(stage, invitation, "carl")
 
 
-def test_a_guest_who_has_to_knock_opens_no_room(stage: Stage) -> None:
+def test_knocking_guest_does_not_open_a_room(stage: Stage) -> None:
     made = stage.plane.administration.invite("room", CreateInvitation(knock=True), OPERATOR)
     with pytest.raises(Refusal, match="room_locked"):
         stage.connect().join(token=f"{made.code}~abcdefgh")
     assert not stage.plane.sessions.rooms
 
 
-def test_admit_opens_a_lock_for_one(stage: Stage, owner: Client) -> None:
+def test_admit_lets_one_identity_pass_a_lock(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock", message="one moment")
     with pytest.raises(Refusal, match="one moment"):
         stage.enter("anna")
@@ -186,7 +186,7 @@ def test_admit_opens_a_lock_for_one(stage: Stage, owner: Client) -> None:
         stage.enter("ben")
 
 
-def test_a_guest_who_was_banned_stays_out(stage: Stage, owner: Client) -> None:
+def test_banned_guest_cannot_rejoin(stage: Stage, owner: Client) -> None:
     invitation = owner.call("createInvitation")
     anna = guest(stage, invitation, "anna")
     owner.call("kickUser", peer=anna.peer, ban={})
@@ -202,7 +202,7 @@ def test_a_repeated_request_gets_the_first_invitation(stage: Stage) -> None:
     assert mona.call("createInvitation", key="k", uses=2)["id"] != first["id"]
 
 
-def test_a_code_that_is_not_whole_and_one_without_a_guest_say_so(stage: Stage) -> None:
+def test_malformed_invitation_codes_are_refused_with_specific_messages(stage: Stage) -> None:
     code = stage.enter("olga", role="owner").call("createInvitation")["code"]
     assert set(code) <= set(ALPHABET)
     other = code[:-1] + ("a" if code[-1] == "b" else "b")
@@ -215,7 +215,7 @@ def test_a_code_that_is_not_whole_and_one_without_a_guest_say_so(stage: Stage) -
             stage.connect().join(token=token)
 
 
-def test_a_guest_whose_use_cannot_be_written_down_is_not_let_in(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_guest_is_refused_if_the_invitation_use_cannot_be_stored(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", uses=1)
 
     def fails(entries: object) -> None:

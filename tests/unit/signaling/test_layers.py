@@ -1,4 +1,4 @@
-"""Which encoding of a picture a consumer gets: what the media node is told, and what the consumer hears."""
+"""Layer selection for consumers: preferences sent to the media node, and events sent to the subscriber."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def share(client: Client, source: str) -> None:
     client.call("createProducer", id=source, transport="s", kind="video", source=source)
 
 
-def test_the_media_node_is_told_what_a_consumer_can_use(stage: Stage, media: NotingMedia) -> None:
+def test_preferred_layers_and_priority_reach_the_media_node(stage: Stage, media: NotingMedia) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     share(alice, "camera")
     share(alice, "screen")
@@ -50,7 +50,7 @@ def test_the_media_node_is_told_what_a_consumer_can_use(stage: Stage, media: Not
     ]
 
 
-def test_a_consumer_hears_which_encoding_it_gets_and_why(stage: Stage) -> None:
+def test_consumer_layers_event_reaches_only_the_subscriber_with_a_reason(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     share(alice, "camera")
     bob.call("createConsumer", id="c", producer="camera", transport="r")

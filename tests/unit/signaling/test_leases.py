@@ -1,4 +1,4 @@
-"""One at a time: a lease has one holder, whose number is above that of all before, and everybody knows who it is."""
+"""A lease has one holder and an increasing fencing number, both announced to the room."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ def shown(client: Client) -> Any:
     return client.call("roomInfo")["room"].get("leases")
 
 
-def test_one_has_it_and_everybody_is_told(stage: Stage, alice: Client, bob: Client, carol: Client) -> None:
+def test_lease_has_one_holder_and_claim_and_release_are_announced(
+    stage: Stage, alice: Client, bob: Client, carol: Client
+) -> None:
     number = alice.call("claim", name="wheel")["number"]
     taken = {"event": "leaseTaken", "name": "wheel", "peer": alice.peer, "number": number}
     assert bob.take("leaseTaken") == carol.take("leaseTaken") == [taken]
@@ -34,7 +36,7 @@ def test_one_has_it_and_everybody_is_told(stage: Stage, alice: Client, bob: Clie
     assert "leases" not in stage.enter("eve", room="another").call("roomInfo")["room"]
 
 
-def test_a_short_loss_keeps_it_and_a_longer_one_ends_it_within_a_second(stage: Stage) -> None:
+def test_lease_survives_a_brief_disconnect_and_ends_after_one_second(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     number = alice.call("claim", name="wheel")["number"]
     alice.lose()
@@ -51,7 +53,7 @@ def test_a_short_loss_keeps_it_and_a_longer_one_ends_it_within_a_second(stage: S
     assert shown(back) is None
 
 
-def test_it_ends_with_its_time_unless_the_holder_claims_it_again(stage: Stage) -> None:
+def test_lease_expires_after_its_ttl_unless_renewed(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     first = alice.call("claim", name="job", ttlMs=2000)
     stage.advance(1.5)
@@ -63,14 +65,14 @@ def test_it_ends_with_its_time_unless_the_holder_claims_it_again(stage: Stage) -
     assert [each["reason"] for each in alice.take("leaseEnded")] == ["expired"]
 
 
-def test_who_leaves_has_nothing_any_more(alice: Client, bob: Client) -> None:
+def test_leaving_ends_the_participants_leases(alice: Client, bob: Client) -> None:
     alice.call("claim", name="wheel")
     alice.call("leave")
     told = [each["event"] for each in bob.take("leaseEnded", "peerLeft")]
     assert told == ["leaseEnded", "peerLeft"]
 
 
-def test_a_moderator_takes_it_away_from_the_holder_that_is_meant(stage: Stage) -> None:
+def test_moderator_releases_a_lease_only_with_its_current_number(stage: Stage) -> None:
     alice, boss = stage.enter("alice"), stage.enter("boss", role="moderator")
     number = alice.call("claim", name="wheel")["number"]
     assert boss.call("release", name="wheel", number=number - 1) == {"changed": False}
@@ -78,7 +80,7 @@ def test_a_moderator_takes_it_away_from_the_holder_that_is_meant(stage: Stage) -
     assert [(each["reason"], each["by"]) for each in alice.take("leaseEnded")] == [("released", boss.peer)]
 
 
-def test_who_may_send_no_data_any_more_loses_it(stage: Stage) -> None:
+def test_losing_the_publish_data_grant_ends_leases(stage: Stage) -> None:
     alice, bob, boss = stage.enter("alice"), stage.enter("bob"), stage.enter("boss", role="owner")
     alice.call("claim", name="a")
     bob.call("claim", name="b")
@@ -90,7 +92,7 @@ def test_who_may_send_no_data_any_more_loses_it(stage: Stage) -> None:
     ]
 
 
-def test_the_number_rises_over_the_lives_of_a_room(stage: Stage) -> None:
+def test_lease_number_increases_across_reopenings_of_a_room(stage: Stage) -> None:
     numbers = []
     for _ in range(5):
         alice = stage.enter("alice")
@@ -101,7 +103,7 @@ def test_the_number_rises_over_the_lives_of_a_room(stage: Stage) -> None:
     assert numbers[-1] < 2**53, "JavaScript can read it"
 
 
-def test_a_room_has_so_many_and_no_more(stage: Stage, alice: Client) -> None:
+def test_leases_per_room_are_limited(stage: Stage, alice: Client) -> None:
     for number in range(MAX_LEASES):
         alice.call("claim", name=f"{number}")
         stage.advance(0.1)
@@ -110,7 +112,7 @@ def test_a_room_has_so_many_and_no_more(stage: Stage, alice: Client) -> None:
     alice.call("claim", name="0")
 
 
-def test_it_goes_on_and_ends_in_time_where_the_owner_of_its_room_is_killed() -> None:
+def test_lease_survives_a_takeover_and_still_expires() -> None:
     cluster = Cluster("a", "b", "c")
     cluster.enter_at("a", "first")
     owner = cluster.owner()

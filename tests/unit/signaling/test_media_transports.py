@@ -1,4 +1,4 @@
-"""How many transports to the media node one session can hold, and have made at once."""
+"""Limits on a session's transports to the media node, and on its concurrent offers."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def answered(stage: Stage, client: Client, transport: str, generation: int = 1, 
     return found
 
 
-def test_a_session_opens_so_many_transports_and_no_more(stage: Stage, media: CountingMedia, alice: Client) -> None:
+def test_transports_per_session_are_limited(stage: Stage, media: CountingMedia, alice: Client) -> None:
     requests = [offer(alice, f"t{n}") for n in range(CAP + 5)]
     run(stage)
     assert media.most == CAP
@@ -80,7 +80,9 @@ def test_a_session_opens_so_many_transports_and_no_more(stage: Stage, media: Cou
 
 
 @pytest.mark.parametrize("method", ["createProducer", "iceCandidate", "connectTransport"])
-def test_what_only_names_a_transport_counts_too(stage: Stage, alice: Client, method: str) -> None:
+def test_transport_limit_applies_to_requests_that_only_name_a_transport(
+    stage: Stage, alice: Client, method: str
+) -> None:
     for n in range(CAP):
         answered(stage, alice, f"t{n}")
     params: dict[str, Any] = {
@@ -92,7 +94,7 @@ def test_what_only_names_a_transport_counts_too(stage: Stage, alice: Client, met
         alice.call(method, transport="more", **params)
 
 
-def test_a_failed_transport_that_carries_nothing_gives_way(stage: Stage, media: CountingMedia) -> None:
+def test_failed_unused_transport_is_evicted_at_the_limit(stage: Stage, media: CountingMedia) -> None:
     client = stage.enter("alice")
     for n in range(CAP):
         answered(stage, client, f"t{n}")
@@ -106,7 +108,7 @@ def test_a_failed_transport_that_carries_nothing_gives_way(stage: Stage, media: 
         client.result(offer(client, "another"))
 
 
-def test_a_refused_offer_gives_its_place_back(stage: Stage, media: CountingMedia, alice: Client) -> None:
+def test_refused_offer_frees_its_transport_slot(stage: Stage, media: CountingMedia, alice: Client) -> None:
     for n in range(2 * CAP):
         stage.advance(2)
         with pytest.raises(Refusal, match="bad_sdp"):
@@ -114,7 +116,7 @@ def test_a_refused_offer_gives_its_place_back(stage: Stage, media: CountingMedia
     assert media.open == set()
 
 
-def test_a_transport_whose_offers_were_refused_gives_way_once_it_carries_nothing(stage: Stage) -> None:
+def test_transport_with_only_refused_offers_is_evicted_once_unused(stage: Stage) -> None:
     client = stage.enter("alice")
     for n in range(2 * CAP):
         stage.advance(2)
@@ -124,12 +126,12 @@ def test_a_transport_whose_offers_were_refused_gives_way_once_it_carries_nothing
         client.call("closeProducer", id="mic")
 
 
-def test_blank_ends_of_an_offer_are_nothing_to_a_media_node(stage: Stage, alice: Client) -> None:
+def test_offer_to_the_media_node_may_have_trailing_whitespace(stage: Stage, alice: Client) -> None:
     """A peer's browser refuses them (test_peer_to_peer.py)."""
     assert answered(stage, alice, "t", sdp=SDP.replace("\r\n", " \r\n") + "\r\n \r\n") == 1
 
 
-def test_one_transport_has_few_offers_under_way(stage: Stage, alice: Client) -> None:
+def test_pending_offers_per_transport_are_limited(stage: Stage, alice: Client) -> None:
     requests = [offer(alice, "t", generation) for generation in range(1, 10)]
     assert len(stage.spawned) == 4
     run(stage)
@@ -139,7 +141,7 @@ def test_one_transport_has_few_offers_under_way(stage: Stage, alice: Client) -> 
     assert answered(stage, alice, "t", 20) == 20
 
 
-def test_the_same_offer_twice_in_a_batch_is_worked_on_once(stage: Stage, alice: Client) -> None:
+def test_duplicate_offer_in_a_batch_is_processed_once(stage: Stage, alice: Client) -> None:
     params = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
     batch = [{"jsonrpc": "2.0", "id": id, "method": "sdpOffer", "params": params} for id in (71, 72)]
     alice.receive(json.dumps(batch).encode())
@@ -150,7 +152,7 @@ def test_the_same_offer_twice_in_a_batch_is_worked_on_once(stage: Stage, alice: 
         alice.result(72)
 
 
-def test_joins_with_offers_come_one_after_the_other(stage: Stage, media: CountingMedia) -> None:
+def test_socket_has_one_pending_join_with_an_offer_at_a_time(stage: Stage, media: CountingMedia) -> None:
     client = stage.connect(bearer=stage.token("mallory"))
     join = {"room": "room", "offer": {"transport": "t", "sdp": SDP}}
     requests = [client.request("join", **join) for _ in range(9)]
@@ -161,7 +163,9 @@ def test_joins_with_offers_come_one_after_the_other(stage: Stage, media: Countin
         client.result(requests[1])
 
 
-def test_more_sockets_are_no_way_to_more_transports(stage: Stage, media: CountingMedia) -> None:
+def test_pending_joins_with_offers_are_limited_across_sockets_of_an_identity(
+    stage: Stage, media: CountingMedia
+) -> None:
     for _ in range(2):
         sockets = [stage.connect(bearer=stage.token("mallory")) for _ in range(9)]
         join = {"room": "room", "offer": {"transport": "t", "sdp": SDP}}
@@ -173,7 +177,7 @@ def test_more_sockets_are_no_way_to_more_transports(stage: Stage, media: Countin
     assert len(media.open) == 1
 
 
-def test_after_a_join_whose_offer_was_bad_one_may_join_again(stage: Stage, media: CountingMedia) -> None:
+def test_join_can_be_retried_after_a_bad_offer(stage: Stage, media: CountingMedia) -> None:
     client = stage.connect(bearer=stage.token("alice"))
     request = client.request("join", room="room", offer={"transport": "t", "sdp": SDP + "a=bad\r\n"})
     run(stage)

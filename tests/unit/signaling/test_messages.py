@@ -1,4 +1,4 @@
-"""The Messages group: what is not a good request is refused, the connection stays, nothing changes (protocol § 1 and § 3)."""
+"""Invalid requests are refused without closing the connection or changing state (protocol § 1 and § 3)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def send(client: Client, text: str | bytes) -> Any:
     "text",
     ["", "{", "nonsense", '{"jsonrpc":"2.0","id":1,"method":"heartbeat"}x', "\ufeff{}", '{"a":NaN}', "[" * 100_000],
 )
-def test_what_is_not_json_is_a_parse_error(stage: Stage, text: str) -> None:
+def test_invalid_json_is_a_parse_error(stage: Stage, text: str) -> None:
     reply = send(stage.enter("alice"), text)
     assert reply["id"] is None
     assert reply["error"]["code"] == -32700
@@ -49,7 +49,7 @@ def test_what_is_not_json_is_a_parse_error(stage: Stage, text: str) -> None:
         ),
     ],
 )
-def test_what_is_not_a_request_is_invalid(stage: Stage, text: str, id: int | str | None) -> None:
+def test_json_that_is_not_a_request_is_an_invalid_request_error(stage: Stage, text: str, id: int | str | None) -> None:
     reply = send(stage.enter("alice"), text)
     assert reply["id"] == id
     assert reply["error"]["code"] == -32600
@@ -101,7 +101,7 @@ def test_unknown_fields_are_ignored_and_unknown_methods_refused(alice: Client) -
         ("a\u2028b", False),
     ],
 )
-def test_room_names(stage: Stage, name: str, good: bool) -> None:
+def test_join_validates_the_room_name(stage: Stage, name: str, good: bool) -> None:
     client = stage.connect(bearer=stage.token("alice"))
     if good:
         assert client.join(name)["room"]["id"] == name
@@ -168,7 +168,7 @@ def test_a_reused_request_id_is_answered_again(alice: Client) -> None:
 
 @pytest.mark.parametrize("binary", [False, True])
 @pytest.mark.parametrize("id", [0, 2**53, 2**63 - 1, 2**63, 2**64 - 1])
-def test_an_id_of_64_bits_is_as_good_as_any(stage: Stage, id: int, binary: bool) -> None:
+def test_request_ids_of_64_bits_are_echoed(stage: Stage, id: int, binary: bool) -> None:
     client = stage.enter("alice", binary=binary)
     codec = msgspec.msgpack if binary else msgspec.json
     beat = {"jsonrpc": "2.0", "id": id, "method": "heartbeat", "params": {"t": 1}}
@@ -180,7 +180,7 @@ def test_an_id_of_64_bits_is_as_good_as_any(stage: Stage, id: int, binary: bool)
     assert client.replies[id]["error"]["code"] == -32600
 
 
-def test_what_came_behind_the_message_that_closes_is_not_looked_at(stage: Stage, alice: Client) -> None:
+def test_messages_after_the_one_that_closes_the_connection_are_ignored(stage: Stage, alice: Client) -> None:
     alice.receive(*[b'{"jsonrpc":"2.0","id":7,"method":"nothing","params":{}}'] * 30)
     assert alice.closed is not None and alice.closed[0] == 4505
     assert sum(stage.plane.messages.errors.values()) == 10
@@ -200,7 +200,7 @@ def test_ten_errors_in_ten_seconds_close_with_4505(stage: Stage, alice: Client) 
     assert patient.closed is None
 
 
-def test_refusals_that_a_correct_client_meets_end_no_session(stage: Stage, alice: Client, bob: Client) -> None:
+def test_expected_refusals_do_not_count_towards_the_error_limit(stage: Stage, alice: Client, bob: Client) -> None:
     alice.call("claim", name="wheel")
     for _ in range(20):
         with pytest.raises(Refusal, match="held"):
@@ -219,7 +219,7 @@ def test_an_sdp_over_the_limit_is_too_large(alice: Client, bob: Client) -> None:
         alice.call("iceCandidate", transport="t", generation=1, candidates=["candidate:x"] * 33)
 
 
-def test_a_bug_in_a_handler_is_internal_with_a_reference(
+def test_handler_exception_is_an_internal_error_with_a_log_reference(
     stage: Stage, alice: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
 

@@ -1,18 +1,18 @@
-"""A moderator's mute is of a person and a source, whatever they send at that moment (protocol § 5, mute)."""
+"""A moderator's mute applies to a participant and a source, whether or not a producer exists (protocol § 5, mute)."""
 
 from __future__ import annotations
 
 from harness.plane import Client, Stage
-from unit.signaling.test_reviewed import microphone
+from unit.signaling.test_moderation_and_limit_edge_cases import microphone
 
 
-def test_an_unmute_of_all_opens_no_microphone_of_the_moderator(stage: Stage, moderator: Client) -> None:
+def test_unmute_all_does_not_resume_the_moderators_own_microphone(stage: Stage, moderator: Client) -> None:
     microphone(moderator, paused=True)
     assert moderator.call("unmute", target={"allExcept": []})["affected"] == 0
     assert moderator.call("roomInfo")["producers"][0]["paused"] is True
 
 
-def test_who_is_excepted_from_an_unmute_of_all_stays_muted(stage: Stage, moderator: Client) -> None:
+def test_participant_excepted_from_unmute_all_stays_muted(stage: Stage, moderator: Client) -> None:
     bob = stage.enter("bob")
     moderator.call("mute", target={"allExcept": []})
     moderator.call("unmute", target={"allExcept": [bob.peer]})
@@ -20,7 +20,7 @@ def test_who_is_excepted_from_an_unmute_of_all_stays_muted(stage: Stage, moderat
     assert microphone(stage.enter("carol"), "c")["paused"] is False
 
 
-def test_nobody_hears_of_an_unmute_that_opens_nothing(moderator: Client, alice: Client, bob: Client) -> None:
+def test_unmute_that_resumes_no_producer_is_not_announced(moderator: Client, alice: Client, bob: Client) -> None:
     microphone(alice)
     alice.call("mute", target="self")
     moderator.call("mute", target={"peer": alice.peer})
@@ -35,7 +35,7 @@ def test_nobody_hears_of_an_unmute_that_opens_nothing(moderator: Client, alice: 
     assert [each["event"] for each in bob.take()] == ["producerResumed", "mediaUnmuted"]
 
 
-def test_a_mute_before_the_microphone_holds_for_it(moderator: Client, bob: Client) -> None:
+def test_mute_applies_to_a_microphone_published_later(moderator: Client, bob: Client) -> None:
     bob.take()
     target = {"peer": bob.peer, "source": "microphone"}
     for _ in range(2):
@@ -47,7 +47,7 @@ def test_a_mute_before_the_microphone_holds_for_it(moderator: Client, bob: Clien
     assert camera["paused"] is False
 
 
-def test_an_unmute_before_the_microphone_frees_from_a_mute_of_all(stage: Stage, moderator: Client) -> None:
+def test_unmute_before_publishing_exempts_a_participant_from_mute_all(stage: Stage, moderator: Client) -> None:
     bob, carol = stage.enter("bob"), stage.enter("carol")
     moderator.call("mute", target={"allExcept": [], "source": "microphone"})
     moderator.call("unmute", target={"peer": bob.peer})

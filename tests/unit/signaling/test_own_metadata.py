@@ -1,4 +1,4 @@
-"""Without `canUpdateOwnMetadata` somebody is shown as the token says, whatever way they try."""
+"""Without `canUpdateOwnMetadata`, a participant's name and attributes always come from the token."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_join_shows_the_name_and_attributes_of_the_token(stage: Stage, alice: 
         assert [shown(each) for each in alice.call("roomInfo")["peers"] if each["identity"] == "kid"] == [SHOWN]
 
 
-def test_what_follows_the_join_changes_nothing(stage: Stage) -> None:
+def test_rejoin_update_peer_and_resume_cannot_override_token_metadata(stage: Stage) -> None:
     kid = stage.connect()
     kid.join(token=pupil(stage))
     assert shown(kid.join(**CHOSEN)["you"]) == SHOWN
@@ -45,14 +45,14 @@ def test_what_follows_the_join_changes_nothing(stage: Stage) -> None:
     assert shown(again.call("join", room="room", resume=resume, **CHOSEN)["you"]) == SHOWN
 
 
-def test_who_knocks_is_announced_by_the_name_of_the_token(stage: Stage, owner: Client) -> None:
+def test_knock_is_announced_with_the_name_from_the_token(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     with pytest.raises(Refusal, match="room_locked"):
         stage.connect().join(token=pupil(stage), **CHOSEN)
     assert owner.take("peerKnocking") == [{"event": "peerKnocking", "identity": "kid", "name": "Kid"}]
 
 
-def test_moderators_choose_their_own_as_they_do_by_update_peer(stage: Stage) -> None:
+def test_moderator_can_choose_own_metadata_at_join_until_demoted(stage: Stage) -> None:
     def join(token: str) -> dict[str, Any]:
         client: Client = stage.connect()
         you: dict[str, Any] = client.join(token=token, **CHOSEN)["you"]

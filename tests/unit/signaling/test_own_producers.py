@@ -1,4 +1,4 @@
-"""A join reply says what one sends oneself, too: after a join with producers, a join again, a resume (protocol § 5, join)."""
+"""A join reply lists the client's own producers, also after a repeated join or a resume (protocol § 5, join)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MICROPHONE = {"transport": "t", "kind": "audio", "source": "microphone"}
 CAMERA = {"transport": "t", "kind": "video", "source": "camera"}
 
 
-def test_a_join_with_producers_is_told_what_was_made_of_them(stage: Stage, moderator: Client) -> None:
+def test_join_reply_reports_the_state_of_producers_created_by_the_join(stage: Stage, moderator: Client) -> None:
     moderator.call("mute", target={"allExcept": [], "source": "microphone"})
     bob = stage.connect(bearer=stage.token("bob"))
     producers: list[Any] = [MICROPHONE, CAMERA | {"id": "cam", "paused": True, "encodings": [{"rid": "h"}]}]
@@ -47,7 +47,7 @@ def test_a_resume_takes_neither_producers_nor_an_offer(stage: Stage, more: dict[
     again.resume(bob)
 
 
-def test_a_resume_and_a_join_again_tell_what_became_of_ones_own(stage: Stage) -> None:
+def test_resume_and_repeated_join_report_the_current_own_producers(stage: Stage) -> None:
     moderator, bob = stage.enter("mo", role="moderator"), stage.enter("bob")
     for id in ("a", "b"):
         bob.call("createProducer", id=id, **MICROPHONE)

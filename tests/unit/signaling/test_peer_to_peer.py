@@ -49,7 +49,7 @@ def trickle(sender: Client, receiver: Client, generation: int = 1, count: int = 
     )
 
 
-def test_offer_answer_and_candidates_reach_the_other(one: Client, two: Client) -> None:
+def test_offer_answer_and_candidates_are_relayed_to_the_peer(one: Client, two: Client) -> None:
     assert offer(one, two) == {"delivered": True}
     assert two.take() == [
         {"event": "transportOffer", "from": one.peer, "transport": "p2p", "sdp": SDP, "generation": 1}
@@ -71,7 +71,7 @@ def test_offer_answer_and_candidates_reach_the_other(one: Client, two: Client) -
     ]
 
 
-def test_only_the_named_peer_is_told(stage: Stage, one: Client, two: Client) -> None:
+def test_offer_is_relayed_only_to_the_addressed_peer(stage: Stage, one: Client, two: Client) -> None:
     carol = stage.enter("carol")
     offer(one, two)
     assert carol.take() == []
@@ -86,7 +86,7 @@ def test_a_repeated_offer_or_answer_is_delivered_once(one: Client, two: Client) 
     assert len(one.take()) == 1
 
 
-def test_in_glare_the_smaller_id_yields_and_hears_who_won(pair: tuple[Client, Client]) -> None:
+def test_glare_refuses_the_smaller_peer_id_and_names_the_winner(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(larger, smaller)
     with pytest.raises(Refusal, match="conflict") as refused:
@@ -97,7 +97,7 @@ def test_in_glare_the_smaller_id_yields_and_hears_who_won(pair: tuple[Client, Cl
     assert [each["event"] for each in larger.take()] == ["transportAnswer"]
 
 
-def test_in_glare_the_larger_ids_late_offer_voids_the_smaller_ones(pair: tuple[Client, Client]) -> None:
+def test_glare_lets_the_larger_peer_ids_late_offer_replace_the_open_one(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(smaller, larger)
     assert offer(larger, smaller) == {"delivered": True}
@@ -107,7 +107,7 @@ def test_in_glare_the_larger_ids_late_offer_voids_the_smaller_ones(pair: tuple[C
     assert answer(smaller, larger) == {}
 
 
-def test_in_glare_the_generation_does_not_fall(pair: tuple[Client, Client]) -> None:
+def test_glare_does_not_lower_the_generation(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(smaller, larger, generation=9)
     with pytest.raises(Refusal, match="stale_generation") as refused:
@@ -137,7 +137,7 @@ def test_an_answer_needs_an_open_offer_of_its_generation(stage: Stage, one: Clie
         trickle(one, two, generation=2)
 
 
-def test_renegotiation_by_either_side(one: Client, two: Client) -> None:
+def test_either_peer_can_renegotiate_with_a_higher_generation(one: Client, two: Client) -> None:
     offer(one, two)
     answer(two, one)
     with pytest.raises(Refusal, match="stale_generation") as refused:
@@ -150,16 +150,14 @@ def test_renegotiation_by_either_side(one: Client, two: Client) -> None:
     assert [each["generation"] for each in two.take("transportOffer")] == [1, 3]
 
 
-def test_candidates_before_their_offer_follow_it(one: Client, two: Client) -> None:
+def test_early_candidates_are_buffered_until_their_offer(one: Client, two: Client) -> None:
     trickle(one, two, generation=1, count=2)
     assert two.take() == []
     offer(one, two)
     assert [each["event"] for each in two.take()] == ["transportOffer", "transportIce"]
 
 
-def test_early_candidates_are_freed_when_their_time_is_over_or_a_peer_leaves(
-    stage: Stage, one: Client, two: Client
-) -> None:
+def test_early_candidates_are_freed_on_expiry_or_when_a_peer_leaves(stage: Stage, one: Client, two: Client) -> None:
     trickle(one, two, count=5)
     one.call("iceCandidate", transport="send", generation=3, candidates=["c"])
     stage.advance(30)
@@ -203,7 +201,7 @@ def test_early_candidates_are_bounded_in_number_and_time(stage: Stage, one: Clie
         ("v=0\r\na=ok\r\n\r\n", 3),
     ],
 )
-def test_bad_sdp_is_named_by_line(one: Client, two: Client, sdp: str, line: int | None) -> None:
+def test_bad_sdp_error_names_the_line(one: Client, two: Client, sdp: str, line: int | None) -> None:
     with pytest.raises(Refusal) as refused:
         offer(one, two, sdp=sdp)
     assert refused.value.reason == ("bad_sdp" if line else "invalid_params")
@@ -225,7 +223,7 @@ def test_bad_sdp_is_named_by_line(one: Client, two: Client, sdp: str, line: int 
     ],
     ids=lambda candidates: ascii(candidates)[:50],
 )
-def test_bad_candidates_are_refused_and_nobody_hears_of_them(one: Client, two: Client, candidates: list[Any]) -> None:
+def test_bad_candidates_are_refused_and_not_relayed(one: Client, two: Client, candidates: list[Any]) -> None:
     offer(one, two)
     two.take()
     with pytest.raises(Refusal) as refused:
@@ -235,7 +233,7 @@ def test_bad_candidates_are_refused_and_nobody_hears_of_them(one: Client, two: C
     assert two.take() == []
 
 
-def test_peers_of_other_rooms_are_as_good_as_absent(stage: Stage, one: Client) -> None:
+def test_offer_to_a_peer_of_another_room_is_not_found(stage: Stage, one: Client) -> None:
     elsewhere = stage.enter("eve", room="elsewhere")
     for to in (elsewhere.peer, "nobody", one.peer):
         with pytest.raises(Refusal, match="not_found"):
@@ -244,7 +242,7 @@ def test_peers_of_other_rooms_are_as_good_as_absent(stage: Stage, one: Client) -
         one.call("sdpOffer", transport="p2p", direction="p2p", sdp=SDP, generation=1)
 
 
-def test_the_links_of_a_participant_are_capped_and_end_with_it() -> None:
+def test_p2p_connections_are_limited_per_participant_and_freed_on_leave() -> None:
     stage = Stage(node_settings(limits={"transports_per_peer": 2}))
     one, two = stage.enter("alice"), stage.enter("bob")
     for transport in ("a", "b"):
@@ -259,7 +257,7 @@ def test_the_links_of_a_participant_are_capped_and_end_with_it() -> None:
     one.call("sdpOffer", transport="c", direction="p2p", to=three.peer, sdp=SDP, generation=1)
 
 
-def test_a_relayed_offer_survives_a_loss(stage: Stage, one: Client, two: Client) -> None:
+def test_offer_to_a_disconnected_peer_is_delivered_on_resume(stage: Stage, one: Client, two: Client) -> None:
     two.lose()
     offer(one, two)
     trickle(one, two)
@@ -270,9 +268,7 @@ def test_a_relayed_offer_survives_a_loss(stage: Stage, one: Client, two: Client)
 
 
 @pytest.mark.parametrize(("before", "after"), [(False, True), (True, False)], ids=["to msgpack", "to json"])
-def test_what_was_relayed_can_be_missed_in_one_encoding_and_resumed_in_the_other(
-    stage: Stage, before: bool, after: bool
-) -> None:
+def test_missed_relays_are_replayed_on_a_resume_with_another_encoding(stage: Stage, before: bool, after: bool) -> None:
     one, two = stage.enter("alice"), stage.enter("bob", binary=before)
     offer(one, two)
     trickle(one, two)

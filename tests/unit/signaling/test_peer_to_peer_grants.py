@@ -1,4 +1,4 @@
-"""What a description becomes for a peer whom its maker may not send everything, or who may not (protocol § 5)."""
+"""Relayed session descriptions are rewritten to match the grants of both peers (protocol § 5)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def directions(sdp: str) -> list[str]:
     return [line[2:] for line in sdp.splitlines() if line in ("a=sendrecv", "a=sendonly", "a=recvonly", "a=inactive")]
 
 
-def test_somebody_who_may_do_nothing_is_refused_and_told_what_is_missing(stage: Stage) -> None:
+def test_offer_without_any_media_grant_is_refused_and_names_the_grant(stage: Stage) -> None:
     alice, eve = stage.enter("alice"), stage.enter_with("eve", **NOBODY)
     with pytest.raises(Refusal, match="forbidden") as refused:
         tell(eve, alice)
@@ -36,7 +36,7 @@ def test_somebody_who_may_do_nothing_is_refused_and_told_what_is_missing(stage: 
     assert stage.plane.sessions.rooms["room"].negotiation.connections == {}
 
 
-def test_an_offer_to_somebody_who_may_do_nothing_connects_without_media(stage: Stage) -> None:
+def test_offer_to_a_peer_without_media_grants_becomes_inactive(stage: Stage) -> None:
     """Nothing is wrong with its maker, whose page would show a refusal."""
     alice, eve = stage.enter("alice"), stage.enter_with("eve", **NOBODY)
     assert directions(tell(alice, eve)) == ["inactive", "inactive"]
@@ -46,7 +46,7 @@ def test_an_offer_to_somebody_who_may_do_nothing_connects_without_media(stage: S
     assert tell(eve, alice, idle, method="sdpAnswer") == idle
 
 
-def test_a_data_channel_is_rejected_alone(stage: Stage) -> None:
+def test_missing_data_grant_rejects_only_the_data_channel_section(stage: Stage) -> None:
     """It is in neither the offer's BUNDLE group nor in the way of the others (RFC 9143 § 7.2.3)."""
     alice, bob = stage.enter("alice"), stage.enter_with("bob", canPublishData=False)
     whole = offer(media("VP8", "a=sendrecv"), data_channel())
@@ -73,14 +73,14 @@ def test_a_data_channel_is_rejected_alone(stage: Stage) -> None:
         "a=inactive\r\na=sendrecv",
     ],
 )
-def test_no_spelling_gets_around_it(stage: Stage, line: str) -> None:
+def test_direction_spelling_variants_do_not_bypass_the_publish_grant(stage: Stage, line: str) -> None:
     alice, viewer = stage.enter("alice"), stage.enter_with("viewer", **VIEWER)
     told = tell(viewer, alice, offer(media("VP8", line)))
     assert [each for each in told.splitlines() if each[2:].strip().lower().startswith("send")] == []
     assert directions(told) == ["recvonly"]
 
 
-def test_two_who_may_do_everything_go_on_by_the_fast_path(stage: Stage) -> None:
+def test_only_connections_with_restricted_grants_leave_the_fast_path(stage: Stage) -> None:
     room = stage.plane.sessions
     alice, bob, viewer = stage.enter("alice"), stage.enter("bob"), stage.enter_with("viewer", **VIEWER)
     tell(alice, bob), tell(alice, viewer)
@@ -91,7 +91,7 @@ def test_two_who_may_do_everything_go_on_by_the_fast_path(stage: Stage) -> None:
     }
 
 
-def test_offers_go_on_as_before_once_the_node_has_offered_by_itself(stage: Stage) -> None:
+def test_client_offers_continue_after_a_node_initiated_renegotiation(stage: Stage) -> None:
     boss = stage.enter("boss", role="owner")
     alice, viewer = stage.enter("alice"), stage.enter("viewer", role="observer")
     tell(viewer, alice)

@@ -1,4 +1,4 @@
-"""What those who are connected with somebody directly are told of a moderator's mute (protocol § 5, § 6)."""
+"""How directly connected peers are notified of a moderator's mute (protocol § 5, § 6)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def mutes(client: Client) -> list[tuple[str, list[str], list[str]]]:
     return [(each["event"], each["producers"], each.get("sources", [])) for each in told]
 
 
-def test_a_mute_of_somebody_who_announces_nothing_is_told_to_those_connected_with_them(stage: Stage) -> None:
+def test_mute_of_a_peer_without_producers_is_announced_to_connected_peers(stage: Stage) -> None:
     mo, eve, alice, bob = [
         stage.enter(name, role="moderator" if name == "mo" else "participant") for name in ("mo", "eve", "alice", "bob")
     ]
@@ -35,7 +35,7 @@ def test_a_mute_of_somebody_who_announces_nothing_is_told_to_those_connected_wit
     assert mutes(bob) == mutes(mo) == mutes(eve) == []
 
 
-def test_what_is_announced_is_told_by_its_producer_alone(stage: Stage) -> None:
+def test_mute_names_the_producer_if_visible_and_otherwise_the_source(stage: Stage) -> None:
     mo, ben, alice = stage.enter("mo", role="moderator"), stage.enter("ben"), stage.enter("alice")
     choosy = stage.enter("carol", subscribe="none")
     connect(ben, alice)
@@ -46,7 +46,7 @@ def test_what_is_announced_is_told_by_its_producer_alone(stage: Stage) -> None:
     assert mutes(choosy) == [("mediaMuted", [], ["microphone"])]
 
 
-def test_who_connects_later_is_told_by_the_description(stage: Stage) -> None:
+def test_peer_connecting_later_gets_muted_sources_with_the_offer_or_answer(stage: Stage) -> None:
     mo, eve = stage.enter("mo", role="moderator"), stage.enter("eve")
     mo.call("mute", target={"peer": eve.peer, "source": "microphone"})
     alice, bob = stage.connect(), stage.enter("bob")

@@ -1,4 +1,4 @@
-"""Rooms that are there before people are: made as prepared, once, within their time."""
+"""Prepared rooms open with their stored settings, and only between their opening and end times."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def change(plane: SignalingPlane, **how: Any) -> Any:
     return done
 
 
-def test_the_first_one_finds_the_room_as_it_was_prepared(stage: Stage) -> None:
+def test_first_join_opens_the_room_with_its_prepared_settings(stage: Stage) -> None:
     prepare(stage.plane, attributes={"title": "Plenum"}, maxPeers=2, lock={"mode": "knock", "admit": ["alice"]})
     with pytest.raises(Refusal, match="room_locked") as refused:
         stage.enter("bob")
@@ -42,7 +42,7 @@ def test_the_first_one_finds_the_room_as_it_was_prepared(stage: Stage) -> None:
         stage.enter("otto", role="owner")
 
 
-def test_what_moderators_change_holds_until_the_room_is_gone(stage: Stage) -> None:
+def test_moderator_changes_to_a_prepared_room_last_until_it_closes(stage: Stage) -> None:
     prepare(stage.plane, attributes={"title": "Plenum"}, lock={"mode": "closed"})
     mona = stage.enter("mona", role="moderator")
     mona.call("unlockRoom")
@@ -56,7 +56,7 @@ def test_what_moderators_change_holds_until_the_room_is_gone(stage: Stage) -> No
     assert "maxPeers" not in head
 
 
-def test_nobody_comes_in_before_the_time_of_a_room_or_after_and_all_go_at_its_end(stage: Stage) -> None:
+def test_prepared_room_admits_only_between_opens_at_and_ends_at_and_then_closes(stage: Stage) -> None:
     now = stage.now + WALL
     prepare(stage.plane, opensAt=now + 60, endsAt=now + 120)
     with pytest.raises(Refusal, match="room_not_open") as early:
@@ -82,7 +82,7 @@ def test_nobody_comes_in_before_the_time_of_a_room_or_after_and_all_go_at_its_en
     stage.enter("carol")
 
 
-def test_an_end_that_is_moved_holds_for_those_who_are_in(stage: Stage) -> None:
+def test_changed_ends_at_applies_to_an_open_room(stage: Stage) -> None:
     now = stage.now + WALL
     prepare(stage.plane, endsAt=now + 60)
     alice = stage.enter("alice")
@@ -97,7 +97,7 @@ def test_an_end_that_is_moved_holds_for_those_who_are_in(stage: Stage) -> None:
     assert alice.closed is not None
 
 
-def test_a_room_stays_empty_for_as_long_as_was_said(stage: Stage) -> None:
+def test_empty_prepared_room_stays_open_for_its_empty_timeout(stage: Stage) -> None:
     prepare(stage.plane, emptyS=30)
     alice = stage.enter("alice")
     epoch = alice.call("roomInfo")["room"]["epoch"]
@@ -110,7 +110,7 @@ def test_a_room_stays_empty_for_as_long_as_was_said(stage: Stage) -> None:
     assert stage.plane.sessions.rooms == {}
 
 
-def test_a_change_of_the_plan_changes_nothing_else_of_an_open_room(stage: Stage) -> None:
+def test_changing_prepared_settings_keeps_other_state_of_an_open_room(stage: Stage) -> None:
     prepare(stage.plane, attributes={"title": "Plenum", "floor": "1"}, maxPeers=9)
     mona = stage.enter("mona", role="moderator")
     mona.call("updateRoom", attributes={"title": "Lunch"})
@@ -126,7 +126,7 @@ def test_a_change_of_the_plan_changes_nothing_else_of_an_open_room(stage: Stage)
     assert not change(stage.plane, attributes={"title": "Plenum"}, maxPeers=9).changed
 
 
-def test_who_prepares_is_told_what_cannot_be(stage: Stage) -> None:
+def test_invalid_room_preparation_is_refused_with_the_reason(stage: Stage) -> None:
     plane, now = stage.plane, stage.now + WALL
     for how in ({"endsAt": now - 1}, {"opensAt": now + 9, "endsAt": now + 9}):
         with pytest.raises(ProtocolError, match="must close after it opens"):
@@ -154,7 +154,7 @@ plans = st.fixed_dictionaries(
 
 
 @given(st.lists(plans, max_size=6))
-def test_an_open_room_that_follows_its_plan_is_as_one_that_is_opened_later(changes: list[Any]) -> None:
+def test_changed_prepared_settings_affect_open_and_unopened_rooms_alike(changes: list[Any]) -> None:
     stage = Stage()
     for id in ("room", "other"):
         prepare(stage.plane, id, attributes={"a": "x"})
@@ -167,7 +167,7 @@ def test_an_open_room_that_follows_its_plan_is_as_one_that_is_opened_later(chang
     assert (one.attributes, one.max_peers, one.lock) == (other.attributes, other.max_peers, other.lock)
 
 
-def test_a_room_that_another_node_takes_up_is_not_made_anew_and_ends_when_it_should() -> None:
+def test_prepared_room_keeps_its_state_and_end_time_after_a_takeover() -> None:
     cluster = Cluster("a", "b", "c")
     now = cluster.now + WALL
     prepare(cluster.nodes["a"].plane, attributes={"title": "Plenum"}, endsAt=now + 60)

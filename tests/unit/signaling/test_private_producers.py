@@ -1,4 +1,4 @@
-"""A producer with an allow-list is absent for everybody else; even its id is free for them."""
+"""A producer with an allow-list is invisible to all other participants, who may even reuse its ID."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def publish(client: Client, id: str, **more: Any) -> Any:
     return client.call("createProducer", id=id, **CAMERA, **more)
 
 
-def test_the_id_of_a_hidden_producer_is_free_for_who_may_not_see_it(stage: Stage) -> None:
+def test_private_producer_id_is_reusable_by_participants_who_cannot_see_it(stage: Stage) -> None:
     alice, carol = stage.enter("alice"), stage.enter("carol")
     eve, dave = stage.enter("eve"), stage.enter("dave")
     publish(alice, "x", allow=["carol"])
@@ -54,7 +54,9 @@ def test_the_id_of_a_hidden_producer_is_free_for_who_may_not_see_it(stage: Stage
             publish(client, "x")
 
 
-def test_each_hears_only_of_the_producer_that_it_knows(stage: Stage, alice: Client, carol: Client) -> None:
+def test_events_of_producers_sharing_an_id_reach_only_their_own_viewers(
+    stage: Stage, alice: Client, carol: Client
+) -> None:
     eve, dave = stage.enter("eve"), stage.enter("dave")
     publish(alice, "x", allow=["carol"])
     publish(eve, "x")
@@ -71,7 +73,7 @@ def test_each_hears_only_of_the_producer_that_it_knows(stage: Stage, alice: Clie
     assert dave.take() == eve.take() == []
 
 
-def test_a_namesake_shows_itself_once_the_older_one_is_closed(stage: Stage) -> None:
+def test_shadowed_producer_is_announced_when_the_older_one_with_its_id_closes(stage: Stage) -> None:
     alice, carol = stage.enter("alice"), stage.enter("carol")
     eve, dave = stage.enter("eve"), stage.enter("dave")
     publish(alice, "x", allow=["carol"])
@@ -88,7 +90,7 @@ def test_a_namesake_shows_itself_once_the_older_one_is_closed(stage: Stage) -> N
     assert stage.enter("alice").call("roomInfo")["producers"][0]["peer"] == eve.peer
 
 
-def test_namesakes_are_two_at_the_media_node() -> None:
+def test_producers_sharing_an_id_have_distinct_media_node_ids() -> None:
     media = NotingMedia()
     stage = Stage(media={"media": media})
     alice, carol, eve = stage.enter("alice"), stage.enter("carol"), stage.enter("eve")
@@ -103,7 +105,7 @@ def test_namesakes_are_two_at_the_media_node() -> None:
     assert (seen_by_carol, seen_by_eve, closed) == (first, second, first)
 
 
-def test_a_join_with_producers_learns_as_little(stage: Stage, alice: Client) -> None:
+def test_join_with_producers_does_not_reveal_a_private_producer_id(stage: Stage, alice: Client) -> None:
     publish(alice, "x", allow=[])
     stage.enter("eve", producers=[{"id": "x", **CAMERA}])
     with pytest.raises(Refusal, match="conflict"):
@@ -123,7 +125,7 @@ def test_the_names_in_the_allow_lists_of_a_participant_are_bounded(stage: Stage,
         stage.enter("bob", producers=many)
 
 
-def test_namesakes_are_bounded(stage: Stage) -> None:
+def test_number_of_producers_sharing_an_id_is_limited(stage: Stage) -> None:
     for n in range(9):
         publish(stage.enter(f"alice{n}"), "x", allow=[])
     with pytest.raises(Refusal, match="conflict"):

@@ -47,7 +47,7 @@ def test_the_worst_measured_transport_decides_unless_the_client_reports(stage: S
     assert measure("down", 0.9) == []
 
 
-def test_quality_is_told_when_its_bucket_changes_and_at_most_every_two_seconds(stage: Stage) -> None:
+def test_quality_is_announced_on_a_bucket_change_at_most_every_two_seconds(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     good = alice.call("networkQuality", rttMs=20, lossUp=0, lossDown=0, jitterMs=2)
     assert good["score"] > 4.4
@@ -93,7 +93,7 @@ def test_statistics_are_kept_for_five_minutes(stage: Stage) -> None:
     assert len(kept) == STATS_BYTES // size
 
 
-def test_five_minutes_of_a_usual_call_are_kept_whole(stage: Stage, alice: Client, bob: Client) -> None:
+def test_five_minutes_of_typical_statistics_fit_in_the_budget(stage: Stage, alice: Client, bob: Client) -> None:
     """Two tracks sent and eight received, a sample of 430 bytes a second of each."""
     for number in range(8):
         bob.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -134,7 +134,7 @@ def test_statistics_of_a_participant_stay_within_their_budget(sample: dict[str, 
     assert len(alice.call("videoStats", producer="p63")["stats"]) >= 1
 
 
-def test_a_flood_of_samples_pushes_out_itself() -> None:
+def test_flood_of_samples_evicts_only_samples_of_the_same_track() -> None:
     stage = Stage(node_settings(limits={"stats_bytes_per_peer": 50_000, "stats_per_second": 100_000}))
     alice = stage.enter("alice")
     for id in ("calm", "flood"):
@@ -146,7 +146,7 @@ def test_a_flood_of_samples_pushes_out_itself() -> None:
     assert len(alice.call("videoStats", producer="calm")["stats"]) == 10
 
 
-def test_media_errors_climb_a_ladder_of_advice(stage: Stage, alice: Client) -> None:
+def test_repeated_media_errors_escalate_advice_from_ice_restart_to_rejoin(stage: Stage, alice: Client) -> None:
     camera = alice.call("mediaError", where="getUserMedia", name="NotAllowedError", message="denied")
     assert camera["advice"] == "none"
     assert camera["ref"]
@@ -156,9 +156,7 @@ def test_media_errors_climb_a_ladder_of_advice(stage: Stage, alice: Client) -> N
     assert alice.call("mediaError", where="ice", name="failed")["advice"] == "ice_restart"
 
 
-def test_a_client_that_reports_error_after_error_does_not_fill_the_log(
-    stage: Stage, alice: Client, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_media_error_logging_is_rate_limited(stage: Stage, alice: Client, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     replies = [alice.call("mediaError", where="ice", name="failed") for _ in range(500)]
     assert all(each["ref"] for each in replies)
@@ -198,7 +196,7 @@ def test_a_new_source_is_checked_against_the_grant(stage: Stage) -> None:
         alice.call("replaceTrack", id="cam", source="screen", generation=1)
 
 
-def test_encodings_have_a_version_and_are_told_to_consumers(stage: Stage) -> None:
+def test_encoding_changes_are_versioned_and_announced_to_subscribers(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     publish(alice, encodings=[{"rid": "l", "scaleResolutionDownBy": 4}, {"rid": "h"}])
     bob.call("createConsumer", id="c", producer="cam", transport="r")
@@ -213,7 +211,7 @@ def test_encodings_have_a_version_and_are_told_to_consumers(stage: Stage) -> Non
         alice.call("changeEncoding", id="cam", encodings=encodings, ifVersion=1)
 
 
-def test_the_publisher_hears_which_layers_anyone_still_watches(stage: Stage) -> None:
+def test_producer_wanted_lists_the_layers_that_subscribers_use(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     rids = [{"rid": rid} for rid in "lmh"]
     publish(alice, encodings=rids)
@@ -233,7 +231,7 @@ def test_the_publisher_hears_which_layers_anyone_still_watches(stage: Stage) -> 
     ]  # fmt: skip
 
 
-def test_the_size_of_each_encoding_decides_which_fills_a_tile(alice: Client, bob: Client) -> None:
+def test_preferred_size_selects_the_layer_by_encoding_resolution(alice: Client, bob: Client) -> None:
     sizes = [{"maxWidth": width, "maxHeight": width * 9 // 16} for width in (320, 640)]
     publish(alice, encodings=[{"rid": f"{n}", "scaleResolutionDownTo": size} for n, size in enumerate(sizes)])
     bob.call("createConsumer", id="c", producer="cam", transport="r")
@@ -243,7 +241,7 @@ def test_the_size_of_each_encoding_decides_which_fills_a_tile(alice: Client, bob
         assert reply["effective"]["spatial"] == layer
 
 
-def test_traces_reach_those_with_diag_who_subscribed(stage: Stage, alice: Client) -> None:
+def test_trace_events_reach_subscribers_with_the_diag_grant(stage: Stage, alice: Client) -> None:
     doctor = stage.enter_with("doctor", diag=True)
     doctor.call("traceEvent", subscribe=["firstFrame"], ttlS=10)
     assert alice.call("traceEvent", name="firstFrame", t=12.5, attributes={"ms": 210}) == {}
@@ -256,7 +254,7 @@ def test_traces_reach_those_with_diag_who_subscribed(stage: Stage, alice: Client
     assert doctor.take("trace") == []
 
 
-def test_samples_may_have_the_records_of_webrtc_stats(alice: Client) -> None:
+def test_samples_accept_bounded_webrtc_stats_records(alice: Client) -> None:
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
     sample = {
         "type": "outbound-rtp",

@@ -1,4 +1,4 @@
-"""A room is recorded while somebody is there who may record, and everybody knows it."""
+"""A room is recorded while a recorder is in it, and all participants are notified."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def is_recorded(client: Client) -> bool:
     return client.call("roomInfo")["room"].get("recorded", False)
 
 
-def test_everybody_is_told_and_so_is_who_comes_later(stage: Stage, alice: Client) -> None:
+def test_recording_state_is_announced_to_current_and_later_participants(stage: Stage, alice: Client) -> None:
     first, second = recorder(stage), recorder(stage, "another")
     assert alice.take("recordingStarted") == [{"event": "recordingStarted"}]
     assert alice.take("peerJoined") == []
@@ -51,7 +51,7 @@ def test_everybody_is_told_and_so_is_who_comes_later(stage: Stage, alice: Client
     assert not is_recorded(alice)
 
 
-def test_a_moderator_starts_and_stops_what_the_node_records(stage: Stage, owner: Client, bob: Client) -> None:
+def test_moderator_starts_and_stops_a_recording(stage: Stage, owner: Client, bob: Client) -> None:
     assert owner.call("startRecording") == {"changed": True}
     assert owner.call("startRecording") == {"changed": False}
     wanted = stage.plane.sessions.rooms["room"].recording.requested_id
@@ -66,7 +66,7 @@ def test_a_moderator_starts_and_stops_what_the_node_records(stage: Stage, owner:
     assert owner.call("stopRecording") == {"changed": False}
 
 
-def test_a_recorder_says_why_it_gives_up(stage: Stage, owner: Client, wanted: str) -> None:
+def test_recorders_stop_reason_is_announced(stage: Stage, owner: Client, wanted: str) -> None:
     client = recorder(stage, wanted)
     client.call("stopRecording", reason="the disk is full")
     client.call("leave")
@@ -74,7 +74,7 @@ def test_a_recorder_says_why_it_gives_up(stage: Stage, owner: Client, wanted: st
     assert stage.plane.sessions.rooms["room"].recording.requested_id == ""
 
 
-def test_a_recorder_that_is_lost_is_told_and_still_wanted(stage: Stage, owner: Client, wanted: str) -> None:
+def test_lost_recorder_is_announced_and_the_recording_stays_requested(stage: Stage, owner: Client, wanted: str) -> None:
     recorder(stage, wanted).lose()
     stage.advance(5)
     assert is_recorded(owner)
@@ -83,7 +83,7 @@ def test_a_recorder_that_is_lost_is_told_and_still_wanted(stage: Stage, owner: C
     assert stage.plane.sessions.rooms["room"].recording.requested_id
 
 
-def test_a_recorder_that_takes_the_place_of_a_lost_one_is_no_news(stage: Stage, owner: Client, wanted: str) -> None:
+def test_replacing_a_lost_recorder_emits_no_recording_events(stage: Stage, owner: Client, wanted: str) -> None:
     recorder(stage, wanted).lose()
     stage.advance(5)
     second = recorder(stage, wanted)
@@ -95,7 +95,7 @@ def test_a_recorder_that_takes_the_place_of_a_lost_one_is_no_news(stage: Stage, 
     assert not is_recorded(owner)
 
 
-def test_somebody_else_who_comes_with_the_identity_of_a_recorder_records_nothing(stage: Stage) -> None:
+def test_recording_ends_when_a_non_recorder_replaces_the_recorders_session(stage: Stage) -> None:
     alice = stage.enter("alice")
     recorder(stage, "rec")
     stage.enter("rec")
@@ -103,14 +103,14 @@ def test_somebody_else_who_comes_with_the_identity_of_a_recorder_records_nothing
     assert not is_recorded(alice)
 
 
-def test_a_node_that_cannot_write_says_why(stage: Stage) -> None:
+def test_start_recording_is_refused_with_the_reason_if_the_node_cannot_write(stage: Stage) -> None:
     stage.plane = make_plane(stage, why_no_recording=lambda: "the disk is full")
     with pytest.raises(Refusal, match="the node cannot record right now: the disk is full"):
         stage.enter("olivia", role="owner").call("startRecording")
     assert not stage.plane.sessions.rooms["room"].recording.requested_id
 
 
-def test_what_cannot_be_recorded_is_refused_with_the_reason(stage: Stage) -> None:
+def test_start_recording_is_refused_without_a_folder_or_in_a_p2p_call(stage: Stage) -> None:
     bare = Stage().enter("alice", role="owner")
     with pytest.raises(Refusal, match=r"recording\.folder is not set"):
         bare.call("startRecording")
@@ -120,7 +120,7 @@ def test_what_cannot_be_recorded_is_refused_with_the_reason(stage: Stage) -> Non
         direct.call("startRecording")
 
 
-def test_observers_hear_of_it() -> None:
+def test_observers_get_recording_started_and_ended_events() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(**SETTINGS), observer=seen.append)
     stage.enter("alice")
@@ -131,7 +131,7 @@ def test_observers_hear_of_it() -> None:
     assert told["recording_ended"] == ("rec", "the disk is full")
 
 
-def test_whoever_has_the_room_next_knows_that_it_is_to_be_recorded(stage: Stage, wanted: str) -> None:
+def test_recording_request_survives_takeover_and_merge(stage: Stage, wanted: str) -> None:
     room = stage.plane.sessions.rooms["room"]
     successor, other_side = Stage(stage.settings), Stage(stage.settings)
     restore_room(take_snapshot(room), successor.plane.sessions, 0.0)

@@ -1,4 +1,4 @@
-"""A refused join has changed nothing, and no ruling is younger than a seat (found in review)."""
+"""A refused join changes nothing, and bans and locks also apply to joins in progress."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from harness.slow_media import SlowMedia
 from palaver.signaling.bans import BanRecord
 
 
-def test_a_token_revoked_after_auth_takes_no_seat(stage: Stage) -> None:
+def test_token_revoked_after_auth_cannot_join_or_resume(stage: Stage) -> None:
     bob = stage.connect()
     bob.call("auth", token=stage.token("bob"))
     seated = stage.enter("carol")
@@ -37,7 +37,7 @@ def test_a_token_revoked_after_auth_takes_no_seat(stage: Stage) -> None:
         [{"id": "same"}, {"id": "same"}],
     ],
 )
-def test_a_join_whose_producers_do_not_fit_replaces_nobody(stage: Stage, producers: list[Any]) -> None:
+def test_join_with_invalid_producers_does_not_replace_the_existing_session(stage: Stage, producers: list[Any]) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     track = {"transport": "t", "kind": "audio", "source": "microphone"}
     alice.call("createProducer", id="taken", **track)
@@ -70,7 +70,7 @@ def test_a_refused_join_applies_no_token(stage: Stage) -> None:
         ("kickUser", {"identity": "bob", "ban": {"scope": "room"}}, "banned"),
     ],
 )
-def test_a_lock_or_a_ban_holds_for_a_join_under_way(method: str, params: dict[str, Any], reason: str) -> None:
+def test_lock_or_ban_applies_to_a_join_in_progress(method: str, params: dict[str, Any], reason: str) -> None:
     media = SlowMedia()
     stage = Stage(media={"slow": media})
     owner = stage.enter("olivia", role="owner")
@@ -86,7 +86,7 @@ def test_a_lock_or_a_ban_holds_for_a_join_under_way(method: str, params: dict[st
     assert len(stage.plane.sessions.rooms["room"].participants) == 1
 
 
-def test_a_resume_with_a_lesser_token_has_its_grants(stage: Stage, alice: Client, bob: Client) -> None:
+def test_resume_with_a_weaker_token_applies_its_grants(stage: Stage, alice: Client, bob: Client) -> None:
     bob.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     alice.take()
     bob.lose()
@@ -97,7 +97,7 @@ def test_a_resume_with_a_lesser_token_has_its_grants(stage: Stage, alice: Client
         again.call("createProducer", transport="t", kind="audio", source="microphone")
 
 
-def test_what_a_resume_missed_begins_at_the_number_that_the_client_names(stage: Stage) -> None:
+def test_missed_events_chain_from_the_clients_last_seq(stage: Stage) -> None:
     """And has nothing from before the client's own join."""
     stage.enter("alice")
     stage.enter("gone").call("leave")
@@ -109,7 +109,7 @@ def test_what_a_resume_missed_begins_at_the_number_that_the_client_names(stage: 
     assert [each["params"]["prev"] for each in again.resume(bob)["missed"]] == [1]
 
 
-def test_attributes_are_bounded_in_all(stage: Stage) -> None:
+def test_total_size_of_attributes_is_limited(stage: Stage) -> None:
     many = {f"key{n}": "x" * 4000 for n in range(5)}
     with pytest.raises(Refusal, match="too_large"):
         stage.connect(bearer=stage.token("alice")).call("join", room="room", attributes=many)
@@ -130,7 +130,7 @@ def test_events_wait_for_the_reply_of_a_join_in_a_batch() -> None:
     assert [each["method"] for each in bob.events] == ["producerAdded"]
 
 
-def test_who_finds_the_room_locked_behind_their_offer_may_wait_at_the_door() -> None:
+def test_join_refused_by_a_knock_lock_during_its_offer_stays_authenticated() -> None:
     stage = Stage(media={"slow": SlowMedia()})
     owner, bob = stage.enter("olivia", role="owner"), stage.connect()
     offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}

@@ -1,4 +1,4 @@
-"""What is prepared is on disk before it holds, is bounded, and is found in the order of its ids."""
+"""Register entries are stored before they take effect, are bounded, and are listed in ID order."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def ids(register: ReplicatedEntryStore, after: str = "", kind: str = "room") -> 
     return [each.id for each in register.after(kind, after)]
 
 
-def test_what_is_put_is_there_after_a_restart_in_its_last_version(ledger: Ledger, clock: Clock) -> None:
+def test_latest_version_of_an_entry_survives_a_restart(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock)
     register.put("room", "daily", b"first")
     register.put("invitation", "daily", b"x")
@@ -53,7 +53,7 @@ def test_what_is_put_is_there_after_a_restart_in_its_last_version(ledger: Ledger
     assert after.get("room", "daily").gone
 
 
-def test_a_page_begins_behind_an_id_and_has_what_holds(ledger: Ledger, clock: Clock) -> None:
+def test_page_starts_after_an_id_and_lists_only_live_entries(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock)
     for number in range(9):
         register.put("room", str(number), b"", until=clock.now + 10 if number % 3 == 0 else None)
@@ -64,7 +64,7 @@ def test_a_page_begins_behind_an_id_and_has_what_holds(ledger: Ledger, clock: Cl
     assert len(register) == 5
 
 
-def test_what_is_over_makes_room_under_the_limit(ledger: Ledger, clock: Clock) -> None:
+def test_expired_and_dropped_entries_do_not_count_towards_the_limit(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock, prepared=2)
     register.put("room", "a", b"", until=clock.now + 10)
     register.put("invitation", "b", b"")
@@ -77,7 +77,7 @@ def test_what_is_over_makes_room_under_the_limit(ledger: Ledger, clock: Clock) -
     register.put("room", "d", b"")
 
 
-def test_what_holds_no_more_is_remembered_for_a_day_after_the_last_end_it_had(ledger: Ledger, clock: Clock) -> None:
+def test_ended_entry_is_kept_for_a_day_after_its_latest_expiry(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock)
     register.put("room", "a", b"", until=clock.now + 3600)
     register.put("room", "a", b"", until=clock.now)
@@ -90,7 +90,7 @@ def test_what_holds_no_more_is_remembered_for_a_day_after_the_last_end_it_had(le
     assert register_of(ledger, clock).get("room", "a") is None
 
 
-def test_of_what_was_dropped_as_much_is_remembered_as_may_be_prepared(clock: Clock) -> None:
+def test_tombstones_are_bounded_by_the_prepared_limit(clock: Clock) -> None:
     ledger = MemoryBanStorage()
     register = register_of(ledger, clock, prepared=10)
     for number in range(MAX_EXCESS_ENTRIES + 100):
@@ -103,7 +103,9 @@ def test_of_what_was_dropped_as_much_is_remembered_as_may_be_prepared(clock: Clo
     assert {each.id for each in ledger.entries.load()} == {str(MAX_EXCESS_ENTRIES + 90 + each) for each in range(10)}
 
 
-def test_what_cannot_be_kept_does_not_hold(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_local_write_is_refused_and_replicated_write_is_retried_on_storage_failure(
+    clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     ledger = MemoryBanStorage()
     register = register_of(ledger, clock)
 
@@ -124,15 +126,13 @@ def test_what_cannot_be_kept_does_not_hold(clock: Clock, monkeypatch: pytest.Mon
     assert ledger.entries.load() == [told]
 
 
-def test_a_ledger_of_a_program_that_keeps_no_entries_refuses_them(clock: Clock) -> None:
+def test_storage_without_entry_support_refuses_prepared_rooms(clock: Clock) -> None:
     register = ReplicatedEntryStore(None, LiveSettings(node_settings()), clock)
     with pytest.raises(ProtocolError, match="cannot store prepared rooms"):
         register.put("room", "a", b"")
 
 
-def test_workers_who_share_a_file_know_the_same_and_the_later_change_stays(
-    ledgers: list[SqliteBanStorage], clock: Clock
-) -> None:
+def test_workers_sharing_a_file_converge_on_the_later_write(ledgers: list[SqliteBanStorage], clock: Clock) -> None:
     first, second = (register_of(each, clock) for each in ledgers)
     heard: list[bytes] = []
     second.subscribe("room", lambda entry: heard.append(entry.body))
@@ -146,7 +146,7 @@ def test_workers_who_share_a_file_know_the_same_and_the_later_change_stays(
     assert first.get("room", "a").body == b"3"
 
 
-def test_an_entry_that_is_not_as_it_was_written_keeps_the_node_from_starting(tmp_path: Path, clock: Clock) -> None:
+def test_corrupted_entry_prevents_startup(tmp_path: Path, clock: Clock) -> None:
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
     register_of(ledger, clock).put("room", "a", b"abc")

@@ -133,7 +133,7 @@ each_method = pytest.mark.parametrize("method", GOOD)
 
 @each_encoding
 @each_method
-def test_the_fast_path_knows_every_field_of_what_it_takes(method: str, binary: bool) -> None:
+def test_fast_path_knows_every_params_field_of_its_methods(method: str, binary: bool) -> None:
     """It steps over what it does not know, but leaves a message to the long way in which a field that it knows stands twice."""
     kind = METHODS[method].params
     exchange = Exchange(method, binary)
@@ -158,7 +158,7 @@ def test_the_fast_path_knows_every_field_of_a_request(method: str, binary: bool)
 
 @each_encoding
 @each_method
-def test_both_ways_make_the_same_of_every_field(method: str, binary: bool) -> None:
+def test_fast_and_slow_path_treat_every_field_value_identically(method: str, binary: bool) -> None:
     kind = METHODS[method].params
     for field in fields_of(kind):
         short, long = (Exchange(method, binary, fast) for fast in (True, False))

@@ -12,7 +12,7 @@ from harness.settings import KEY_ID, SECRET, node_settings
 from palaver.signaling.tokens import mint
 
 
-def test_auth_tells_who_one_is_and_what_holds_here(stage: Stage) -> None:
+def test_auth_reply_has_identity_grants_and_server_parameters(stage: Stage) -> None:
     client = stage.connect()
     reply = client.call("auth", token=stage.token("alice", role="owner", room="room"))
     assert reply["identity"] == "alice"
@@ -23,7 +23,7 @@ def test_auth_tells_who_one_is_and_what_holds_here(stage: Stage) -> None:
     assert client.authenticated
 
 
-def test_nothing_but_auth_and_join_before_a_token(stage: Stage) -> None:
+def test_requests_without_a_token_are_refused_as_unauthenticated(stage: Stage) -> None:
     client = stage.connect()
     for method in ("roomInfo", "leave", "debugPing", "join"):
         with pytest.raises(Refusal, match="unauthenticated"):
@@ -42,7 +42,7 @@ def test_a_second_auth_is_refused_and_changes_nothing(stage: Stage) -> None:
     assert stage.plane.sessions.rooms["room"].peer_of.keys() == {"alice"}
 
 
-def test_the_third_bad_token_closes(stage: Stage) -> None:
+def test_third_bad_token_closes_with_4501(stage: Stage) -> None:
     client = stage.connect()
     for _ in range(3):
         assert client.closed is None
@@ -61,12 +61,12 @@ def test_a_bearer_token_authenticates_at_the_handshake(stage: Stage) -> None:
     )
 
 
-def test_an_empty_name_from_a_form_leaves_that_of_the_token(stage: Stage) -> None:
+def test_empty_name_at_join_keeps_the_name_from_the_token(stage: Stage) -> None:
     token = mint(KEY_ID, SECRET, identity="bob", name="Bob", now=stage.now + 1_700_000_000)
     assert stage.connect().join(token=token, name="")["you"]["name"] == "Bob"
 
 
-def test_join_in_one_flight_and_the_others_are_told(stage: Stage) -> None:
+def test_join_with_a_token_returns_a_snapshot_and_notifies_others(stage: Stage) -> None:
     alice = stage.enter("alice", role="owner")
     bob = stage.connect()
     reply = bob.join(token=stage.token("bob"), name="Bob", attributes={"team": "blue"})
@@ -97,7 +97,7 @@ def test_joining_the_same_room_again_is_the_same_snapshot_and_no_event(alice: Cl
         bob.call("join", room="other")
 
 
-def test_a_token_is_for_its_room_only(stage: Stage) -> None:
+def test_join_requires_room_join_and_a_matching_room_grant(stage: Stage) -> None:
     for need, grant in (("room", "another"), ("roomJoin", False)):
         with pytest.raises(Refusal) as refused:
             stage.connect().call("join", room="room", token=stage.token("alice", **{need: grant}))
@@ -119,7 +119,7 @@ def test_leave_closes_producers_first_and_then_the_socket(stage: Stage, alice: C
     assert alice.take() == []
 
 
-def test_a_flap_stays_hidden(stage: Stage, alice: Client, bob: Client) -> None:
+def test_resume_within_two_seconds_is_invisible_to_others(stage: Stage, alice: Client, bob: Client) -> None:
     alice.take()
     bob.lose()
     stage.advance(1.9)
@@ -131,7 +131,7 @@ def test_a_flap_stays_hidden(stage: Stage, alice: Client, bob: Client) -> None:
     assert alice.take() == []
 
 
-def test_a_loss_is_shown_after_two_seconds_and_ends_after_the_grace_period(stage: Stage) -> None:
+def test_disconnect_is_announced_after_two_seconds_and_expires_after_the_grace_period(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.take()
     bob.lose()
@@ -147,7 +147,7 @@ def test_a_loss_is_shown_after_two_seconds_and_ends_after_the_grace_period(stage
         stage.connect(bearer=stage.token("bob")).resume(bob)
 
 
-def test_a_browser_that_leaves_the_page_keeps_its_seat_for_three_seconds_only(stage: Stage) -> None:
+def test_close_code_1001_shortens_the_grace_period_to_three_seconds(stage: Stage) -> None:
     """It may have had no time to send `leave`."""
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.take()
@@ -158,7 +158,7 @@ def test_a_browser_that_leaves_the_page_keeps_its_seat_for_three_seconds_only(st
     assert alice.take() == [{"event": "peerLeft", "peer": bob.peer, "reason": "timeout", "identity": "bob"}]
 
 
-def test_resume_replays_what_was_missed_in_order(stage: Stage, alice: Client, bob: Client) -> None:
+def test_resume_replays_missed_events_in_order(stage: Stage, alice: Client, bob: Client) -> None:
     bob.take()
     bob.lose()
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
@@ -189,7 +189,7 @@ def test_resume_over_a_trimmed_log_is_a_snapshot() -> None:
     assert [each["event"] for each in again.take()] == ["producerClosed"]
 
 
-def test_events_that_nobody_can_come_back_for_are_forgotten() -> None:
+def test_event_log_drops_entries_older_than_log_seconds() -> None:
     stage = Stage(node_settings(limits={"log_seconds": 30}))
     alice = stage.enter("alice")
     log = stage.plane.sessions.rooms["room"].log
@@ -221,7 +221,7 @@ def test_a_ticket_works_once_and_only_for_its_identity(stage: Stage) -> None:
     assert again.closed is None
 
 
-def test_a_ticket_is_good_until_its_holder_has_the_next_one(stage: Stage, alice: Client, bob: Client) -> None:
+def test_resume_ticket_stays_valid_until_the_client_has_the_next_one(stage: Stage, alice: Client, bob: Client) -> None:
     bob.lose()
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     tickets = set()
@@ -237,7 +237,7 @@ def test_a_ticket_is_good_until_its_holder_has_the_next_one(stage: Stage, alice:
     assert third.closed is None
 
 
-def test_a_request_in_one_batch_with_the_resume_does_not_show_that_its_reply_was_read(stage: Stage) -> None:
+def test_request_batched_with_a_resume_does_not_invalidate_the_old_ticket(stage: Stage) -> None:
     bob = stage.enter("bob")
     bob.lose()
     again = stage.connect(bearer=stage.token("bob"))
@@ -251,7 +251,7 @@ def test_a_request_in_one_batch_with_the_resume_does_not_show_that_its_reply_was
     assert stage.connect(bearer=stage.token("bob")).resume(bob)["resumed"]
 
 
-def test_an_older_attempt_that_comes_late_does_not_end_the_session_of_the_newer_one(stage: Stage) -> None:
+def test_client_displaced_by_a_late_older_resume_can_resume_again(stage: Stage) -> None:
     bob = stage.enter("bob")
     bob.lose()
     newer, older = (stage.connect(bearer=stage.token("bob")) for _ in range(2))
@@ -262,7 +262,7 @@ def test_an_older_attempt_that_comes_late_does_not_end_the_session_of_the_newer_
     assert older.closed == (4504, "resumed on another socket")
 
 
-def test_a_number_of_another_epoch_is_answered_with_a_snapshot(stage: Stage) -> None:
+def test_resume_with_another_epoch_gets_a_snapshot(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     epoch = stage.plane.sessions.rooms["room"].log.epoch
@@ -281,7 +281,7 @@ def test_resume_before_the_loss_was_noticed_takes_the_session_over(stage: Stage,
     assert again.call("roomInfo")["counts"]["peers"] == 1
 
 
-def test_disconnect_keeps_the_seat(stage: Stage, alice: Client, bob: Client) -> None:
+def test_disconnect_keeps_the_session_resumable_unless_keep_is_false(stage: Stage, alice: Client, bob: Client) -> None:
     alice.take()
     reply = bob.call("disconnect")
     assert reply["graceUntil"] == int((stage.now + 1_700_000_000 + 10) * 1000)
@@ -310,7 +310,7 @@ def test_the_same_identity_replaces_its_earlier_session(stage: Stage, alice: Cli
         stage.connect().call("join", room="room", token=stage.token("bob"), onDuplicate="reject")
 
 
-def test_caps_are_exact_and_a_replacement_needs_no_further_seat() -> None:
+def test_room_limits_are_exact_and_allow_replacing_a_session() -> None:
     stage = Stage(node_settings(limits={"room_participants": 2, "rooms": 1}))
     stage.enter("alice")
     stage.enter("bob")
@@ -322,7 +322,7 @@ def test_caps_are_exact_and_a_replacement_needs_no_further_seat() -> None:
     assert len(stage.plane.sessions.sessions) == 2
 
 
-def test_heartbeat_echoes_and_tells_the_last_number_sent(stage: Stage, alice: Client) -> None:
+def test_heartbeat_returns_client_time_server_time_and_last_seq(stage: Stage, alice: Client) -> None:
     stage.enter("bob")
     assert alice.call("heartbeat", t=12.5) == {
         "t": 12.5,
@@ -331,7 +331,7 @@ def test_heartbeat_echoes_and_tells_the_last_number_sent(stage: Stage, alice: Cl
     }
 
 
-def test_a_client_is_told_of_the_other_nodes_at_which_it_may_go_on(stage: Stage) -> None:
+def test_join_resume_and_heartbeat_list_failover_nodes(stage: Stage) -> None:
     bob = stage.connect(bearer=stage.token("bob"))
     assert "nodes" not in bob.join(), "there are none"
     stage.directory.others = [f"ws://node{number}/v1" for number in range(10)]
@@ -348,7 +348,7 @@ def test_a_client_is_told_of_the_other_nodes_at_which_it_may_go_on(stage: Stage)
     assert alice.call("heartbeat", t=0)["nodes"] == []
 
 
-def test_what_all_have_seen_is_not_kept(stage: Stage, alice: Client, bob: Client) -> None:
+def test_event_log_drops_events_acknowledged_by_all_participants(stage: Stage, alice: Client, bob: Client) -> None:
     for number in range(6):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
     bob.call("heartbeat", t=0, seqSeen=bob.seq)
@@ -359,7 +359,7 @@ def test_what_all_have_seen_is_not_kept(stage: Stage, alice: Client, bob: Client
     assert len(log) == 0
 
 
-def test_what_somebody_missed_is_kept_whatever_others_have_seen(stage: Stage) -> None:
+def test_event_log_keeps_events_that_a_disconnected_participant_missed(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     for number in range(3):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -372,7 +372,7 @@ def test_what_somebody_missed_is_kept_whatever_others_have_seen(stage: Stage) ->
     assert [missed["params"]["id"] for missed in back["missed"]] == ["p3", "p4", "p5"]
 
 
-def test_who_has_seen_all_that_was_for_it_misses_nothing_of_what_was_for_others(stage: Stage) -> None:
+def test_resume_replays_events_after_the_log_dropped_those_for_others(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     for number in range(3):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -384,7 +384,7 @@ def test_who_has_seen_all_that_was_for_it_misses_nothing_of_what_was_for_others(
     assert [(event["params"]["prev"], event["params"]["id"]) for event in missed] == [(alice.seq, "q")]
 
 
-def test_the_last_to_leave_what_nobody_else_needs_takes_it_along(stage: Stage) -> None:
+def test_leave_drops_events_that_only_the_leaver_had_not_acknowledged(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     for number in range(3):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -406,7 +406,7 @@ def test_room_info_of_the_own_room_and_of_others_with_room_list(stage: Stage, al
         operator.call("roomInfo", room="nowhere")
 
 
-def test_room_info_pages(stage: Stage) -> None:
+def test_room_info_paginates_peers(stage: Stage) -> None:
     clients = [stage.enter(f"user{number}") for number in range(201)]
     first = clients[0].call("roomInfo", fields=["peers"])
     second = clients[0].call("roomInfo", fields=["peers"], cursor=first["cursor"])
@@ -415,7 +415,7 @@ def test_room_info_pages(stage: Stage) -> None:
     assert "cursor" not in second
 
 
-def test_subscribe_none_is_told_of_no_producers(stage: Stage, alice: Client) -> None:
+def test_subscribe_none_gets_no_producer_events(stage: Stage, alice: Client) -> None:
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
     sender = stage.enter("sender", subscribe="none")
     alice.call("closeProducer", id="cam")
@@ -434,7 +434,7 @@ def test_messagepack_speaks_the_same_protocol(stage: Stage) -> None:
     assert [each["event"] for each in again.take()] == ["producerAdded"]
 
 
-def test_what_room_info_calls_unchanged_is_unchanged(stage: Stage, alice: Client, bob: Client) -> None:
+def test_room_info_version_changes_on_suspend_and_resume(stage: Stage, alice: Client, bob: Client) -> None:
     version = alice.call("roomInfo")["version"]
     assert alice.call("roomInfo", ifVersion=version) == {"unchanged": True}
     bob.lose()
@@ -447,7 +447,7 @@ def test_what_room_info_calls_unchanged_is_unchanged(stage: Stage, alice: Client
     assert [each.get("suspended", False) for each in back["peers"]] == [False, False]
 
 
-def test_a_version_of_an_earlier_room_of_this_name_is_not_a_later_ones(stage: Stage, alice: Client) -> None:
+def test_reopened_room_has_a_higher_version_than_its_predecessor(stage: Stage, alice: Client) -> None:
     before = {alice.call("roomInfo")["version"]}
     for identity in ("bob", "carol"):
         stage.enter(identity).call("leave")

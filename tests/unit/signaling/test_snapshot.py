@@ -1,4 +1,4 @@
-"""A room's records: nothing of its state is forgotten, and what belongs to a process stays behind."""
+"""Room snapshots contain all room state except what is local to a process."""
 
 from __future__ import annotations
 
@@ -67,13 +67,13 @@ RECORDS = {
 
 
 @pytest.mark.parametrize("kind", LEFT_BEHIND)
-def test_every_field_is_kept_or_left_behind_for_a_reason(kind: type) -> None:
+def test_every_record_field_is_replicated_or_explicitly_excluded(kind: type) -> None:
     fields = set(getattr(kind, "__struct_fields__", kind.__slots__))
     kept = set(RECORDS[kind].__struct_fields__)
     assert fields - kept == set(LEFT_BEHIND[kind])
 
 
-def test_every_field_of_a_room_is_kept_or_left_behind_for_a_reason(stage: Stage) -> None:
+def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> None:
     stage.enter("alice")
     room = stage.plane.sessions.rooms["room"]
     parts = {"dispatcher", "media", "negotiation", "messages", "recording"}
@@ -129,7 +129,7 @@ def test_every_field_of_a_room_is_kept_or_left_behind_for_a_reason(stage: Stage)
     assert known - set(replica.RoomRecord.__struct_fields__) == whole | of_the_process
 
 
-def test_a_call_goes_on_with_a_successor() -> None:
+def test_successor_restored_from_a_snapshot_gives_the_same_replies() -> None:
     """The stage compares each answer with that of a successor, which has nothing but the records."""
     stage = ReplicationCheckStage()
     alice, bob = stage.enter("alice", role="owner"), stage.enter("bob", binary=True)

@@ -1,4 +1,4 @@
-"""Everybody knows who speaks."""
+"""Announcements of active speakers and their audio levels."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ def speakers(client: Client) -> list[list[str]]:
     return [each["params"]["peers"] for each in client.events if each["method"] == "activeSpeakers"]
 
 
-def test_who_speaks_is_told_when_it_changes(stage: Stage, alice: Client, bob: Client, carol: Client) -> None:
+def test_active_speakers_are_announced_on_change(stage: Stage, alice: Client, bob: Client, carol: Client) -> None:
     alice.call("audioLevel", level=0.2)
     bob.call("audioLevel", level=0.6)
     for _ in range(3):
@@ -24,7 +24,7 @@ def test_who_speaks_is_told_when_it_changes(stage: Stage, alice: Client, bob: Cl
     assert speakers(alice) == speakers(carol)
 
 
-def test_the_word_of_the_media_node_counts_where_it_hears_somebody(
+def test_media_node_speaker_reports_override_client_audio_levels(
     stage: Stage, alice: Client, bob: Client, carol: Client
 ) -> None:
     stage.plane.media_reports.speakers("room", [bob.peer, alice.peer])
@@ -42,7 +42,7 @@ def test_the_word_of_the_media_node_counts_where_it_hears_somebody(
     ]
 
 
-def test_who_is_muted_does_not_speak(owner: Client, bob: Client) -> None:
+def test_muted_participant_is_not_an_active_speaker(owner: Client, bob: Client) -> None:
     owner.call("mute", target={"peer": bob.peer})
     bob.call("audioLevel", level=0.9)
     assert speakers(owner) == []

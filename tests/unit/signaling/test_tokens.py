@@ -112,7 +112,7 @@ def test_hs256_with_a_public_key_as_secret_is_refused() -> None:
 
 
 @pytest.mark.parametrize("header", ["crit", "jku", "jwk", "x5u", "x5c"])
-def test_a_token_does_not_say_how_to_verify_it(header: str) -> None:
+def test_token_with_key_or_verification_headers_is_refused(header: str) -> None:
     assert refused(token(headers={header: ["x"]})) == "token_invalid"
 
 
@@ -122,7 +122,7 @@ def test_an_unknown_key_id_is_refused(iss: object) -> None:
     assert refused(jwt.PyJWS().encode(json.dumps(payload).encode(), SECRET, "HS256")) == "token_invalid"
 
 
-def test_time_rules_with_sixty_seconds_of_leeway() -> None:
+def test_exp_and_nbf_are_checked_with_sixty_seconds_of_leeway() -> None:
     assert refused(token(without="exp")) == "token_invalid"
     assert refused(token(exp=NOW - 61)) == "token_expired"
     verifier().verify(token(exp=NOW - 59))
@@ -156,13 +156,13 @@ DAY = 86_400
         (+DAY, {}, "the token has expired, 23.0 h ago by this node's clock (2023-11-15 22:13 UTC)"),
     ],
 )
-def test_a_clock_that_is_wrong_is_named_as_the_clock(off: float, claims: dict[str, Any], said: str) -> None:
+def test_token_time_error_points_to_clock_skew(off: float, claims: dict[str, Any], said: str) -> None:
     with pytest.raises(TokenTimeError) as refused:
         verifier(NOW + off).verify(token(**claims))
     assert str(refused.value).startswith(said)
 
 
-def test_a_remembered_token_still_expires() -> None:
+def test_cached_token_still_expires() -> None:
     now = [NOW]
     one = TokenVerifier(AuthSettings(keys=KEYS), lambda: now[0])
     text = token(exp=NOW + 10)
@@ -172,7 +172,7 @@ def test_a_remembered_token_still_expires() -> None:
         one.verify(text)
 
 
-def test_the_audience_counts_where_one_is_set() -> None:
+def test_aud_claim_is_checked_only_if_an_audience_is_configured() -> None:
     assert refused(token(), audience="palaver") == "token_invalid"
     assert refused(token(aud="other"), audience="palaver") == "token_invalid"
     verifier(audience="palaver").verify(token(aud=["other", "palaver"]))
@@ -183,7 +183,7 @@ def test_the_audience_counts_where_one_is_set() -> None:
     "text",
     ["", "a.b", "a.b.c", "x" * 65_536, token()[:-4] + "AAAA", token(video="all")],
 )
-def test_other_rubbish_is_refused(text: str) -> None:
+def test_malformed_tokens_are_refused(text: str) -> None:
     assert refused(text) == "token_invalid"
 
 
@@ -197,12 +197,12 @@ def test_weak_keys_are_refused_at_start() -> None:
 
 
 @pytest.mark.parametrize("text", ["ssh-rsa " + "A" * 40, '{"kty":"oct","k":"' + "A" * 43 + '"}'])
-def test_a_key_of_another_kind_is_no_secret(text: str) -> None:
+def test_unsupported_key_format_is_not_accepted_as_a_secret(text: str) -> None:
     with pytest.raises(SettingsError, match=r"auth\.keys\.k: this cannot be used as a secret"):
         load_keys(AuthSettings(keys={"k": text}))
 
 
-def test_sources_may_have_the_names_that_livekits_token_servers_give_them() -> None:
+def test_livekit_source_names_are_accepted_in_can_publish_sources() -> None:
     video = {
         "roomJoin": True,
         "canPublishSources": ["microphone", "screen_share", "screen", "screen_share_audio"],
@@ -213,7 +213,7 @@ def test_sources_may_have_the_names_that_livekits_token_servers_give_them() -> N
 
 
 @pytest.mark.parametrize("form", ["{}\n", '"{}"', " {} "])
-def test_a_secret_with_something_around_it_takes_tokens_signed_with_and_without(form: str) -> None:
+def test_padded_secret_verifies_tokens_signed_with_or_without_the_padding(form: str) -> None:
     text = form.format(SECRET)
     one = TokenVerifier(AuthSettings(keys={"hs": text}), lambda: NOW)
     assert one.verify(token(text)).identity == one.verify(token(SECRET)).identity == "alice"
@@ -222,7 +222,7 @@ def test_a_secret_with_something_around_it_takes_tokens_signed_with_and_without(
     assert verifier().verify(one.reissue(one.verify(token(text))) or "").identity == "alice"
 
 
-def test_a_secret_of_little_but_blanks_is_taken_to_the_letter() -> None:
+def test_whitespace_only_secret_is_not_trimmed() -> None:
     one = TokenVerifier(AuthSettings(keys={"hs": " " * 40}), lambda: NOW)
     with pytest.raises(ProtocolError, match="is invalid"):
         one.verify(token(" " * 39))

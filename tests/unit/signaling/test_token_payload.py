@@ -1,4 +1,4 @@
-"""Tokens as others mint them: what describes never refuses, what restricts is never passed over."""
+"""Claims of third-party tokens: malformed descriptive claims are ignored, malformed restrictive claims refuse the token."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ OTHERS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("claims", OTHERS.values(), ids=OTHERS)
-def test_claims_of_other_issuers_are_passed_over_where_they_do_not_fit(claims: dict[str, Any]) -> None:
+def test_foreign_claims_of_an_unexpected_type_are_ignored(claims: dict[str, Any]) -> None:
     one = read(video={"room": "r", "roomJoin": True}, **claims)
     assert (one.identity, one.role, one.grants.admits("r")) == (claims.get("sub", "alice"), "participant", True)
     assert not (one.grants.diag or one.grants.chaos or one.attributes)
@@ -112,7 +112,7 @@ DESCRIBING = ["iat", "orig_iat", "jti", "aud", "name", "attributes", "role", "ch
 
 
 @given(claims=st.dictionaries(st.sampled_from(DESCRIBING), values))
-def test_whatever_a_describing_claim_holds_the_token_stays_good(claims: dict[str, Any]) -> None:
+def test_descriptive_claim_of_any_type_leaves_the_token_valid(claims: dict[str, Any]) -> None:
     one = read(**claims)
     assert one.identity == "alice"
     assert all(isinstance(each, str) for pair in one.attributes.items() for each in pair)
@@ -139,33 +139,33 @@ RESTRICTING: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("claims", RESTRICTING, ids=str)
-def test_a_restricting_claim_that_cannot_be_read_refuses_the_token_and_is_named(claims: dict[str, Any]) -> None:
+def test_malformed_restrictive_claim_refuses_the_token_and_is_named(claims: dict[str, Any]) -> None:
     (name,) = claims
     with pytest.raises(ProtocolError, match=rf"has invalid claims: .*`\$\.{name}") as refused:
         read(**claims)
     assert refused.value.reason == "token_invalid"
 
 
-def test_milliseconds_are_told_from_seconds() -> None:
+def test_timestamps_in_milliseconds_are_refused_with_a_hint() -> None:
     for name in ("exp", "nbf"):
         with pytest.raises(ProtocolError, match="not milliseconds"):
             read(**{name: NOW * 1000})
 
 
 @pytest.mark.parametrize("nothing", [None, ""])
-def test_a_grant_that_is_not_set_is_as_one_that_is_missing(nothing: str | None) -> None:
+def test_unset_grant_is_treated_as_missing(nothing: str | None) -> None:
     named = dict.fromkeys(("room", "roomJoin", "roomAdmin", "roomList", "hidden"), nothing)
     assert read(video=named, nbf=nothing).grants == read().grants
     assert read(video=dict.fromkeys(("canPublish", "canSubscribe", "canPublishData", "canPublishSources"))) == read()
     assert read(video=[]) == read(video=nothing) == read()
 
 
-def test_a_number_that_nothing_holds_is_passed_over() -> None:
+def test_out_of_range_number_in_a_claim_is_ignored() -> None:
     payload = b'{"sub":"a","exp":1,"jti":%b,"iat":1e999}' % (b"1" * 5000)
     assert claims_of(read_payload(payload), "key", DAY).token_id == ""
 
 
-def test_a_name_is_one_line() -> None:
+def test_name_claim_is_normalized_to_one_line() -> None:
     names = {
         "Alice\r\n": "Alice",
         "Alice\tA.": "Alice A.",
@@ -177,7 +177,7 @@ def test_a_name_is_one_line() -> None:
     assert {name: read(name=name).name for name in names} == names
 
 
-def test_the_attributes_that_fit_are_taken() -> None:
+def test_invalid_attributes_are_dropped_and_valid_ones_kept() -> None:
     found = {"city": "Malmo\u0308", "floor": 3, "tags": ["a"], "none": None, "a\nb": "x", "": "x", "long": "x" * 16_385}
     assert read(attributes=found).attributes == {"city": "Malmö"}
 
@@ -186,7 +186,7 @@ def test_the_attributes_that_fit_are_taken() -> None:
     ("video", "data"),
     [({}, True), ({"canPublish": False}, False), ({"canPublish": False, "canPublishData": True}, True)],
 )
-def test_can_publish_decides_on_data_where_nothing_else_does(video: dict[str, bool], data: bool) -> None:
+def test_can_publish_data_defaults_to_can_publish(video: dict[str, bool], data: bool) -> None:
     assert read(video=video).grants.may_publish("data") is data
 
 
@@ -202,6 +202,6 @@ def test_can_publish_decides_on_data_where_nothing_else_does(video: dict[str, bo
         ({}, None),
     ],
 )
-def test_nbf_stands_in_for_a_missing_iat(claims: dict[str, Any], issued_at: float | None) -> None:
+def test_nbf_is_the_fallback_for_a_missing_iat(claims: dict[str, Any], issued_at: float | None) -> None:
     one = read(**claims)
     assert one.issued_at == one.decided_at == issued_at

@@ -1,4 +1,4 @@
-"""An application decides on joins: yes, no, or yes with other rights; nothing is done before, and nobody is asked twice."""
+"""Join authorization by the application: allow, deny or change grants, once per join and before any change to the room."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def join(stage: Stage, token: str = "", **params: Any) -> Client:
     return client
 
 
-def test_the_application_hears_who_wants_to_join_and_from_where(stage: Stage, application: Application) -> None:
+def test_authorization_request_has_identity_room_grants_and_address(stage: Stage, application: Application) -> None:
     alice = join(stage, name="Alice", attributes={"team": "red"})
     (question,) = application.questions
     told = msgspec.to_builtins(question)
@@ -77,7 +77,7 @@ def test_the_application_hears_who_wants_to_join_and_from_where(stage: Stage, ap
     assert alice.call("roomInfo")["counts"]["peers"] == 1
 
 
-def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, application: Application) -> None:
+def test_invited_guests_also_need_authorization(stage: Stage, application: Application) -> None:
     invitation = join(stage, stage.token("olivia", role="owner")).call("createInvitation")
     guest = join(stage, f"{invitation['code']}~abcdefgh", name="Gustav")
     identity = guest.call("join", room="room")["you"]["identity"]
@@ -94,7 +94,7 @@ def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, 
         (ProtocolError("unavailable", "it is away", after_ms=1000), "unavailable", "it is away"),
     ],
 )
-def test_a_refused_join_has_changed_nothing_and_is_listed(
+def test_denied_join_opens_no_room_and_is_listed_as_refused(
     stage: Stage, application: Application, reply: JoinAuthorizationResponse | ProtocolError, reason: str, message: str
 ) -> None:
     application.reply = reply
@@ -106,9 +106,7 @@ def test_a_refused_join_has_changed_nothing_and_is_listed(
     assert (refusal.identity, refusal.room, refusal.reason) == ("alice", "room", reason)
 
 
-def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(
-    stage: Stage, application: Application
-) -> None:
+def test_authorized_role_and_grants_survive_resume_and_token_renewal(stage: Stage, application: Application) -> None:
     application.reply = JoinAuthorizationResponse(
         True,
         role="moderator",
@@ -134,7 +132,7 @@ def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(
     assert (claims.role, claims.grants.can_publish) == ("participant", True), "its token is what it was"
 
 
-def test_a_token_that_was_made_since_decides_anew(stage: Stage, application: Application) -> None:
+def test_newer_token_overrides_the_authorized_grants(stage: Stage, application: Application) -> None:
     application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=False))
     alice = join(stage)
     stage.advance(10.0)
@@ -142,9 +140,7 @@ def test_a_token_that_was_made_since_decides_anew(stage: Stage, application: App
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
 
 
-def test_a_room_that_was_locked_while_the_application_thought_stays_locked(
-    stage: Stage, application: Application
-) -> None:
+def test_lock_set_during_authorization_refuses_the_join(stage: Stage, application: Application) -> None:
     olivia = join(stage, stage.token("olivia", role="owner"))
     application.meanwhile = lambda: olivia.call("lockRoom")
     for _ in range(2):
@@ -153,7 +149,7 @@ def test_a_room_that_was_locked_while_the_application_thought_stays_locked(
     assert len(application.questions) == 2, "who is kept out anyway is not asked about"
 
 
-def test_a_client_that_has_gone_meanwhile_takes_no_seat(stage: Stage, application: Application) -> None:
+def test_client_that_disconnects_during_authorization_does_not_join(stage: Stage, application: Application) -> None:
     alice = stage.connect()
     application.meanwhile = alice.lose
     alice.request("join", room="room", token=stage.token("alice"))
@@ -161,14 +157,14 @@ def test_a_client_that_has_gone_meanwhile_takes_no_seat(stage: Stage, applicatio
     assert stage.plane.sessions.rooms == {}
 
 
-def test_the_application_may_let_somebody_publish_whose_token_does_not(stage: Stage, application: Application) -> None:
+def test_authorization_can_grant_publishing_beyond_the_token(stage: Stage, application: Application) -> None:
     application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=True))
     producer = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}
     alice = join(stage, stage.token("alice", canPublish=False), producers=[producer])
     assert [each["id"] for each in alice.call("join", room="room")["you"]["producers"]] == ["cam"]
 
 
-def test_the_recorder_that_the_node_has_started_is_no_guest(stage: Stage, application: Application) -> None:
+def test_recorder_started_by_the_node_skips_authorization(stage: Stage, application: Application) -> None:
     join(stage)
     stage.plane.sessions.rooms["room"].recording.request("monday")
     for identity, questions in ("monday", 1), ("tuesday", 2):

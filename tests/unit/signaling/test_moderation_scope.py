@@ -1,4 +1,4 @@
-"""Reach comes from the token, rank from the seat: a role that was given in a room counts in that room alone."""
+"""The scope of moderation comes from the token: a role assigned in a room applies only in that room."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def refused(client: Client, method: str = "kickUser", **params: Any) -> tuple[st
     return refusal.value.reason, refusal.value.data.get("need")
 
 
-def test_a_made_owner_bans_nobody_from_other_rooms(stage: Stage) -> None:
+def test_promoted_owner_cannot_ban_globally(stage: Stage) -> None:
     friend, victim = made_owner(stage), stage.enter("victim")
     for identity in ("victim", "stranger"):
         assert refused(friend, identity=identity, **ALL) == ("forbidden", "role")
@@ -37,7 +37,7 @@ def test_a_made_owner_bans_nobody_from_other_rooms(stage: Stage) -> None:
     assert len(stage.plane.rulings) == 0
 
 
-def test_a_made_owner_does_all_that_an_owner_does_in_the_own_room(stage: Stage) -> None:
+def test_promoted_owner_has_full_owner_rights_in_the_room(stage: Stage) -> None:
     friend, victim = made_owner(stage), stage.enter("victim")
     moderator, elsewhere = stage.enter("mo", role="moderator"), stage.enter("victim", room="unrelated")
     for identity in ("mo", "stranger"):
@@ -50,7 +50,7 @@ def test_a_made_owner_does_all_that_an_owner_does_in_the_own_room(stage: Stage) 
     assert elsewhere.closed is None
 
 
-def test_a_revocation_by_a_made_owner_holds_in_the_room_alone(stage: Stage) -> None:
+def test_revocation_by_a_promoted_owner_applies_only_to_the_room(stage: Stage) -> None:
     friend, old = made_owner(stage), stage.token("victim")
     bound = stage.token("victim", room="room")
     stage.advance(2)
@@ -60,7 +60,7 @@ def test_a_revocation_by_a_made_owner_holds_in_the_room_alone(stage: Stage) -> N
         assert refused(stage.connect(), "join", room="room", token=token)[0] == "token_revoked"
 
 
-def test_beyond_the_room_a_promoted_moderator_is_still_a_moderator(stage: Stage) -> None:
+def test_moderator_promoted_to_owner_bans_globally_only_as_a_moderator(stage: Stage) -> None:
     friend = made_owner(stage, role="moderator")
     for identity in ("victim", "mo"):
         stage.enter(identity, role="moderator" if identity == "mo" else "participant")
@@ -72,7 +72,7 @@ def test_beyond_the_room_a_promoted_moderator_is_still_a_moderator(stage: Stage)
 
 @pytest.mark.parametrize("other", RANK)
 @pytest.mark.parametrize("role", RANK)
-def test_beyond_the_room_only_a_moderator_by_token_rules_and_only_over_those_below(
+def test_global_ban_or_revocation_needs_a_moderator_token_above_the_target(
     stage: Stage, role: Role, other: Role
 ) -> None:
     friend, victim = made_owner(stage, role=role), stage.enter("victim", role=other)
@@ -85,14 +85,14 @@ def test_beyond_the_room_only_a_moderator_by_token_rules_and_only_over_those_bel
         assert [each.room for each in stage.plane.rulings.records()] == ["" if may else "room"]
 
 
-def test_who_was_lowered_in_the_room_reaches_no_further_than_that(stage: Stage) -> None:
+def test_demoted_owner_bans_globally_only_with_the_lower_role(stage: Stage) -> None:
     owner, second = stage.enter("olivia", role="owner"), stage.enter("second", role="owner")
     second.call("setRole", peer=second.peer, role="moderator")
     assert refused(second, identity="stranger", **ALL) == ("forbidden", "role")
     assert refused(second, peer=owner.peer, **ALL) == ("forbidden", "role")
 
 
-def test_an_older_ban_of_others_ends_no_stay_for_a_made_owner(stage: Stage) -> None:
+def test_room_ban_by_a_promoted_owner_does_not_enforce_an_older_global_ban_elsewhere(stage: Stage) -> None:
     """A moderator at another worker has banned their equal in another room, who stays there."""
     friend = made_owner(stage)
     victim = stage.enter("victim", room="unrelated", role="moderator")
@@ -106,7 +106,7 @@ def test_an_older_ban_of_others_ends_no_stay_for_a_made_owner(stage: Stage) -> N
 
 
 @pytest.mark.parametrize("how", ["at once", "after a takeover", "after a resume", "with a renewed token"])
-def test_it_holds_at_every_node_and_however_the_seat_goes_on(how: str) -> None:
+def test_promotion_stays_limited_to_the_room_across_nodes_and_session_changes(how: str) -> None:
     cluster = Cluster("a", "b", "c")
     owner, friend = cluster.enter_at("a", "olivia", role="owner"), cluster.enter_at("b", "friend")
     owner.call("setRole", peer=friend.peer, role="owner")

@@ -1,4 +1,4 @@
-"""What one sender tells others is bounded, so that it cannot fill the queue of a slow reader."""
+"""Bytes that one sender causes to be sent to others are limited, so that it cannot fill a slow reader's queue."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def told(client: Client) -> int:
 
 
 @pytest.mark.parametrize("method", ["sdpOffer", "sdpAnswer", "iceCandidate", "iceRestart"])
-def test_nothing_more_is_relayed_to_a_peer_that_does_not_read_until_it_does(method: str) -> None:
+def test_relay_to_a_slow_reader_is_rate_limited_until_it_catches_up(method: str) -> None:
     stage = Stage()
     sender, victim = stage.enter("mallory"), stage.enter("victim")
     victim.call("sdpOffer", transport="p", direction="p2p", to=sender.peer, sdp=SDP, generation=1)
@@ -49,7 +49,7 @@ def test_nothing_more_is_relayed_to_a_peer_that_does_not_read_until_it_does(meth
     assert told(victim) > before
 
 
-def test_a_slow_reader_is_no_obstacle_between_others(alice: Client, bob: Client, carol: Client) -> None:
+def test_slow_reader_does_not_block_relays_between_others(alice: Client, bob: Client, carol: Client) -> None:
     carol.is_slow = True
     alice.call("sdpOffer", transport="p", direction="p2p", to=bob.peer, sdp=SDP, generation=1)
 
@@ -74,19 +74,19 @@ def flood(stage: Stage, how: str) -> None:
 
 
 @pytest.mark.parametrize("how", FLOODS)
-def test_a_flood_ends_before_the_queue_of_who_does_not_read_is_full(stage: Stage, how: str) -> None:
+def test_flood_is_rate_limited_before_the_recipients_queue_is_full(stage: Stage, how: str) -> None:
     victim = stage.enter("victim")
     with pytest.raises(Refusal, match="rate_limited"):
         flood(stage, how)
     assert told(victim) < QUEUE
 
 
-def test_attributes_that_swell_in_json_are_measured_as_they_are_told(stage: Stage) -> None:
+def test_attribute_size_is_measured_after_json_escaping(stage: Stage) -> None:
     with pytest.raises(Refusal, match="too_large"):
         stage.enter("mallory", binary=True, attributes={"a": "\x01" * 4000})
 
 
-def test_honest_calls_pass(stage: Stage, alice: Client, bob: Client) -> None:
+def test_legitimate_large_calls_stay_within_the_byte_limit(stage: Stage, alice: Client, bob: Client) -> None:
     large = large_sdp(LIMITS.sdp_bytes)
     for generation in range(3):  # renegotiations of the largest size, some seconds apart
         alice.call("sdpOffer", transport="p", direction="p2p", to=bob.peer, sdp=large, generation=generation)
@@ -101,7 +101,7 @@ def test_honest_calls_pass(stage: Stage, alice: Client, bob: Client) -> None:
         bob.call("sdpOffer", transport="p", direction="p2p", to=other.peer, sdp=usual, generation=1)
 
 
-def test_an_operator_chooses_the_bound() -> None:
+def test_told_burst_bytes_setting_raises_the_byte_limit() -> None:
     stage = Stage(node_settings(limits={"told_burst_bytes": 1 << 30}))
     stage.enter("victim")
     for _ in range(60):

@@ -1,4 +1,4 @@
-"""Nobody gets more power over another in two steps than in one."""
+"""No sequence of two requests gives a participant more power over another than a single request."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ STEPS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
         ("moderator", {"is_hidden": True}),
     ],
 )
-def test_what_is_refused_at_first_is_refused_after_any_other_step(role: Role, other: Role, how: dict[str, Any]) -> None:
+def test_refused_action_stays_refused_after_any_other_action(role: Role, other: Role, how: dict[str, Any]) -> None:
     refused, after, scene = [], {}, Scene(role, other, **how)
     for step in STEPS:
         if scene.may(step):
@@ -100,7 +100,7 @@ def test_what_is_refused_at_first_is_refused_after_any_other_step(role: Role, ot
 
 @pytest.mark.parametrize("other", ROLES)
 @pytest.mark.parametrize("role", MODERATION_METHODS)
-def test_each_step_is_allowed_to_whom_the_page_says(role: Role, other: Role) -> None:
+def test_moderation_actions_follow_the_documented_rank_rules(role: Role, other: Role) -> None:
     above = RANK[other] - RANK[role]
     for step in ("kickUser", "updatePeer", "mute", "unmute", "setRole: tim to participant"):
         assert Scene(role, other).may(step) == may_apply_to(step.partition(":")[0], above), step

@@ -1,4 +1,4 @@
-"""How long rooms live: a while after the last has left, and no longer than their time."""
+"""Room lifetime: the empty timeout, the maximum duration, and epochs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_a_room_outlives_its_last_participant_with_its_lock_and_epoch() -> None:
     assert stage.plane.sessions.rooms.keys() == {"room"}
 
 
-def test_an_empty_room_goes_when_its_time_is_over() -> None:
+def test_empty_room_closes_after_empty_seconds() -> None:
     stage = Stage(node_settings(rooms={"empty_seconds": 30.0}))
     stage.enter("alice").call("leave")
     stage.advance(31)
@@ -32,7 +32,7 @@ def test_an_empty_room_goes_when_its_time_is_over() -> None:
     assert stage.enter("alice").seq == 1
 
 
-def test_a_room_ends_for_everybody_at_the_end_of_its_time() -> None:
+def test_room_closes_for_all_participants_after_max_seconds() -> None:
     stage = Stage(node_settings(rooms={"max_seconds": 60.0}))
     alice, bob = stage.enter("alice"), stage.enter("bob")
     bob.lose()
@@ -53,7 +53,7 @@ def test_replacing_the_only_participant_keeps_the_room(stage: Stage, owner: Clie
     assert again.seq > owner.seq
 
 
-def test_every_life_of_a_room_has_a_higher_epoch(stage: Stage) -> None:
+def test_reopened_room_has_a_higher_epoch(stage: Stage) -> None:
     seen = []
     for _ in range(3):
         alice = stage.connect()

@@ -11,7 +11,7 @@ from harness.plane import Client, Refusal, Stage
 CAMERA = {"transport": "t", "kind": "video", "source": "camera"}
 
 
-def test_a_repeated_create_producer_is_answered_as_at_first(alice: Client, bob: Client) -> None:
+def test_repeated_create_producer_returns_the_first_result(alice: Client, bob: Client) -> None:
     create: dict[str, Any] = {"id": "cam", **CAMERA, "encodings": [{"rid": "l"}]}
     first = alice.call("createProducer", **create)
     alice.call("pauseProducer", id="cam")
@@ -24,7 +24,7 @@ def test_a_repeated_create_producer_is_answered_as_at_first(alice: Client, bob: 
 
 
 @pytest.mark.parametrize("many", [False, True])
-def test_a_repeated_create_consumer_is_answered_as_at_first(alice: Client, bob: Client, many: bool) -> None:
+def test_repeated_create_consumer_returns_the_first_result(alice: Client, bob: Client, many: bool) -> None:
     for id in ("one", "two"):
         alice.call("createProducer", id=id, **CAMERA)
     create: dict[str, Any] = {"id": "c", "producer": "one", "transport": "r"}
@@ -39,7 +39,7 @@ def test_a_repeated_create_consumer_is_answered_as_at_first(alice: Client, bob: 
 
 
 @pytest.mark.parametrize("closer", ["owner", "moderator"])
-def test_closing_again_changes_nothing_for_owner_and_moderator(stage: Stage, closer: str) -> None:
+def test_repeated_close_producer_is_a_no_op_for_publisher_and_moderator(stage: Stage, closer: str) -> None:
     owner, moderator = stage.enter("alice"), stage.enter("mo", role="moderator")
     guest = stage.enter("guest")
     owner.call("createProducer", id="cam", **CAMERA)
@@ -55,7 +55,7 @@ def test_closing_again_changes_nothing_for_owner_and_moderator(stage: Stage, clo
         moderator.call("closeProducer", id="never")
 
 
-def test_a_moderator_moderates_by_id_what_it_is_not_shown(stage: Stage) -> None:
+def test_moderator_can_pause_and_close_a_private_producer_by_id(stage: Stage) -> None:
     owner, moderator = stage.enter("alice"), stage.enter("mo", role="moderator")
     bob, eve = stage.enter("bob"), stage.enter("eve")
     owner.call("createProducer", id="cam", allow=["bob"], **CAMERA)
@@ -74,7 +74,7 @@ def test_a_moderator_moderates_by_id_what_it_is_not_shown(stage: Stage) -> None:
         eve.call("closeProducer", id="cam")
 
 
-def test_every_setter_and_closer_says_that_a_repeat_changed_nothing(stage: Stage) -> None:
+def test_every_repeated_setter_and_closer_reports_unchanged(stage: Stage) -> None:
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
     bob.call("createProducer", id="cam", **CAMERA)
     owner.call("createConsumer", id="c", producer="cam", transport="r")

@@ -1,4 +1,4 @@
-"""Why most tokens are refused, where that is so."""
+"""Statistics of token refusals, which name the main cause when most tokens are refused."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def shown(clock: Clock, **outcomes: int) -> TokenStatistics:
     return tokens
 
 
-def test_the_most_frequent_cause_is_told(clock: Clock) -> None:
+def test_most_frequent_refusal_reason_is_reported(clock: Clock) -> None:
     tokens = shown(clock, accepted=20, token_expired=9, token_invalid=12)
     assert tokens.why_refused() == "because of token_invalid"
     assert tokens.totals == {"accepted": 20, "token_expired": 9, "token_invalid": 12}
 
 
-def test_a_few_refusals_and_as_many_as_were_accepted_say_nothing(clock: Clock) -> None:
+def test_few_refusals_or_no_more_than_acceptances_are_not_reported(clock: Clock) -> None:
     assert shown(clock, token_expired=NORMAL_REFUSALS).why_refused() is None
     assert shown(clock, token_expired=20, accepted=20).why_refused() is None
 

@@ -52,12 +52,12 @@ def token(private: Any, algorithm: str, kid: str | None = "k1", iss: str = "http
 
 
 @pytest.mark.parametrize(("algorithm", "private", "reader"), KINDS, ids=[kind[0] for kind in KINDS])
-def test_the_kid_of_the_header_names_a_published_key(algorithm: str, private: Any, reader: Any) -> None:
+def test_token_kid_selects_the_jwks_key(algorithm: str, private: Any, reader: Any) -> None:
     assert verifier(jwk(private, reader)).verify(token(private, algorithm)).identity == "alice"
 
 
 @pytest.mark.parametrize("kid", ["other", "../k1"])
-def test_another_kid_names_none(kid: str) -> None:
+def test_token_with_an_unknown_kid_is_refused(kid: str) -> None:
     with pytest.raises(ProtocolError, match="neither iss nor kid of the token"):
         verifier(jwk(ED, OKPAlgorithm)).verify(token(ED, "EdDSA", kid))
 
@@ -80,7 +80,7 @@ NAMELESS = jwk(ED, OKPAlgorithm, kid="")
         ([jwk(OTHER, OKPAlgorithm)], None, False),
     ],
 )
-def test_the_only_key_of_its_kind_is_meant_where_the_token_or_the_set_names_none(
+def test_only_key_of_an_algorithm_is_used_if_token_or_key_has_no_kid(
     published: list[dict[str, Any]], kid: str | None, is_meant: bool
 ) -> None:
     one = verifier(*published)
@@ -92,7 +92,7 @@ def test_the_only_key_of_its_kind_is_meant_where_the_token_or_the_set_names_none
     assert refused.value.may_be_published, "an issuer may have changed a key that has no name"
 
 
-def test_several_issuers_may_each_have_one_key_without_a_name() -> None:
+def test_several_issuers_may_each_have_one_key_without_kid() -> None:
     one = TokenVerifier(AuthSettings(), lambda: NOW)
     one.set_published_keys(
         {**published_keys(document(NAMELESS)), **published_keys(document(jwk(OTHER, OKPAlgorithm, kid="")))}
@@ -101,26 +101,26 @@ def test_several_issuers_may_each_have_one_key_without_a_name() -> None:
         assert one.verify(token(private, "EdDSA", None)).identity == "alice"
 
 
-def test_an_iss_of_ours_goes_before_a_key_without_a_name() -> None:
+def test_configured_key_named_by_iss_takes_precedence_over_a_key_without_kid() -> None:
     both = verifier(NAMELESS, own={"own": SECRET})
     assert both.verify(token(SECRET, "HS256", None, iss="own")).key_id == "own"
     with pytest.raises(ProtocolError, match="can only sign with HS256"):
         both.verify(token(ED, "EdDSA", None, iss="own"))
 
 
-def test_a_token_without_kid_is_told_that_a_set_has_several_keys() -> None:
+def test_token_without_kid_is_refused_if_the_set_has_several_matching_keys() -> None:
     with pytest.raises(
         ProtocolError, match="contains several keys for EdDSA, so the issuer must add the kid to the header"
     ):
         verifier(jwk(ED, OKPAlgorithm), jwk(OTHER, OKPAlgorithm, kid="k2")).verify(token(ED, "EdDSA", None))
 
 
-def test_keys_of_one_kind_without_kid_are_told_from_nothing() -> None:
+def test_several_keys_of_one_algorithm_without_kid_are_skipped() -> None:
     _, passed_over = read_key_set(document(NAMELESS, jwk(OTHER, OKPAlgorithm, kid="")))
     assert passed_over == ("a key for EdDSA has no kid, and is not the only one",) * 2
 
 
-def test_an_unknown_kid_leaves_the_word_to_the_iss() -> None:
+def test_unknown_kid_falls_back_to_iss() -> None:
     both = verifier(jwk(ED, OKPAlgorithm), own={"own": SECRET})
     assert both.verify(token(SECRET, "HS256", "other", iss="own")).key_id == "own"
 
@@ -161,25 +161,25 @@ def test_a_published_key_verifies_with_its_own_algorithm_only() -> None:
         ([{}], "key 1 has an unsupported key type (kty)"),
     ],
 )
-def test_a_key_that_we_cannot_use_is_passed_over_and_told_why(key: Any, why: str) -> None:
+def test_unusable_key_is_skipped_with_a_reason(key: Any, why: str) -> None:
     keys, passed_over = read_key_set(document(key, jwk(ED, OKPAlgorithm, kid="good")))
     assert set(keys) == {"good"}
     assert passed_over[0].startswith(why)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_set_is_read_as_editors_save_it(encoding: str) -> None:
+def test_key_set_is_read_in_common_text_encodings(encoding: str) -> None:
     text = document(jwk(ED, OKPAlgorithm)).decode()
     assert set(published_keys(text.encode(encoding))) == {"k1"}
 
 
 @pytest.mark.parametrize("nothing", [None, ""])
-def test_fields_of_a_key_that_say_nothing_are_as_missing(nothing: str | None) -> None:
+def test_empty_jwk_fields_are_treated_as_missing(nothing: str | None) -> None:
     key = jwk(ED, OKPAlgorithm, use=nothing, key_ops=nothing, alg=nothing, d=nothing, x5c=nothing)
     assert set(published_keys(document(key))) == {"k1"}
 
 
-def test_ed25519_goes_by_both_of_its_names() -> None:
+def test_ed25519_and_eddsa_are_both_accepted_as_algorithm_names() -> None:
     payload = token(ED, "EdDSA").split(".")[1]
     head = base64.urlsafe_b64encode(b'{"alg":"Ed25519","kid":"k1"}').rstrip(b"=").decode()
     signature = base64.urlsafe_b64encode(ED.sign(f"{head}.{payload}".encode())).rstrip(b"=").decode()
@@ -188,13 +188,13 @@ def test_ed25519_goes_by_both_of_its_names() -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"[]", b'["error"]', b"{}", b'{"keys":{}}', b"\xff", b"[" * 9999])
-def test_what_is_no_key_set_is_refused(text: bytes) -> None:
+def test_invalid_key_set_is_refused(text: bytes) -> None:
     with pytest.raises(ValueError, match="is not a JSON Web Key Set"):
         published_keys(text)
 
 
 @pytest.mark.parametrize("form", [b"%b", b"[%b]", b'{"keys":[%b]}'])
-def test_a_key_alone_is_as_good_as_its_set(form: bytes) -> None:
+def test_single_jwk_is_accepted_as_a_key_set(form: bytes) -> None:
     assert set(published_keys(form % json.dumps(jwk(ED, OKPAlgorithm)).encode())) == {"k1"}
 
 
@@ -205,12 +205,12 @@ def test_a_key_alone_is_as_good_as_its_set(form: bytes) -> None:
         (b"-----BEGIN PUBLIC KEY-----\n", r"a PEM text belongs in auth\.keys"),
     ],
 )
-def test_what_is_taken_for_a_key_set_is_told_apart(text: bytes, way_out: str) -> None:
+def test_document_mistaken_for_a_key_set_is_refused_with_advice(text: bytes, way_out: str) -> None:
     with pytest.raises(ValueError, match=way_out):
         published_keys(text)
 
 
-def test_a_set_is_bounded() -> None:
+def test_key_set_size_is_limited() -> None:
     with pytest.raises(ValueError, match="more than 128"):
         published_keys(document(*[{}] * (MAX_PUBLISHED + 1)))
 
@@ -224,12 +224,12 @@ def test_a_withdrawn_key_is_refused_at_once_also_for_tokens_seen_before() -> Non
         one.verify(good)
 
 
-def test_our_secret_does_not_prolong_the_token_of_a_published_key_of_that_name() -> None:
+def test_jwks_token_is_not_reissued_with_a_secret_of_the_same_key_id() -> None:
     one = verifier(jwk(ED, OKPAlgorithm, kid="own"), own={"own": SECRET})
     assert one.reissue(one.verify(token(ED, "EdDSA", "own"))) is None
 
 
-def test_an_issuer_that_does_not_answer_is_no_fault_of_the_node(stage: Stage) -> None:
+def test_unresponsive_jwks_issuer_yields_unavailable(stage: Stage) -> None:
     stage.plane = make_plane(stage, refetch_keys=PendingOffer)
     alice = stage.enter("alice")
     asked = alice.request("validateToken", token=token(ED, "EdDSA"))

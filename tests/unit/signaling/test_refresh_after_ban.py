@@ -1,4 +1,4 @@
-"""A ban and a revocation stop refresh, and what was made by it (protocol § 5, kickUser)."""
+"""Bans and revocations block token refresh and cover renewed tokens (protocol § 5, kickUser)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def owner(stage: Stage) -> Client:
     return stage.enter_with("olivia", role="owner", room="room")
 
 
-def test_who_is_banned_from_the_tokens_room_gets_no_new_one(stage: Stage, owner: Client) -> None:
+def test_room_ban_blocks_refresh_of_a_token_for_that_room(stage: Stage, owner: Client) -> None:
     bound = stage.token("bob", room="room")
     bob = stage.connect()
     bob.join(token=bound)
@@ -27,7 +27,7 @@ def test_who_is_banned_from_the_tokens_room_gets_no_new_one(stage: Stage, owner:
     stage.connect(bearer=stage.token("bob", room="elsewhere")).call("refreshToken")
 
 
-def test_who_is_banned_from_everywhere_gets_no_new_token_before_a_join(stage: Stage) -> None:
+def test_global_ban_blocks_refresh_before_a_join(stage: Stage) -> None:
     owner = stage.enter("olivia", role="owner")
     owner.call("kickUser", identity="bob", ban={"scope": "all"})
     bob = stage.connect(bearer=stage.token("bob"))
@@ -35,7 +35,7 @@ def test_who_is_banned_from_everywhere_gets_no_new_token_before_a_join(stage: St
         bob.call("refreshToken")
 
 
-def test_a_revoked_token_refreshes_nobody(stage: Stage, owner: Client) -> None:
+def test_revoked_token_is_refused_by_refresh_and_repeated_join(stage: Stage, owner: Client) -> None:
     old = stage.token("bob")
     stage.advance(10)
     bob = stage.enter("bob")
@@ -47,7 +47,7 @@ def test_a_revoked_token_refreshes_nobody(stage: Stage, owner: Client) -> None:
     bob.call("createProducer", transport="t", kind="audio", source="microphone")
 
 
-def test_a_token_made_of_a_revoked_one_is_revoked(stage: Stage, owner: Client) -> None:
+def test_revocation_covers_tokens_renewed_from_a_revoked_token(stage: Stage, owner: Client) -> None:
     old = stage.connect(bearer=stage.token("bob"))
     stage.advance(100)
     fresh = old.call("refreshToken")["token"]

@@ -1,4 +1,4 @@
-"""What a hostile review found, each as the sentence that it broke."""
+"""Edge cases of mutes, bans, subscriptions and limits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def microphone(client: Client, id: str = "mic", source: str = "microphone", **mo
     return client.call("createProducer", id=id, transport="t", kind="audio", source=source, **more)
 
 
-def test_a_muted_microphone_does_not_come_back_by_closing_rejoining_or_another_source(stage: Stage) -> None:
+def test_mute_cannot_be_evaded_by_republishing_rejoining_or_replacing_a_track(stage: Stage) -> None:
     moderator, bob = stage.enter("mo", role="moderator"), stage.enter("bob")
     microphone(bob)
     moderator.call("mute", target={"peer": bob.peer, "source": "microphone"})
@@ -29,7 +29,7 @@ def test_a_muted_microphone_does_not_come_back_by_closing_rejoining_or_another_s
     assert microphone(again, "third")["paused"] is False
 
 
-def test_a_moderator_frees_itself_from_its_own_mute_of_all(stage: Stage) -> None:
+def test_moderator_is_exempt_from_own_mute_all_and_can_lift_anothers(stage: Stage) -> None:
     stage.enter("owner", role="owner").call("mute", target={"allExcept": [], "source": "microphone"})
     owner = stage.enter("owner", role="owner")
     assert microphone(owner)["paused"] is False
@@ -38,7 +38,7 @@ def test_a_moderator_frees_itself_from_its_own_mute_of_all(stage: Stage) -> None
     assert other.call("unmute", target="self")["affected"] == 1
 
 
-def test_an_unmute_of_one_source_lifts_that_of_all_sources_for_it(stage: Stage, moderator: Client) -> None:
+def test_unmute_of_one_source_partly_lifts_a_mute_of_all_sources(stage: Stage, moderator: Client) -> None:
     moderator.call("mute", target={"allExcept": []})
     moderator.call("unmute", target={"allExcept": [], "source": "microphone"})
     bob = stage.enter("bob")
@@ -46,7 +46,7 @@ def test_an_unmute_of_one_source_lifts_that_of_all_sources_for_it(stage: Stage, 
     assert microphone(bob, "tab", "screenAudio")["paused"] is True
 
 
-def test_mutes_tell_only_those_who_may_know_of_the_producer(stage: Stage) -> None:
+def test_mute_of_a_private_producer_is_not_announced_outside_its_allow_list(stage: Stage) -> None:
     moderator, bob, eve = stage.enter("mo", role="moderator"), stage.enter("bob"), stage.enter("eve")
     microphone(bob, allow=["mo"])
     eve.take()
@@ -55,7 +55,7 @@ def test_mutes_tell_only_those_who_may_know_of_the_producer(stage: Stage) -> Non
     assert eve.call("roomInfo")["counts"]["producers"] == 0
 
 
-def test_an_owner_with_subscribe_none_hears_what_is_done_to_its_own(stage: Stage, moderator: Client) -> None:
+def test_publisher_with_subscribe_none_gets_events_of_own_producers(stage: Stage, moderator: Client) -> None:
     sender = stage.enter("sender", subscribe="none")
     microphone(sender)
     moderator.call("pauseProducer", id="mic")
@@ -63,7 +63,7 @@ def test_an_owner_with_subscribe_none_hears_what_is_done_to_its_own(stage: Stage
     assert [each["event"] for each in sender.take()] == ["producerPaused", "producerClosed"]
 
 
-def test_a_consumer_with_subscribe_none_hears_of_what_it_consumes_to_the_end(stage: Stage) -> None:
+def test_subscriber_with_subscribe_none_gets_events_of_consumed_producers(stage: Stage) -> None:
     sender, guest = stage.enter("sender"), stage.enter("guest", subscribe="none")
     microphone(sender)
     guest.call("createConsumer", id="c", producer="mic", transport="r")
@@ -73,7 +73,7 @@ def test_a_consumer_with_subscribe_none_hears_of_what_it_consumes_to_the_end(sta
     assert [each["event"] for each in guest.take()] == ["producerPaused", "producerClosed", "consumerClosed"]
 
 
-def test_a_moderator_rules_neither_upwards_nor_beyond_its_room(stage: Stage) -> None:
+def test_moderator_with_a_room_token_cannot_ban_above_own_role_or_outside_the_room(stage: Stage) -> None:
     moderator = stage.enter_with("mo", role="moderator", room="room")
     with pytest.raises(Refusal, match="forbidden"):
         moderator.call("kickUser", identity="absent", ban={"scope": "room"})
@@ -90,7 +90,7 @@ def test_a_moderator_rules_neither_upwards_nor_beyond_its_room(stage: Stage) -> 
         stage.connect().call("join", room="room", token=old)
 
 
-def test_shed_events_leave_no_gap(alice: Client, bob: Client) -> None:
+def test_shed_events_leave_no_sequence_gap(alice: Client, bob: Client) -> None:
     bob.sheds = True
     alice.call("networkQuality", rttMs=20, lossUp=0.0)
     bob.sheds = False
@@ -98,7 +98,7 @@ def test_shed_events_leave_no_gap(alice: Client, bob: Client) -> None:
     assert [each["event"] for each in bob.take()] == ["producerAdded"]  # prev was checked
 
 
-def test_nobody_uses_up_the_links_of_another() -> None:
+def test_incoming_p2p_connections_do_not_use_up_a_peers_transport_limit() -> None:
     stage = Stage(node_settings(limits={"transports_per_peer": 2}))
     victim, attacker, friend = stage.enter("victim"), stage.enter("attacker"), stage.enter("friend")
     for transport in ("a", "b"):
@@ -106,7 +106,7 @@ def test_nobody_uses_up_the_links_of_another() -> None:
     victim.call("sdpOffer", transport="p", direction="p2p", to=friend.peer, sdp=SDP, generation=1)
 
 
-def test_rate_limits_close_with_4013_and_only_when_nothing_helps() -> None:
+def test_only_persistent_rate_limit_violations_close_with_4013() -> None:
     stage = Stage(node_settings(limits={"request_burst": 3, "requests_per_second": 1}))
     client = stage.enter("alice")
     for _ in range(50):
@@ -117,7 +117,7 @@ def test_rate_limits_close_with_4013_and_only_when_nothing_helps() -> None:
     assert client.closed == (4013, "the client keeps exceeding its rate limit")
 
 
-def test_statistics_of_a_producer_and_a_consumer_of_one_name_are_apart(alice: Client, bob: Client) -> None:
+def test_producer_and_consumer_with_the_same_id_have_separate_statistics(alice: Client, bob: Client) -> None:
     microphone(alice, "x")
     microphone(bob, "v")
     bob.call("createConsumer", id="v", producer="x", transport="r")
@@ -125,7 +125,7 @@ def test_statistics_of_a_producer_and_a_consumer_of_one_name_are_apart(alice: Cl
     assert bob.call("audioStats", producer="v")["stats"] == []
 
 
-def test_the_layers_of_a_new_consumer_count(alice: Client, bob: Client) -> None:
+def test_initial_layers_of_a_consumer_count_towards_producer_wanted(alice: Client, bob: Client) -> None:
     encodings = [{"rid": rid} for rid in "lmh"]
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera", encodings=encodings)
     bob.call("createConsumer", producer="cam", transport="r", layers={"spatial": 0}, paused=False)

@@ -1,4 +1,4 @@
-"""A room has one kind of call, and whoever comes is told which."""
+"""A room has one call mode, `node` or `p2p`, which every join reply reports."""
 
 from __future__ import annotations
 
@@ -51,24 +51,24 @@ def claimed(stage: Stage, identity: str, claim: str) -> str:
         ("p2p", "carrier pigeon", None, "p2p"),
     ],
 )
-def test_the_token_of_the_first_member_goes_before_their_wish_and_that_before_the_setting(
+def test_call_mode_precedence_is_token_then_join_parameter_then_setting(
     setting: str, claim: str | None, wish: str | None, found: str
 ) -> None:
     assert join(stage(call=setting), "alice", claim, wish)[1] == found
 
 
-def test_a_node_without_media_makes_no_room_for_calls_over_one() -> None:
+def test_call_mode_is_p2p_without_a_media_node() -> None:
     assert join(stage(media=False), wish="node")[1] == "p2p"
 
 
-def test_a_token_that_a_node_has_prolonged_still_says_it() -> None:
+def test_reissued_token_keeps_the_call_claim() -> None:
     made = stage()
     verifier = TokenVerifier(made.settings.auth, lambda: made.now + 1_700_000_000)
     first = verifier.verify(claimed(made, "alice", "p2p"))
     assert verifier.verify(verifier.reissue(first) or "").call == "p2p"
 
 
-def test_a_room_keeps_its_kind_where_another_node_takes_it_up() -> None:
+def test_call_mode_survives_a_takeover() -> None:
     cluster = Cluster("a", "b", "c")
     for node in cluster.nodes.values():
         node.plane.streams.nodes = {"media": object()}
@@ -85,7 +85,7 @@ wishes = st.sampled_from([None, "node", "p2p"])
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), wishes, wishes, st.booleans()), min_size=1, max_size=12))
-def test_whatever_people_want_all_in_a_room_are_told_the_same(steps: list[Any]) -> None:
+def test_all_participants_get_the_call_mode_of_the_first_join(steps: list[Any]) -> None:
     """Each step: somebody comes, with a claim and a wish, or goes."""
     made = stage()
     inside: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""validateToken says what the handlers would (protocol § 5): each answer is held to the request itself."""
+"""`validateToken` predicts the handlers' decisions (protocol § 5): each answer is compared with the real request."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def owner(stage: Stage) -> Client:
         {"roomList": True, "diag": True, "chaos": True},
     ],
 )
-def test_it_allows_what_is_allowed(token: dict[str, Any], chaos: bool) -> None:
+def test_validate_token_predicts_the_outcome_of_each_action(token: dict[str, Any], chaos: bool) -> None:
     stage = Stage(node_settings(chaos=chaos))
     owner = stage.enter("olivia", role="owner")
     owner.call("createProducer", id="of olivia", **REQUESTS["publish"][1])
@@ -66,7 +66,7 @@ def test_it_allows_what_is_allowed(token: dict[str, Any], chaos: bool) -> None:
         stage.advance(2)
 
 
-def test_who_may_look_at_others_tokens_goes_by_the_role_in_the_room(stage: Stage, owner: Client) -> None:
+def test_validating_other_tokens_depends_on_the_role_in_the_room(stage: Stage, owner: Client) -> None:
     bob, moderator = stage.enter("bob"), stage.enter("mo", role="moderator")
     owner.call("setRole", peer=bob.peer, role="moderator")
     owner.call("setRole", peer=moderator.peer, role="participant")
@@ -81,7 +81,7 @@ def test_who_may_look_at_others_tokens_goes_by_the_role_in_the_room(stage: Stage
         moderator.call("unlockRoom")
 
 
-def test_a_revocation_for_a_room_holds_there(stage: Stage) -> None:
+def test_validate_token_reports_a_room_revocation_only_for_that_room(stage: Stage) -> None:
     owner = stage.enter_with("olivia", role="owner", room="room")
     bob = stage.connect(bearer=stage.token("bob"))
     stage.advance(10)

@@ -1,4 +1,4 @@
-"""Tokens as token servers hand them out, and what they are told who mint them another way."""
+"""Tolerated token wrappings, and error messages for common mistakes in minting tokens."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from unit.signaling.test_tokens import NOW, token, verifier
 
 
 @pytest.mark.parametrize("form", ["{}\n", " {}\r\n", '"{}"', "Bearer {}", "bearer {}\n"])
-def test_what_comes_along_with_a_token_is_no_part_of_it(form: str) -> None:
+def test_text_around_a_token_is_stripped(form: str) -> None:
     assert verifier().verify(form.format(token())).identity == "alice"
 
 
@@ -30,7 +30,7 @@ def test_what_comes_along_with_a_token_is_no_part_of_it(form: str) -> None:
         (token()[:-2], "truncated"),
     ],
 )
-def test_what_is_no_token_is_told_why(text: str, why: str) -> None:
+def test_non_jwt_is_refused_with_the_reason(text: str, why: str) -> None:
     with pytest.raises(ProtocolError, match=f"^the token is not a JWT: .*{why}") as refused:
         verifier().verify(text)
     assert refused.value.reason == "token_invalid"
@@ -52,14 +52,14 @@ RANDOM = bytes(range(200, 232))
         (RANDOM.hex(), RANDOM.hex().encode() + b"\n", "the secret plus a line break"),
     ],
 )
-def test_a_secret_that_is_read_another_way_is_named(secret: str, signed_with: bytes, what: str) -> None:
+def test_signature_with_a_differently_decoded_secret_is_diagnosed(secret: str, signed_with: bytes, what: str) -> None:
     one = TokenVerifier(AuthSettings(keys={"hs": secret}), lambda: NOW)
     assert one.verify(token(secret)).identity == "alice"
     with pytest.raises(ProtocolError, match=f"is invalid: it is signed with {what}"):
         one.verify(token(signed_with))
 
 
-def test_a_key_id_in_the_wrong_place_is_told_the_right_one() -> None:
+def test_key_id_in_kid_instead_of_iss_is_diagnosed() -> None:
     with pytest.raises(ProtocolError, match=r"iss is for keys in auth\.keys, kid for keys in auth\.jwks"):
         verifier().verify(token(iss="https://app.example", headers={"kid": "hs"}))
 
@@ -74,6 +74,6 @@ def test_a_key_id_in_the_wrong_place_is_told_the_right_one() -> None:
         ({"exp": str(int(NOW))}, r"a number: seconds since 1970 - at `\$.exp`"),
     ],
 )
-def test_a_claim_of_the_wrong_kind_is_told_the_right_one(claims: dict[str, object], wanted: str) -> None:
+def test_claim_of_the_wrong_type_is_refused_with_the_expected_type(claims: dict[str, object], wanted: str) -> None:
     with pytest.raises(ProtocolError, match=wanted):
         verifier().verify(token(**claims))

@@ -168,7 +168,7 @@ REQUESTS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
 }
 
 
-def test_the_page_has_every_method_grant_and_role() -> None:
+def test_documented_permissions_cover_every_method_grant_and_role() -> None:
     assert rules().keys() == REQUESTS.keys()
     assert {each.partition(" ")[0] for each in REQUESTS} == METHODS.keys()
     assert DEFAULT_GRANTS.keys() == set(Grants.__struct_encode_fields__)
@@ -194,7 +194,7 @@ def is_refused(what: str, refusal: Refusal | None) -> bool:
         for token in TOKENS
     ],
 )
-def test_each_request_is_allowed_to_whom_the_page_says(role: str, token: str) -> None:
+def test_each_request_is_allowed_exactly_as_documented(role: str, token: str) -> None:
     stage, grants = (Stage(node_settings(limits=LIMITS, chaos=True, recording={"folder": "recordings"})), TOKENS[token])
     stage.enter("somebody", "elsewhere")
     may_join = rules()["join"].allows(role, grants, "authed")

@@ -22,7 +22,7 @@ MICROPHONE = {"transport": "t", "kind": "audio", "source": "microphone"}
         ({"producers": [{**MICROPHONE, "source": "nose"}]}, "$.producers[0].source"),
     ],
 )
-def test_of_a_join(params: dict[str, Any], path: str) -> None:
+def test_join_error_path_names_the_invalid_field(params: dict[str, Any], path: str) -> None:
     stage = Stage(media={"slow": SlowMedia()})
     stage.enter("alice").call("createProducer", id="taken", **MICROPHONE)
     bob = stage.connect(bearer=stage.token("bob"))
@@ -34,7 +34,7 @@ def test_of_a_join(params: dict[str, Any], path: str) -> None:
     assert refused.value.data["path"] == path
 
 
-def test_of_one_among_many(stage: Stage) -> None:
+def test_bulk_request_error_path_names_the_invalid_item(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob", role="moderator")
     alice.call("createProducer", id="mic", **MICROPHONE)
     items: list[Any] = [{"producer": "mic", "id": "c"}, {"producer": "no"}, {"producer": "mic", "transport": "r"}]

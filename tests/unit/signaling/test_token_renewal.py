@@ -1,4 +1,4 @@
-"""Tokens in mid-call: validate, refresh, half life, end; TURN credentials (protocol § 4)."""
+"""Tokens during a call: validation, refresh, renewal at half-life and expiry; TURN credentials (protocol § 4)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def stage() -> Stage:
     return Stage(node_settings(auth={"leeway_seconds": 0.0}))
 
 
-def test_an_owner_is_told_why_anothers_token_will_not_do(stage: Stage, owner: Client) -> None:
+def test_validate_token_gives_an_owner_the_reason_for_refusing_another_token(stage: Stage, owner: Client) -> None:
     other = stage.token("bob", room="room", canPublish=False)
     assert owner.call("validateToken", token=other, action="publish")["why"] == "canPublish"
     assert owner.call("validateToken", token=other, room="elsewhere")["why"] == "room"
@@ -30,14 +30,14 @@ def test_an_owner_is_told_why_anothers_token_will_not_do(stage: Stage, owner: Cl
     assert stage.plane.sessions.rooms["room"].peer_of.keys() == {"olivia"}
 
 
-def test_refresh_with_ones_own_newer_token(stage: Stage, alice: Client) -> None:
+def test_refresh_accepts_a_newer_token_only_for_the_same_identity(stage: Stage, alice: Client) -> None:
     newer = stage.token("alice", ttl_seconds=7200)
     assert alice.call("refreshToken", token=newer)["expiresAt"] == int(stage.now + EPOCH + 7200)
     with pytest.raises(Refusal, match="forbidden"):
         alice.call("refreshToken", token=stage.token("mallory"))
 
 
-def test_refresh_without_a_token_makes_one(stage: Stage, alice: Client) -> None:
+def test_refresh_without_a_token_issues_a_new_one(stage: Stage, alice: Client) -> None:
     stage.advance(600)
     reply = alice.call("refreshToken")
     assert reply["expiresAt"] == int(stage.now + EPOCH + 3600)
@@ -52,7 +52,7 @@ def without_iat(stage: Stage) -> str:
     return jwt.encode(claims, SECRET, "HS256")
 
 
-def test_a_token_without_iat_is_renewed_for_as_long_as_it_lived(stage: Stage) -> None:
+def test_token_without_iat_is_renewed_for_its_observed_lifetime(stage: Stage) -> None:
     bob = stage.connect(bearer=without_iat(stage))
     bob.join()
     stage.advance(290)
@@ -70,7 +70,7 @@ def test_a_revocation_holds_for_older_tokens_without_iat_and_not_for_newer(stage
 
 
 @pytest.mark.parametrize("late", [-86_400, 86_400])
-def test_a_clock_that_is_a_day_off_is_told_the_operator_once(
+def test_clock_skew_that_refuses_tokens_is_logged_once(
     stage: Stage, late: float, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -96,7 +96,7 @@ def renewed(stage: Stage, token: str, room: str = "") -> str:
     return fresh
 
 
-def test_renewals_without_a_seat_end_with_the_first_token(stage: Stage) -> None:
+def test_renewal_before_a_join_does_not_extend_the_expiry(stage: Stage) -> None:
     token = stage.token("guest", ttl_seconds=3)
     for _ in range(3):
         token = renewed(stage, token)
@@ -106,7 +106,7 @@ def test_renewals_without_a_seat_end_with_the_first_token(stage: Stage) -> None:
         stage.connect().join(token=token)
 
 
-def test_a_renewal_before_the_join_shortens_none_after_it(stage: Stage) -> None:
+def test_renewal_before_a_join_does_not_shorten_later_renewals(stage: Stage) -> None:
     token = stage.token("alice")
     stage.advance(3000)
     alice = stage.connect(bearer=renewed(stage, token))
@@ -114,7 +114,7 @@ def test_a_renewal_before_the_join_shortens_none_after_it(stage: Stage) -> None:
     assert alice.call("refreshToken")["expiresAt"] == int(stage.now + EPOCH + 3600)
 
 
-def test_nothing_that_a_client_asks_for_keeps_a_socket_without_a_seat_open() -> None:
+def test_refresh_does_not_keep_an_unjoined_socket_open_past_token_expiry() -> None:
     stage = Stage()
     guest = stage.connect(bearer=stage.token("guest", ttl_seconds=3))
     for _ in range(5):
@@ -124,7 +124,7 @@ def test_nothing_that_a_client_asks_for_keeps_a_socket_without_a_seat_open() -> 
     assert guest.closed == (4005, "the token has expired")
 
 
-def test_a_call_outlasts_its_token_for_as_long_as_the_settings_say() -> None:
+def test_session_outlasts_its_first_token_by_renewal_seconds() -> None:
     stage = Stage(node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 7200.0}))
     first = stage.token("alice")
     alice = stage.connect(bearer=first)
@@ -139,7 +139,7 @@ def test_a_call_outlasts_its_token_for_as_long_as_the_settings_say() -> None:
     assert (alice.closed[0], 0 <= stage.now + EPOCH - ends <= 100) == (4005, True)
 
 
-def test_the_bound_of_renewals_holds_over_leaving_and_coming_back() -> None:
+def test_renewal_limit_persists_across_rejoins() -> None:
     stage = Stage(node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 7200.0}))
     token = stage.token("alice")
     for number in range(18):
@@ -151,7 +151,7 @@ def test_the_bound_of_renewals_holds_over_leaving_and_coming_back() -> None:
         stage.connect().join(token=token)
 
 
-def test_a_newer_token_of_an_issuer_begins_the_bound_anew() -> None:
+def test_newer_token_from_the_issuer_resets_the_renewal_limit() -> None:
     stage = Stage(node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 3600.0}))
     alice = stage.enter("alice")
     for _ in range(5):
@@ -160,7 +160,7 @@ def test_a_newer_token_of_an_issuer_begins_the_bound_anew() -> None:
     assert alice.closed is None
 
 
-def test_renewals_may_have_no_bound() -> None:
+def test_renewal_seconds_zero_allows_unlimited_renewals() -> None:
     stage = Stage(node_settings(auth={"renewal_seconds": 0.0}))
     alice = stage.connect()
     alice.join(token=stage.token("alice", ttl_seconds=86_400))
@@ -168,7 +168,7 @@ def test_renewals_may_have_no_bound() -> None:
     assert alice.closed is None
 
 
-def test_tokens_of_earlier_releases_and_ours_are_renewed_by_each_other(stage: Stage, alice: Client) -> None:
+def test_token_renewed_by_an_earlier_release_without_orig_exp_is_renewable(stage: Stage, alice: Client) -> None:
     """Theirs do not say when the first one ended, and they pass over what ours say of it."""
     ours = jwt.decode(alice.call("refreshToken")["token"], SECRET, ["HS256"], options={"verify_exp": False})
     theirs = {name: value for name, value in ours.items() if name != "orig_exp"}
@@ -182,7 +182,7 @@ def test_tokens_of_earlier_releases_and_ours_are_renewed_by_each_other(stage: St
     "claims",
     [{"exp": -10}, {"iat": -10, "exp": -10}, {"iat": 0, "exp": 0}, {"iat": 0, "exp": 0.5}, {"iat": 0, "exp": 1}],
 )
-def test_a_token_at_its_end_is_renewed_once_in_a_second_at_most(claims: dict[str, float]) -> None:
+def test_nearly_expired_token_is_renewed_at_most_once_per_second(claims: dict[str, float]) -> None:
     """It is good for as long as clocks may differ."""
     stage = Stage()
     times = {name: stage.now + EPOCH + seconds for name, seconds in claims.items()}
@@ -193,7 +193,7 @@ def test_a_token_at_its_end_is_renewed_once_in_a_second_at_most(claims: dict[str
     assert len(late.take("youToken")) <= 10
 
 
-def test_at_half_life_a_new_token_is_pushed_and_the_session_lives_on(stage: Stage, alice: Client) -> None:
+def test_new_token_is_pushed_at_half_life_and_keeps_the_session_open(stage: Stage, alice: Client) -> None:
     stage.advance(1799)
     assert alice.take() == []
     stage.advance(2)
@@ -204,14 +204,14 @@ def test_at_half_life_a_new_token_is_pushed_and_the_session_lives_on(stage: Stag
     assert alice.closed is None
 
 
-def test_a_banned_session_gets_no_new_token_but_the_door(stage: Stage, alice: Client) -> None:
+def test_banned_session_is_closed_instead_of_renewed(stage: Stage, alice: Client) -> None:
     stage.plane.rulings.add([BanRecord("b", "ban", "alice", 0.0, "operator")])
     stage.advance(1801)
     assert alice.closed == (4503, "you are banned from this room")
     assert stage.plane.sessions.sessions == {}
 
 
-def test_a_token_that_cannot_be_renewed_ends_with_4005_and_the_seat_waits(stage: Stage) -> None:
+def test_unrenewable_token_closes_with_4005_and_the_session_stays_resumable(stage: Stage) -> None:
     alice = stage.enter("alice")
     stage.plane.verifier.reissue = lambda claims: None  # type: ignore[method-assign]  # as for a public key
     stage.advance(1801)
@@ -223,7 +223,7 @@ def test_a_token_that_cannot_be_renewed_ends_with_4005_and_the_seat_waits(stage:
     assert again.resume(alice)["resumed"] is True
 
 
-def test_turn_credentials_are_those_that_coturn_expects() -> None:
+def test_turn_credentials_follow_the_coturn_rest_format() -> None:
     media = {"turn_servers": ("turn:turn.test:3478",), "turn_secret": "s3cret", "ice_servers": ("stun:stun.test",)}
     stage = Stage(node_settings(media=media))
     stun, turn = stage.connect(bearer=stage.token("alice")).join()["iceServers"]
@@ -234,7 +234,7 @@ def test_turn_credentials_are_those_that_coturn_expects() -> None:
     assert base64.b64decode(turn["credential"]) == digest
 
 
-def test_ice_restarts_are_paced_and_told_to_the_peer(stage: Stage, alice: Client, bob: Client) -> None:
+def test_ice_restart_is_rate_limited_and_announced_to_the_peer(stage: Stage, alice: Client, bob: Client) -> None:
     with pytest.raises(Refusal, match="not_found"):
         alice.call("iceRestart", transport="t")
     sdp = "v=0\r\n"

@@ -55,7 +55,9 @@ def call(stage: Stage, client: Client, method: str, **params: object) -> dict[st
     return result
 
 
-def test_the_node_offers_what_a_client_receives(stage: Stage, media: OfferingMedia, alice: Client, bob: Client) -> None:
+def test_request_offer_returns_an_offer_with_the_clients_consumers(
+    stage: Stage, media: OfferingMedia, alice: Client, bob: Client
+) -> None:
     alice.call("createProducer", id="camera", transport="s", kind="video", source="camera")
     bob.call("createConsumer", id="c", producer="camera", transport="r")
     offer = call(stage, bob, "requestOffer")
@@ -66,7 +68,7 @@ def test_the_node_offers_what_a_client_receives(stage: Stage, media: OfferingMed
         call(stage, bob, "sdpAnswer", sdp=SDP, generation=1)
 
 
-def test_an_answer_belongs_to_the_newest_offer(stage: Stage, media: OfferingMedia, alice: Client) -> None:
+def test_answer_must_match_the_newest_offer(stage: Stage, media: OfferingMedia, alice: Client) -> None:
     call(stage, alice, "requestOffer")
     assert call(stage, alice, "requestOffer", restart="ice")["generation"] == 2
     assert media.offered == [None, "ice"]
@@ -83,7 +85,7 @@ def test_restarts_have_a_rate_limit(stage: Stage, alice: Client) -> None:
         call(stage, alice, "requestOffer", restart="connection")
 
 
-def test_the_node_offers_nothing_on_a_transport_that_sends(stage: Stage, alice: Client) -> None:
+def test_request_offer_on_a_send_transport_is_a_conflict(stage: Stage, alice: Client) -> None:
     alice.request("sdpOffer", transport="r", direction="send", sdp=SDP, generation=1)
     with pytest.raises(Refusal, match="conflict"):
         alice.call("requestOffer", transport="r")

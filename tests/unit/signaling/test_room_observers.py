@@ -1,4 +1,4 @@
-"""What observers of rooms are told: messages where a setting asks for them, and changes of many people in a bounded number."""
+"""Events for room observers: rate-limited participant updates, invitations, and messages of configured topics."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def updates(seen: list[RoomChangeEvent]) -> list[RoomChangeEvent]:
     return [each for each in seen if each.event == "participant_updated"]
 
 
-def test_the_changes_of_a_crowd_are_told_at_a_rate_and_none_is_forgotten() -> None:
+def test_participant_updates_are_rate_limited_and_coalesced_without_loss() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     people = [stage.enter(f"guest {number}") for number in range(UPDATES_AT_ONCE + 20)]
@@ -39,7 +39,7 @@ def test_the_changes_of_a_crowd_are_told_at_a_rate_and_none_is_forgotten() -> No
     assert sum(each.changes for each in told) == 3 * (len(people) - 1)
 
 
-def test_a_moderators_change_does_not_wait_for_those_of_a_crowd() -> None:
+def test_moderators_update_bypasses_the_update_rate_limit() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
@@ -52,7 +52,7 @@ def test_a_moderators_change_does_not_wait_for_those_of_a_crowd() -> None:
     assert (last.participant.name, last.by.identity, last.changes) == ("Bob", "olivia", 2)
 
 
-def test_who_has_invited_let_in_and_revoked_is_told_without_the_code() -> None:
+def test_invitation_events_name_the_actor_and_omit_the_code() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     stage.plane.administration.invite("room", CreateInvitation(), OPERATOR)
@@ -84,7 +84,7 @@ class Observed(Cluster):
         return self.seen.append
 
 
-def test_what_an_owner_had_still_to_tell_is_told_by_its_successor() -> None:
+def test_pending_participant_updates_are_emitted_by_the_successor() -> None:
     cluster = Observed("a", "b")
     clients = {name: cluster.enter_at(name, name) for name in cluster.nodes}
     owner = cluster.owner()
@@ -100,7 +100,7 @@ def test_what_an_owner_had_still_to_tell_is_told_by_its_successor() -> None:
 
 
 @pytest.mark.parametrize("topics", [("chat",), ("*",), ()])
-def test_messages_are_told_where_a_setting_has_their_topic(topics: tuple[str, ...]) -> None:
+def test_messages_are_observed_only_for_configured_topics(topics: tuple[str, ...]) -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(events={"messages": topics, "message_bytes": 100}), observer=seen.append)
     alice, bob = stage.enter("alice"), stage.enter("bob")

@@ -15,7 +15,7 @@ def publish(client: Client, id: str = "mic", source: str = "microphone", **more:
     return client.call("createProducer", id=id, transport="send", kind=kind, source=source, **more)
 
 
-def test_create_producer_is_told_to_the_others_only(alice: Client, bob: Client) -> None:
+def test_create_producer_is_announced_only_to_other_participants(alice: Client, bob: Client) -> None:
     alice.take()
     reply = publish(alice, label="desk")
     assert reply == {"id": "mic", "paused": False, "layers": [], "limits": {"producers": 20}}
@@ -39,7 +39,7 @@ def test_create_producer_is_told_to_the_others_only(alice: Client, bob: Client) 
         alice.call("createProducer", transport="t", kind="audio", source="camera")
 
 
-def test_at_most_twenty_producers() -> None:
+def test_producers_per_participant_are_limited() -> None:
     alice = Stage(node_settings(limits={"producers_per_peer": 2})).enter("alice")
     publish(alice, "a")
     publish(alice, "b")
@@ -47,7 +47,7 @@ def test_at_most_twenty_producers() -> None:
         publish(alice, "c")
 
 
-def test_close_producer_takes_its_consumers_along(alice: Client, bob: Client) -> None:
+def test_close_producer_closes_its_consumers(alice: Client, bob: Client) -> None:
     publish(alice)
     bob.call("createConsumer", id="c", producer="mic", transport="recv")
     bob.take()
@@ -62,14 +62,14 @@ def test_close_producer_takes_its_consumers_along(alice: Client, bob: Client) ->
         alice.call("closeProducer", id="never")
 
 
-def test_a_moderator_says_why_a_producer_is_closed(alice: Client, moderator: Client) -> None:
+def test_producer_closed_by_a_moderator_carries_the_reason(alice: Client, moderator: Client) -> None:
     publish(alice)
     alice.take()
     moderator.call("closeProducer", id="mic", reason="noise")
     assert alice.take() == [{"event": "producerClosed", "id": "mic", "peer": alice.peer, "reason": "noise"}]
 
 
-def test_two_pause_bits_and_events_only_when_the_effective_state_changes(stage: Stage) -> None:
+def test_self_and_moderator_pause_emit_events_only_when_the_effective_state_changes(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     moderator = stage.enter("mo", role="moderator")
     publish(alice)
@@ -84,7 +84,7 @@ def test_two_pause_bits_and_events_only_when_the_effective_state_changes(stage: 
     assert [each["event"] for each in bob.take()] == ["producerResumed"]
 
 
-def test_consumers_are_born_paused_and_set_in_bulk(alice: Client, bob: Client) -> None:
+def test_consumers_start_paused_and_support_bulk_requests(alice: Client, bob: Client) -> None:
     publish(alice)
     publish(alice, "cam", "camera", paused=True)
     items = [{"producer": "mic", "id": "a"}, {"producer": "cam", "id": "b"}, {"producer": "no"}]
@@ -100,7 +100,7 @@ def test_consumers_are_born_paused_and_set_in_bulk(alice: Client, bob: Client) -
     assert bob.call("closeConsumer", ids=["a", "b"]) == {"changed": True}
 
 
-def test_a_consumer_of_another_rooms_producer_is_as_good_as_absent(stage: Stage) -> None:
+def test_producer_of_another_room_is_indistinguishable_from_an_unknown_one(stage: Stage) -> None:
     publish(stage.enter("alice", room="one"))
     eve = stage.enter("eve", room="two")
     answers = []
@@ -111,7 +111,7 @@ def test_a_consumer_of_another_rooms_producer_is_as_good_as_absent(stage: Stage)
     assert answers[0] == answers[1]
 
 
-def test_mute_oneself(alice: Client, bob: Client) -> None:
+def test_self_mute_and_unmute_pause_and_resume_producers(alice: Client, bob: Client) -> None:
     publish(alice)
     bob.take()
     assert alice.call("mute", target="self") == {"affected": 1, "asked": 0}
@@ -124,7 +124,7 @@ def test_mute_oneself(alice: Client, bob: Client) -> None:
     assert [each["event"] for each in bob.take()] == ["producerResumed", "mediaUnmuted"]
 
 
-def test_a_moderators_unmute_asks_and_opens_no_microphone(alice: Client, moderator: Client) -> None:
+def test_moderators_unmute_only_requests_the_participant_to_resume(alice: Client, moderator: Client) -> None:
     publish(alice)
     alice.take()
     assert moderator.call("mute", target={"peer": alice.peer}) == {"affected": 1, "asked": 0}
@@ -138,7 +138,7 @@ def test_a_moderators_unmute_asks_and_opens_no_microphone(alice: Client, moderat
     assert alice.call("resumeProducer", id="mic") == {"paused": {"self": False, "moderator": False}, "changed": True}
 
 
-def test_a_mute_of_all_holds_for_those_who_join_later(stage: Stage, alice: Client, moderator: Client) -> None:
+def test_mute_all_applies_to_later_participants(stage: Stage, alice: Client, moderator: Client) -> None:
     publish(alice)
     publish(moderator, "mo-mic")
     target = {"allExcept": [], "source": "microphone"}
@@ -150,7 +150,7 @@ def test_a_mute_of_all_holds_for_those_who_join_later(stage: Stage, alice: Clien
     assert publish(stage.enter("later"), "later-mic")["paused"] is False
 
 
-def test_others_are_muted_by_moderators_only(alice: Client, bob: Client) -> None:
+def test_only_moderators_can_mute_others(alice: Client, bob: Client) -> None:
     publish(alice)
     for target in ({"peer": alice.peer}, {"producer": "mic"}, {"allExcept": []}):
         with pytest.raises(Refusal, match="forbidden"):
@@ -159,13 +159,13 @@ def test_others_are_muted_by_moderators_only(alice: Client, bob: Client) -> None
         bob.call("mute", target={"peer": alice.peer, "producer": "mic"})
 
 
-def test_without_a_media_node_an_offer_to_it_is_refused(alice: Client) -> None:
+def test_offer_without_a_media_node_is_refused_as_media_unavailable(alice: Client) -> None:
     with pytest.raises(Refusal, match="media_unavailable") as refused:
         alice.call("sdpOffer", transport="t", direction="send", sdp="v=0\r\n", generation=1)
     assert refused.value.data["retry"] == "elsewhere"
 
 
-def test_debug_ping_shows_its_path_to_those_with_diag(stage: Stage) -> None:
+def test_debug_ping_shows_the_path_only_with_the_diag_grant(stage: Stage) -> None:
     reply = stage.enter("alice").call("debugPing")
     assert reply["owner"] == "stage"
     assert reply["path"] == []

@@ -1,4 +1,4 @@
-"""Half an emoji, as programs cut texts to a length, is U+FFFD in whatever clients send: the request does what it asks."""
+"""Lone UTF-16 surrogates, as left by truncating an emoji, are replaced with U+FFFD and the request succeeds."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def ask(client: Client, method: str, **params: Any) -> Any:
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["json", "msgpack"])
-def test_what_is_said_and_named_reaches_the_others(stage: Stage, binary: bool) -> None:
+def test_lone_surrogates_in_messages_names_and_attributes_are_replaced(stage: Stage, binary: bool) -> None:
     alice, bob = stage.enter("alice", binary=binary), stage.enter("bob", binary=not binary)
     ask(alice, "sendMessage", topic=HALF, data={HALF: [HALF, 1.5]})
     ask(alice, "updatePeer", name=HALF, attributes={"status": HALF, HALF: "x"})
@@ -44,7 +44,7 @@ def test_what_is_said_and_named_reaches_the_others(stage: Stage, binary: bool) -
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["json", "msgpack"])
-def test_the_short_way_leaves_it_to_the_long_one(stage: Stage, binary: bool) -> None:
+def test_lone_surrogate_in_a_fast_path_relay_is_replaced(stage: Stage, binary: bool) -> None:
     alice, bob = stage.enter("alice", binary=binary), stage.enter("bob", binary=binary)
     offer = {"transport": "call", "direction": "p2p", "to": bob.peer}
     ask(alice, "sdpOffer", **offer, generation=1, sdp=SDP)
@@ -54,14 +54,14 @@ def test_the_short_way_leaves_it_to_the_long_one(stage: Stage, binary: bool) -> 
     assert [each["sdp"] for each in bob.take("transportOffer")] == [SDP, f"{SDP}a={WHOLE}\r\n"]
 
 
-def test_each_request_of_a_batch_is_answered(alice: Client, bob: Client) -> None:
+def test_batch_with_lone_surrogates_is_answered_completely(alice: Client, bob: Client) -> None:
     said = {"jsonrpc": "2.0", "method": "sendMessage", "params": {"topic": "chat", "data": HALF}}
     alice.receive(json.dumps([said | {"id": 5}, said | {"id": 6}]).encode())
     assert "result" in alice.replies[5] and "result" in alice.replies[6]
     assert [each["data"] for each in bob.take("message")] == [WHOLE, WHOLE]
 
 
-def test_a_token_may_have_it_in_any_claim(stage: Stage) -> None:
+def test_token_claims_may_contain_lone_surrogates(stage: Stage) -> None:
     def token(**more: Any) -> str:
         now = int(stage.now) + 1_700_000_000
         claims = {"iss": KEY_ID, "sub": "eve", "exp": now + 60, "video": {"roomJoin": True}, **more}
@@ -73,12 +73,12 @@ def test_a_token_may_have_it_in_any_claim(stage: Stage) -> None:
     assert stage.connect(bearer=token(sub=HALF)).join()["you"]["identity"] == WHOLE
 
 
-def test_what_is_no_json_besides_stays_an_error(alice: Client) -> None:
+def test_malformed_json_with_a_lone_surrogate_is_still_a_parse_error(alice: Client) -> None:
     alice.receive(rb'{"jsonrpc":"2.0","id":7,"method":"heartbeat","params":{"t":"\ud83d"')
     assert alice.replies[None]["error"]["data"]["reason"] == "parse_error"
 
 
-def test_who_is_at_another_node_is_answered_as_well() -> None:
+def test_lone_surrogates_are_replaced_for_clients_at_another_node() -> None:
     cluster = Cluster("a", "b")
     alice, bob = cluster.connect_at("a"), cluster.connect_at("b")
     for client, name in ((alice, "alice"), (bob, "bob")):

@@ -1,4 +1,4 @@
-"""Ordered keys are those of a sorted list, whatever comes and goes."""
+"""`SortedKeys` behaves like a sorted list under insertions and removals."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from palaver.rooms.session_manager import MAX_RUN_KEYS, SortedKeys
 
 
 @pytest.mark.parametrize("most", [3, MAX_RUN_KEYS - 1, 2 * MAX_RUN_KEYS])
-def test_keys_are_in_order_and_found_by_the_one_before(most: int) -> None:
+def test_sorted_keys_match_a_sorted_list_under_random_changes(most: int) -> None:
     chance = random.Random(most)
     ordered, expected = SortedKeys[int](), list[int]()
     for step in range(3 * most):
@@ -30,7 +30,7 @@ def test_keys_are_in_order_and_found_by_the_one_before(most: int) -> None:
     assert not ordered
 
 
-def test_keys_stay_in_order_when_each_is_read_at_once() -> None:
+def test_sorted_keys_stay_ordered_when_read_after_each_insertion() -> None:
     ordered, keys = SortedKeys[int](), random.Random(1).sample(range(10**6), 3 * MAX_RUN_KEYS)
     for key in keys:
         ordered.add(key)

@@ -1,4 +1,4 @@
-"""Who goes has all of its requests answered, those too that the media node works on (protocol § 1)."""
+"""A client that leaves or disconnects gets replies to all requests, including those pending at the media node (protocol § 1)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def finish(stage: Stage) -> None:
     ("method", "params", "reason"),
     [("leave", {}, "wrong_state"), ("disconnect", {"keep": False}, "wrong_state"), ("disconnect", {}, "unavailable")],
 )
-def test_an_offer_under_way_is_answered_before_the_close(
+def test_pending_offer_gets_an_error_reply_before_the_socket_closes(
     stage: Stage, bob: Client, method: str, params: dict[str, Any], reason: str
 ) -> None:
     request = bob.request("sdpOffer", **OFFER)
@@ -42,7 +42,7 @@ def test_an_offer_under_way_is_answered_before_the_close(
     assert len(bob.raw) == sent
 
 
-def test_after_a_resume_the_same_offer_has_its_answer(stage: Stage, bob: Client) -> None:
+def test_offer_repeated_after_a_resume_is_answered(stage: Stage, bob: Client) -> None:
     bob.request("sdpOffer", **OFFER)
     bob.call("disconnect")
     bob.lose()
@@ -52,7 +52,7 @@ def test_after_a_resume_the_same_offer_has_its_answer(stage: Stage, bob: Client)
     assert again.call("sdpOffer", **OFFER)["generation"] == 1
 
 
-def test_a_batch_under_way_is_answered_as_a_whole(stage: Stage) -> None:
+def test_pending_batch_is_answered_completely_on_leave(stage: Stage) -> None:
     bob: Client = stage.enter("bob")
     beat = {"jsonrpc": "2.0", "id": "beat", "method": "heartbeat", "params": {"t": 1}}
     offer = {"jsonrpc": "2.0", "id": "offer", "method": "sdpOffer", "params": OFFER}

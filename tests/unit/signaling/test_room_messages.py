@@ -1,4 +1,4 @@
-"""What people say reaches whom it is for, once; what is kept reaches those who join later."""
+"""Delivery and retention of `sendMessage`, and changes by `updatePeer` and `updateRoom`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def stage() -> Stage:
     return Stage(node_settings(limits={"kept_messages": 3, "kept_bytes": 4096, "log_events": 8}))
 
 
-def test_everybody_hears_what_is_said_but_who_says_it(stage: Stage) -> None:
+def test_message_reaches_everyone_except_its_sender(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(each, binary=each == "carol") for each in ("alice", "bob", "carol"))
     data = {"text": "hello\nthere", "n": [1, 2.5, None, True]}
     reply = alice.call("sendMessage", topic="chat", data=data)
@@ -35,7 +35,7 @@ def test_everybody_hears_what_is_said_but_who_says_it(stage: Stage) -> None:
     assert reply["at"] == int((stage.now + 1_700_000_000) * 1000)
 
 
-def test_some_hear_what_is_for_them(stage: Stage, alice: Client, bob: Client, carol: Client) -> None:
+def test_addressed_message_reaches_only_its_recipients(stage: Stage, alice: Client, bob: Client, carol: Client) -> None:
     boss = stage.enter("boss", role="moderator")
     alice.call("sendMessage", topic="chat", data="to bob", to=[bob.peer, "gone"])
     alice.call("sendMessage", topic="hands", data="please", to="moderators")
@@ -44,7 +44,7 @@ def test_some_hear_what_is_for_them(stage: Stage, alice: Client, bob: Client, ca
         alice.call("sendMessage", topic="chat", data="x", to=["gone"])
 
 
-def test_a_repeated_message_is_told_once(stage: Stage, alice: Client, bob: Client) -> None:
+def test_message_with_a_repeated_id_is_delivered_once(stage: Stage, alice: Client, bob: Client) -> None:
     first = alice.call("sendMessage", topic="chat", data="once", id="m1")
     stage.advance(3.0)
     assert alice.call("sendMessage", topic="chat", data="once", id="m1") == first
@@ -60,7 +60,7 @@ def test_a_stored_message_names_a_sender_who_has_left(stage: Stage, bob: Client)
     assert [(each["identity"], each["name"]) for each in reply["messages"]] == [("eva", "Eva")]
 
 
-def test_a_newcomer_gets_what_was_kept(stage: Stage, alice: Client) -> None:
+def test_join_reply_has_the_retained_messages_within_limits(stage: Stage, alice: Client) -> None:
     for number in range(5):
         alice.call("sendMessage", topic="chat", data=number, keep=True)
         alice.call("sendMessage", topic="cursor", data=number, lossy=True)
@@ -74,7 +74,7 @@ def test_a_newcomer_gets_what_was_kept(stage: Stage, alice: Client) -> None:
     assert [each["data"][:1] for each in reply["messages"]] == ["x"], "the oldest go first, of whatever topic"
 
 
-def test_who_comes_back_gets_what_they_missed_and_nothing_twice(stage: Stage) -> None:
+def test_resume_delivers_missed_messages_without_duplicates(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.call("sendMessage", topic="chat", data=0, keep=True)
     bob.lose()
@@ -99,20 +99,20 @@ def test_who_comes_back_gets_what_they_missed_and_nothing_twice(stage: Stage) ->
         ({"keep": True, "lossy": True}, "invalid_params"),
     ],
 )
-def test_what_is_refused_is_not_told(alice: Client, bob: Client, params: dict[str, Any], reason: str) -> None:
+def test_refused_message_is_not_delivered(alice: Client, bob: Client, params: dict[str, Any], reason: str) -> None:
     with pytest.raises(Refusal, match=reason):
         alice.call("sendMessage", **{"topic": "chat", "data": "x"} | params)
     assert said(bob) == []
 
 
 @pytest.mark.parametrize("data", [b"bytes", {1: "a number as key"}, [b"below"]])
-def test_only_what_json_can_say_is_data(stage: Stage, data: Any) -> None:
+def test_message_data_must_be_representable_as_json(stage: Stage, data: Any) -> None:
     speaker = stage.enter("speaker", binary=True)
     with pytest.raises(Refusal, match="not valid JSON"):
         speaker.call("sendMessage", topic="chat", data=data)
 
 
-def test_a_slow_reader_may_miss_what_is_lossy(alice: Client, bob: Client) -> None:
+def test_lossy_messages_are_shed_for_a_slow_reader(alice: Client, bob: Client) -> None:
     bob.sheds = True
     alice.call("sendMessage", topic="cursor", data="lossy", lossy=True)
     alice.call("sendMessage", topic="chat", data="sure")
@@ -125,7 +125,7 @@ def by_data_channel(stage: Stage, speaker: Client, **params: Any) -> None:
     stage.plane.media_reports.data(handle, "lossy", msgspec.json.encode(message), True)
 
 
-def test_what_may_not_be_said_is_not_said_through_a_data_channel(stage: Stage) -> None:
+def test_data_channel_messages_are_subject_to_grants_and_size_limits(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     observer = stage.enter("observer", role="observer")
     silent = stage.enter_with("silent", canPublishData=False)
@@ -148,7 +148,7 @@ def test_data_channels_have_the_rate_limit_of_the_socket() -> None:
     assert 40 <= len(said(bob)) < 50
 
 
-def test_people_change_how_they_show_themselves(stage: Stage) -> None:
+def test_update_peer_changes_own_name_and_attributes(stage: Stage) -> None:
     alice, bob = stage.enter("alice", attributes={"team": "red"}), stage.enter("bob")
     reply = alice.call("updatePeer", name="Alice", attributes={"hand": "raised"})
     assert reply == {"version": reply["version"], "name": "Alice", "attributes": {"team": "red", "hand": "raised"}}
@@ -160,13 +160,13 @@ def test_people_change_how_they_show_themselves(stage: Stage) -> None:
     assert (shown["name"], shown["attributes"]) == ("Alice", {"team": "red"})
 
 
-def test_whom_a_moderator_renames_is_told(moderator: Client, bob: Client) -> None:
+def test_participant_renamed_by_a_moderator_is_notified(moderator: Client, bob: Client) -> None:
     moderator.call("updatePeer", peer=bob.peer, name="Bob")
     (told,) = bob.take()
     assert (told["peer"], told["by"], told["name"]) == (bob.peer, moderator.peer, "Bob")
 
 
-def test_a_moderator_changes_the_room(stage: Stage, moderator: Client, bob: Client) -> None:
+def test_update_room_changes_attributes_and_max_peers(stage: Stage, moderator: Client, bob: Client) -> None:
     first = moderator.call("updateRoom", attributes={"title": "Plenum"}, maxPeers=2)
     assert first["changed"]
     (told,) = bob.take()

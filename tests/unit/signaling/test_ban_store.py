@@ -1,4 +1,4 @@
-"""Bans and revocations: one per identity and place, the longest and strictest, bounded in memory and on disk."""
+"""Bans and revocations: one per identity and scope, merged to the longest and strictest, bounded in memory and on disk."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def ban(id: str, until: float | None, identity: str = "bob", room: str = "room",
     return BanRecord(id, "ban", identity, at, "olivia", room, until)
 
 
-def test_a_longer_ban_prolongs_and_a_shorter_one_changes_nothing(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_longer_ban_extends_an_existing_ban_and_a_shorter_one_does_not(
+    ledger: MemoryBanStorage | SqliteBanStorage,
+) -> None:
     far = 4e9  # later than any clock that the ledger looks at
     rulings = rulings_of(ledger)
     assert rulings.add([ban("b1", far)]) == [ban("b1", far)]
@@ -59,7 +61,7 @@ def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryBanStora
     rulings.check_ban("bobby~5f1c09a2b4", "room", NOW)
 
 
-def test_whether_it_can_be_written_again_is_found_out_without_waiting(tmp_path: Path) -> None:
+def test_storage_readiness_probe_does_not_wait_for_a_file_lock(tmp_path: Path) -> None:
     """Some other program has locked the file, and load balancers ask every second."""
     ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
     ledger._file.record_error(OSError("locked"))
@@ -75,7 +77,7 @@ def test_whether_it_can_be_written_again_is_found_out_without_waiting(tmp_path: 
     ledger.close()
 
 
-def test_bans_of_other_rooms_and_identities_are_their_own(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_bans_of_different_rooms_and_identities_are_independent(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", None), ban("b2", None, room=""), ban("b3", None, identity="carol")])
     assert len(rulings) == 3
@@ -85,7 +87,7 @@ def test_bans_of_other_rooms_and_identities_are_their_own(ledger: MemoryBanStora
     rulings.check_ban("bob", "elsewhere", NOW)
 
 
-def test_what_is_over_is_forgotten_on_disk_too(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_expired_bans_are_purged_from_storage(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     soon = 4e9
     rulings = rulings_of(ledger)
     rulings.add([ban(f"b{n}", soon + n, identity=f"i{n}") for n in range(50)])
@@ -94,14 +96,14 @@ def test_what_is_over_is_forgotten_on_disk_too(ledger: MemoryBanStorage | Sqlite
     assert [each.id for each in ledger.load()] == ["last"]
 
 
-def test_a_ban_after_one_that_is_over_begins_afresh(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_ban_after_an_expired_ban_gets_a_new_record(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", 4e9)])
     assert rulings.add([ban("b2", 4e9 + 60, at=4e9 + 1)])[0].id == "b2"
     assert [each.id for each in ledger.load()] == ["b2"]
 
 
-def test_rulings_are_capped_and_what_is_over_makes_room(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_ban_count_is_limited_and_excludes_expired_bans(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger, rulings=5, rulings_per_room=3)
     rulings.add([ban(f"b{n}", 4e9, identity=f"i{n}") for n in range(3)])
     with pytest.raises(ProtocolError, match="at most 3"):
@@ -115,7 +117,7 @@ def test_rulings_are_capped_and_what_is_over_makes_room(ledger: MemoryBanStorage
     assert len(rulings) == 4
 
 
-def test_doubles_hold_as_one_and_are_lifted_as_one(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+def test_duplicate_bans_are_merged_and_lifted_together(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     ledger.record([ban("b1", 4e9), ban("b2", None, at=NOW + 1), ban("b3", 4e9 + 5, at=NOW + 2)])
     rulings = rulings_of(ledger)
     assert [(each.id, each.until) for each in rulings.bans(NOW)] == [("b1", None)]
@@ -123,7 +125,7 @@ def test_doubles_hold_as_one_and_are_lifted_as_one(ledger: MemoryBanStorage | Sq
     assert list(ledger.load()) == rulings.bans(NOW) == []
 
 
-def test_what_was_lifted_is_remembered_for_as_long_as_it_would_have_held(
+def test_lifted_ban_keeps_a_tombstone_until_its_original_expiry(
     ledger: MemoryBanStorage | SqliteBanStorage,
 ) -> None:
     rulings = rulings_of(ledger, rulings=3, rulings_per_room=3)
@@ -137,7 +139,7 @@ def test_what_was_lifted_is_remembered_for_as_long_as_it_would_have_held(
     assert [each.id for each in ledger.lifted()] == ["c1", "c2", "c3"], "as many as there may be rulings"
 
 
-def test_an_earlier_release_reads_what_this_one_writes(tmp_path: Path) -> None:
+def test_ban_file_stays_readable_by_an_earlier_release(tmp_path: Path) -> None:
     """Its statements, and the fields that it knows."""
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
@@ -153,7 +155,7 @@ def test_an_earlier_release_reads_what_this_one_writes(tmp_path: Path) -> None:
     assert (id, until, known["until"], known["identity"]) == ("b1", 4e9, 4e9, "bob")
 
 
-def test_a_file_of_an_earlier_release_remembers_what_is_lifted_from_then_on(tmp_path: Path) -> None:
+def test_ban_file_of_an_earlier_release_gains_tombstones(tmp_path: Path) -> None:
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
     ledger.record([ban("b1", 4e9), ban("b2", None, identity="carol")])
@@ -166,7 +168,7 @@ def test_a_file_of_an_earlier_release_remembers_what_is_lifted_from_then_on(tmp_
     ledger.close()
 
 
-def test_a_ledger_that_forgets_what_is_lifted_will_do() -> None:
+def test_ban_storage_without_tombstone_support_works() -> None:
     class Earlier:
         """With what the port had in the first release."""
 
@@ -191,7 +193,7 @@ def workers(ledgers: list[SqliteBanStorage]) -> list[BanStore]:
     return [rulings_of(ledger) for ledger in ledgers]
 
 
-def test_a_worker_takes_over_what_another_rules_and_lifts(workers: list[BanStore]) -> None:
+def test_worker_catches_up_on_bans_added_and_lifted_by_another(workers: list[BanStore]) -> None:
     first, second = workers
     first.add([ban("b1", 4e9), ban("b2", None, room="")])
     assert second.catch_up() == [ban("b1", 4e9), ban("b2", None, room="")]
@@ -205,7 +207,7 @@ def test_a_worker_takes_over_what_another_rules_and_lifts(workers: list[BanStore
     assert [(each.id, each.until) for each in second.catch_up()] == [("b1", 4e9 + 60)]
 
 
-def test_two_workers_that_rule_at_once_keep_the_same_ruling(workers: list[BanStore]) -> None:
+def test_concurrent_bans_at_two_workers_converge(workers: list[BanStore]) -> None:
     first, second = workers
     first.add([ban("b2", 4e9, at=NOW)])
     second.add([ban("b1", None, at=NOW + 1)])
@@ -216,7 +218,7 @@ def test_two_workers_that_rule_at_once_keep_the_same_ruling(workers: list[BanSto
     assert first.catch_up() == second.catch_up() == []
 
 
-def test_a_worker_that_is_far_behind_reads_all_again(workers: list[BanStore], tmp_path: Path) -> None:
+def test_worker_behind_the_change_log_reloads_all_bans(workers: list[BanStore], tmp_path: Path) -> None:
     first, second = workers
     first.add([ban("b1", None), ban("b2", None, identity="carol")])
     second.catch_up()
@@ -229,7 +231,7 @@ def test_a_worker_that_is_far_behind_reads_all_again(workers: list[BanStore], tm
     assert second.catch_up() == []
 
 
-def test_few_changes_are_kept(tmp_path: Path) -> None:
+def test_change_log_of_the_ban_file_is_bounded(tmp_path: Path) -> None:
     ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
     ledger.record([ban(f"b{number}", NOW, identity=str(number)) for number in range(CHANGES_KEPT)])
     ledger.purge(NOW)
@@ -241,7 +243,7 @@ def test_few_changes_are_kept(tmp_path: Path) -> None:
     ledger.close()
 
 
-def test_a_file_of_an_earlier_version_is_shared_as_well(tmp_path: Path) -> None:
+def test_ban_file_of_version_1_is_shared_between_workers(tmp_path: Path) -> None:
     path = tmp_path / "rulings.sqlite"
     SqliteBanStorage(path).close()
     with closing(sqlite3.connect(path)) as database:
@@ -260,7 +262,7 @@ times = st.none() | st.integers(1, 10).map(lambda n: NOW + n)
 
 
 @given(untils=st.lists(times, min_size=1, max_size=6))
-def test_joined_bans_end_with_the_last_of_them(untils: list[float | None]) -> None:
+def test_merged_bans_expire_with_the_longest(untils: list[float | None]) -> None:
     rulings = rulings_of(MemoryBanStorage())
     for number, until in enumerate(untils):
         rulings.add([ban(f"b{number}", until)])
@@ -270,7 +272,7 @@ def test_joined_bans_end_with_the_last_of_them(untils: list[float | None]) -> No
 
 
 @given(befores=st.lists(st.floats(1, 1e9), min_size=1, max_size=6))
-def test_joined_revocations_void_what_each_of_them_voids(befores: list[float]) -> None:
+def test_merged_revocations_keep_the_latest_cutoff(befores: list[float]) -> None:
     rulings = rulings_of(MemoryBanStorage())
     held: list[BanRecord] = []
     for number, before in enumerate(befores):
@@ -282,7 +284,7 @@ def test_joined_revocations_void_what_each_of_them_voids(befores: list[float]) -
 # --- as moderators ask for it ---
 
 
-def test_banning_again_and_again_keeps_one_ban(stage: Stage, owner: Client) -> None:
+def test_repeated_bans_of_one_identity_share_one_record(stage: Stage, owner: Client) -> None:
     first = owner.call("kickUser", identity="bob", ban={"ttlS": 60})
     for _ in range(20):
         assert owner.call("kickUser", identity="bob", ban={"ttlS": 600}, revokeBefore=5)["banId"] == first["banId"]
@@ -300,7 +302,7 @@ def test_a_kick_names_either_a_peer_or_an_identity(owner: Client, bob: Client) -
     assert bob.closed is None
 
 
-def test_a_kick_ends_the_stay_in_its_room_only(stage: Stage, owner: Client) -> None:
+def test_kick_ends_the_session_only_in_its_room(stage: Stage, owner: Client) -> None:
     here, there = stage.enter("bob"), stage.enter("bob", room="elsewhere")
     assert owner.call("kickUser", identity="bob")["kicked"] is True
     assert (here.closed is not None, there.closed) == (True, None)
@@ -309,7 +311,7 @@ def test_a_kick_ends_the_stay_in_its_room_only(stage: Stage, owner: Client) -> N
     assert (again.closed is not None, there.closed) == (True, None)
 
 
-def test_a_ban_from_everywhere_ends_all_stays_by_nobody_whom_they_know(stage: Stage, owner: Client) -> None:
+def test_global_ban_ends_all_sessions_and_hides_the_actor_in_other_rooms(stage: Stage, owner: Client) -> None:
     here, there = stage.enter("bob"), stage.enter("bob", room="elsewhere")
     witness = stage.enter("carol", room="elsewhere")
     assert owner.call("kickUser", peer=here.peer, ban={"scope": "all"})["kicked"] is True
@@ -320,14 +322,16 @@ def test_a_ban_from_everywhere_ends_all_stays_by_nobody_whom_they_know(stage: St
     assert here.closed[0] == there.closed[0] == 4503
 
 
-def test_who_is_absent_here_and_kicked_elsewhere_was_kicked(stage: Stage, owner: Client) -> None:
+def test_global_ban_reports_kicked_for_a_session_in_another_room(stage: Stage, owner: Client) -> None:
     there = stage.enter("bob", room="elsewhere")
     assert owner.call("kickUser", identity="bob", ban={"scope": "all"})["kicked"] is True
     assert there.closed is not None
 
 
 @pytest.mark.parametrize("more", [{"ban": {"scope": "all"}}, {"revokeBefore": 1e10}])
-def test_nobody_kicks_above_their_role_in_another_room(stage: Stage, more: dict[str, object]) -> None:
+def test_global_action_is_forbidden_if_the_target_has_a_higher_role_in_another_room(
+    stage: Stage, more: dict[str, object]
+) -> None:
     moderator = stage.enter("mo", role="moderator")
     here, there = stage.enter("bob"), stage.enter("bob", room="elsewhere", role="owner")
     stage.advance(2)
@@ -339,7 +343,7 @@ def test_nobody_kicks_above_their_role_in_another_room(stage: Stage, more: dict[
     assert there.closed is None
 
 
-def test_a_start_forgets_what_is_over_at_once(tmp_path: Path) -> None:
+def test_expired_bans_are_purged_in_one_transaction_at_startup(tmp_path: Path) -> None:
     """A transaction for each would wait for the disk as often, and write some pages again each time."""
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
