@@ -11,7 +11,7 @@ import harness.plane
 from harness.nodes import Cluster, ClusterClient
 
 INCOMPATIBLE_TESTS = {
-    "test_knocking_join_with_a_token_leaves_the_socket_authenticated": "a home lets in whose token it has seen, whatever the room says",
+    "test_knocking_join_with_a_token_leaves_the_socket_authenticated": "the home node authenticates any valid token",
     "test_join_with_invalid_producers_does_not_replace_the_existing_session": "likewise",
     "test_token_revoked_after_auth_cannot_join_or_resume": "the owner refuses it with the connection, not the join",
     "test_connections_of_one_identity_share_its_bucket_whatever_their_address": "each node counts for itself",

@@ -13,13 +13,13 @@ TESTS = Path(__file__).resolve().parent.parent
 CALLS = (
     "administration",
     "media_transports",
-    "media_verbs",
+    "media_methods",
     "messages",
     "peer_to_peer",
     "peer_to_peer_grants",
     "private_producers",
     "refused_joins",
-    "reviewed",
+    "moderation_and_limit_edge_cases",
     "sessions",
 )
 
