@@ -17,7 +17,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {}
 """Renamed objects by current module: old name, and current name. A dotted name refers to another module."""
 
 TABLE: Final = """
-acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
 admin: Answer=AdminResponse Attention=HealthIssueView ClusterPort=ClusterAdmin NodeReport=NodeSetupReport
     Place=RoomLocation RefusalsApi=RefusedJoinsApi Responder=RequestExecutor
 admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
@@ -134,7 +133,6 @@ doctor.tracing: look=check
 doctor.turn: Server=StunServer about_refusal=refusal_message about_silence=no_answer_message look=check
     server_of=parse_server
 doctor.webhooks: look=check
-file_owner: reason_of=explain_file_error
 gateway.client_gateway: gateway.adoption gateway.farewell gateway.pull_handler ANSWER_SECONDS=LAST_CLOSE_SECONDS
     Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingMessageHandler
     STEP_SECONDS=MIN_STEP_SECONDS farewell=redirect_reason leave_in_turn=run_staggered
@@ -184,6 +182,7 @@ links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection In
     NotGreeted=HandshakeError framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
 links.link: cluster.link LinkFigures=LinkTrafficStats LinkOwner=TcpLinkListener
+links.nats.client: nats_client NatsTrouble=NatsConnectionError
 links.nats.connection: cluster.nats_connection NatsOwner=NatsConnectionListener
 links.nats.discovery: cluster.nats_meetings Links=palaver.links.nats.links.NatsLinks NatsMeetings=NatsDiscovery
 links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest Introduction=HandshakeProof
@@ -195,10 +194,10 @@ links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=Authorit
 links.nats.roster: cluster.nats_roll NatsRoll=NatsMemberList shown=as_gossip_member
 links.port: routing.ports Member=NodeIncarnation
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
-listening: takes_both=is_dual_stack why_not=explain_bind_error
 media: AiortcMediaNode=palaver.media.node.AiortcMediaNode own_port=with_free_port
 media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
-nats_client: NatsTrouble=NatsConnectionError
+net.acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
+net.listening: listening takes_both=is_dual_stack why_not=explain_bind_error
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin
 node.admin_nodes: node_room_views RoomViews=LinkedClusterAdminClient
@@ -225,7 +224,6 @@ observe.metric: Source=MetricSource
 observe.metrics_exporter: observe.exporter
 observe.metrics_tracker: Heartbeats=HeartbeatStats Summary=GossipSummary
 observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD SpanExport=BackgroundSpanExporter
-private_file: cluster.private_file alone_in=lock_directory
 protocol.codec: protocol.frames protocol.nesting protocol.whole_numbers head_size=header_size
     make_whole=floats_to_integers settle=normalize_text
 protocol.methods.consumer: ByIds=ConsumerIdsParams ConsumerItem=ConsumerBatchItem Layers=LayerIndices
@@ -287,7 +285,7 @@ settings.dev: settings.lan ANY=ANY_ADDRESS is_taken=is_port_in_use on_the_networ
 settings.groups: settings.auth settings.bounds settings.cluster settings.diagnostics settings.events settings.gateway
     settings.http settings.limits settings.log settings.media settings.node settings.rooms settings.tracing
     settings.tree settings.webhooks doc=palaver.moved.doc
-settings.keys: settings.key_texts settings.node_keys settings.texts bare=palaver.shared_secrets.normalize_secret
+settings.keys: settings.key_texts settings.node_keys settings.texts bare=palaver.text.shared_secrets.normalize_secret
     bare_secret=strip_secret why_no_key=public_key_error
 settings.live: LIVE=RELOADABLE
 settings.load: settings.credentials settings.lines settings.toml_file Credential=CredentialFile
@@ -346,6 +344,9 @@ signaling.router: signaling.questions signaling.relays Answer=RoomQueryReply Que
 signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts
     Payload=ParticipantJwtPayload Video=VideoGrants bare_token=strip_token plain_claims=claims_of
     why_no_jwt=explain_malformed_token why_not_signed=explain_bad_signature
+storage.database: database
+storage.file_owner: file_owner reason_of=explain_file_error
+storage.private_file: cluster.private_file alone_in=lock_directory
 webhooks: Webhooks=WebhookService
 webhooks.delivery: Away=ReceiverUnavailable Delivery=EventSender
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder

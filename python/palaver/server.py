@@ -26,9 +26,9 @@ from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from palaver.errors import PalaverError
-from palaver.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, through
-from palaver.shared_secrets import normalize_secret, secret_variants
-from palaver.surrogates import replace_surrogates
+from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, through
+from palaver.text.shared_secrets import normalize_secret, secret_variants
+from palaver.text.surrogates import replace_surrogates
 
 _PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""

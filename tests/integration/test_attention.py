@@ -29,13 +29,13 @@ from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.unreachable_addresses import UNUSED_ADDRESS
-from palaver.acceptor import RESERVED_DESCRIPTORS
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
 from palaver.cluster import ClusterMember
 from palaver.core import events as told
 from palaver.errors import PalaverError
 from palaver.media import engine_choice
+from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.node import SignalingNode
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES

@@ -17,8 +17,8 @@ from harness.raw_client import connected_client
 from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager
-from palaver.listening import listen
 from palaver.media.addresses import media_addresses
+from palaver.net.listening import listen
 from palaver.rtc.addresses import _host_addresses, gather_on
 
 pytestmark = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this machine has no IPv6")

@@ -32,7 +32,7 @@ from palaver.server import (
     read_token,
     read_webhook,
 )
-from palaver.shared_secrets import secret_variants
+from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.signature import sign
 
 pytestmark = needs_websocket

@@ -12,8 +12,8 @@ import aiohttp
 from harness.media import eventually
 from harness.operator import operator_of
 from harness.process import NodeProcess, serving_process
-from palaver.acceptor import RESERVED_DESCRIPTORS
 from palaver.client import connect
+from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from unit.gateway.raw_websocket import request
 
 SEATS = 10

@@ -22,8 +22,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
 from harness.tls import certificate, trusting
 from palaver.client import ConnectionLost, connect
-from palaver.http_client import HttpClient
-from palaver.outgoing import RequestFailed
+from palaver.net.http_client import HttpClient
+from palaver.net.outgoing import RequestFailed
 from palaver.server import Admin, AdminUnreachable, read_webhook
 
 pytestmark = needs_tinyproxy

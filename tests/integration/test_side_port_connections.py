@@ -18,9 +18,9 @@ from harness.media import eventually
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
-from palaver.acceptor import RESERVED_DESCRIPTORS
 from palaver.client import connect
 from palaver.http import connections
+from palaver.net.acceptor import RESERVED_DESCRIPTORS
 
 PATIENCE = 30
 DEMO = "[http]\ndemo = true\n"

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from palaver.client.codec import Codec
 from palaver.native import replace_lone_surrogates
-from palaver.surrogates import replace_surrogates
+from palaver.text.surrogates import replace_surrogates
 
 pieces = ["\ud83d", "\ude00", "😀", "\\", "ud83d", '"', "\n", "é", "\uffff"]
 texts = st.lists(st.sampled_from(pieces)).map("".join)

@@ -11,7 +11,7 @@ from nats import errors
 from nats.aio.client import Client
 
 from harness.unreachable_addresses import UNUSED_ADDRESS
-from palaver.nats_client import ConnectionEnd, stay_connected
+from palaver.links.nats.client import ConnectionEnd, stay_connected
 from palaver.settings import EventSettings
 from unit.gateway.raw_websocket import on_uvloop
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from palaver.errors import SettingsError
-from palaver.outgoing import RequestFailed, proxy_for, public_proxy_variables, split_credentials
+from palaver.net.outgoing import RequestFailed, proxy_for, public_proxy_variables, split_credentials
 from palaver.settings import load, remarks
 from palaver.settings.addresses import host_addresses, redacted_url, url_host
 from palaver.settings.groups import receiver_names

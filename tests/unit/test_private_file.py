@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from palaver.errors import SettingsError
-from palaver.private_file import read_private
+from palaver.storage.private_file import read_private
 
 
 @pytest.fixture

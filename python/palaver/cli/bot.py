@@ -18,7 +18,7 @@ from palaver.cli.participant import (
     handle_signals,
     run_participant,
 )
-from palaver.printable import printable
+from palaver.text.printable import printable
 
 ModeName = Literal["media", "p2p"]
 

@@ -74,7 +74,7 @@ def store_connection_info(
     `token` is empty without an admin API. `gateway` is the URL for clients, and `certificate` the PEM certificate of `http`, or
     empty. The context provides a function that must be called with the new certificate and token after each reload.
     """
-    from palaver.private_file import write_private
+    from palaver.storage.private_file import write_private
 
     path = Path(directory) / CONNECTION_FILE
 

@@ -10,7 +10,7 @@ import typer
 
 from palaver.cli.options import Json, Verbose
 from palaver.cli.output import is_drawable, print_json
-from palaver.printable import printable
+from palaver.text.printable import printable
 
 Layout = Literal["grid", "speaker", "audio"]
 """Copy of the type in protocol/mixes.py, whose import would slow down the start of every command."""

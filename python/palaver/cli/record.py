@@ -24,7 +24,7 @@ from palaver.cli.participant import (
     handle_signals,
     run_participant,
 )
-from palaver.printable import printable
+from palaver.text.printable import printable
 
 
 def record(

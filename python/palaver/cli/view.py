@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from palaver.cli.columns import MARGIN, Row, TableLayout
 from palaver.cli.output import is_drawable, pause_output, print_error, print_json, print_result, print_text
-from palaver.printable import printable
+from palaver.text.printable import printable
 
 if TYPE_CHECKING:
     from rich.console import Group

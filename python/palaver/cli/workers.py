@@ -27,7 +27,7 @@ from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
 from palaver.errors import PalaverError, StartError
 from palaver.gossip.invitation import invite_founding_nodes
 from palaver.ledger import SqliteBanStorage
-from palaver.listening import explain_bind_error, is_dual_stack, open_listener
+from palaver.net.listening import explain_bind_error, is_dual_stack, open_listener
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
 from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, side_port, worker_port

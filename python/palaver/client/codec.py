@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from palaver.surrogates import replace_surrogates_in_json
+from palaver.text.surrogates import replace_surrogates_in_json
 
 Encoding = Literal["json", "msgpack"]
 

@@ -21,7 +21,7 @@ from python_socks import ProxyError
 
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
-from palaver.outgoing import explain_failure, proxy_for, through
+from palaver.net.outgoing import explain_failure, proxy_for, through
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings.addresses import can_bind
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
-from palaver.outgoing import public_proxy_variables
+from palaver.net.outgoing import public_proxy_variables
 from palaver.settings import Settings
 
 if TYPE_CHECKING:

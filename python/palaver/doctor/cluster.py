@@ -17,8 +17,8 @@ from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore
 from palaver.gossip.manager import format_address
+from palaver.net.outgoing import is_loopback
 from palaver.node.expiry import WARNING_SECONDS
-from palaver.outgoing import is_loopback
 from palaver.settings import ClusterSettings
 from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised

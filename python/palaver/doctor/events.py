@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding
 from palaver.doctor.nats import check_servers
-from palaver.nats_client import ConnectionEnd
+from palaver.links.nats.client import ConnectionEnd
 from palaver.webhooks.nats_delivery import stream_command
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import resource
 from collections.abc import Iterable, Iterator
 
-from palaver.acceptor import RESERVED_DESCRIPTORS
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
+from palaver.net.acceptor import RESERVED_DESCRIPTORS
 
 
 async def check(target: CheckTarget) -> Iterable[Finding]:

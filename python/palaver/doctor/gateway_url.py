@@ -17,7 +17,7 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
 from palaver.doctor.finding import Finding
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
-from palaver.outgoing import open_tunnel, proxy_for, through
+from palaver.net.outgoing import open_tunnel, proxy_for, through
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
 
 _ADVICE_BY_STATUS: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from palaver.acceptor import BACKLOG
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import proc_lines
+from palaver.net.acceptor import BACKLOG
 
 RECEIVE_BUFFER_BYTES: Final = 4 << 20
 """Size of the receive buffer that the gossip requests, in bytes (rust/driver/src/sockets.rs)."""

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
-from palaver.outgoing import proxy_for
+from palaver.net.outgoing import proxy_for
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 

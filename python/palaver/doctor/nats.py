@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from palaver.doctor.finding import Finding
 from palaver.errors import StartError
+from palaver.links.nats.client import ConnectionEnd, require_client, stay_connected
 from palaver.links.nats.discovery import NatsSubjects
 from palaver.links.port import NodeIncarnation
-from palaver.nats_client import ConnectionEnd, require_client, stay_connected
 from palaver.settings import ClusterSettings
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
 from palaver.tasks import cancel_and_wait

@@ -12,8 +12,8 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.errors import StartError
+from palaver.net.outgoing import split_credentials
 from palaver.observe.opentelemetry import require_library
-from palaver.outgoing import split_credentials
 from palaver.server import reach
 from palaver.settings.addresses import redacted_url
 

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar, cast
 
-from palaver.acceptor import Acceptor, open_transport
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
@@ -20,7 +19,8 @@ from palaver.gateway.message_handler import Message, MessageHandler, batch_recei
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
-from palaver.listening import Address, explain_bind_error
+from palaver.net.acceptor import Acceptor, open_transport
+from palaver.net.listening import Address, explain_bind_error
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.settings.tls import read_certificate, server_tls

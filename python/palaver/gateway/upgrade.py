@@ -10,7 +10,6 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
-from palaver.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 from palaver.gateway import handshake_advice
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, log
@@ -29,6 +28,7 @@ from palaver.gateway.handshake import (
 )
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
+from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
 _PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)

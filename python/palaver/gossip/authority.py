@@ -21,8 +21,8 @@ from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation
 from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
-from palaver.private_file import lock_directory, read_private, write_private
 from palaver.settings.cluster_rules import NAME_RULE, is_cluster_name
+from palaver.storage.private_file import lock_directory, read_private, write_private
 
 LEDGER_FILE: Final = "authority.json"
 MAX_LEDGER_BYTES: Final = 1 << 25

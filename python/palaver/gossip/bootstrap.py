@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
-from palaver.outgoing import is_loopback
+from palaver.net.outgoing import is_loopback
 from palaver.settings.addresses import ANY_ADDRESS, host_addresses
 from palaver.settings.cluster_rules import parse_advertised, parse_seed
 from palaver.settings.keys import read_text

@@ -13,9 +13,9 @@ from msgspec import Struct
 from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.invitation import Invitation, MissingInvitation, read_invitation
-from palaver.private_file import read_private, write_private
 from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error
+from palaver.storage.private_file import read_private, write_private
 
 IDENTITY_FILE: Final = "identity"
 CREDENTIALS_FILE: Final = CREDENTIALS_PATH.name

@@ -19,16 +19,16 @@ from msgspec import Struct
 
 from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError, events
 from palaver.errors import SettingsError, StartError
-from palaver.file_owner import explain_file_error
 from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
 from palaver.gossip.notice import NoticeError, is_notice
-from palaver.listening import explain_bind_error
+from palaver.net.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
+from palaver.storage.file_owner import explain_file_error
 from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)

@@ -13,8 +13,8 @@ from typing import Any, Final, cast
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from palaver.acceptor import RESERVED_FOR_FILES, Acceptor
-from palaver.listening import Address
+from palaver.net.acceptor import RESERVED_FOR_FILES, Acceptor
+from palaver.net.listening import Address
 
 MAX_CONNECTIONS: Final = 1024
 """Maximum number of connections to the HTTP port for health checks, metrics and admin API, if the open-file limit allows."""

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
-from palaver.http_client import HttpClient
-from palaver.outgoing import RequestFailed
+from palaver.net.http_client import HttpClient
+from palaver.net.outgoing import RequestFailed
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode

@@ -36,7 +36,7 @@ from palaver.http.pages import (
     translation_for,
     with_preload,
 )
-from palaver.listening import explain_bind_error
+from palaver.net.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
 from palaver.settings.addresses import url_host
 from palaver.settings.groups import GatewaySettings, HttpSettings

@@ -20,11 +20,11 @@ from typing import Final
 
 import msgspec
 
-from palaver.database import LOCKED_SECONDS, open_database
 from palaver.errors import StartError
-from palaver.file_owner import explain_file_error
 from palaver.signaling.bans import BanRecord
 from palaver.signaling.invitations import VersionedEntry
+from palaver.storage.database import LOCKED_SECONDS, open_database
+from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 

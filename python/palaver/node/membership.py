@@ -9,9 +9,9 @@ from typing import Protocol
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.links.nats.client import require_client
 from palaver.links.port import Links, LinkTrafficStats
 from palaver.links.tcp import ClusterLinks
-from palaver.nats_client import require_client
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
 

@@ -11,9 +11,9 @@ import msgspec
 
 from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
+from palaver.net.outgoing import public_proxy_variables
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
-from palaver.outgoing import public_proxy_variables
 from palaver.settings import Settings, remarks
 from palaver.settings.addresses import redacted_source, redacted_url
 from palaver.settings.describe import all_settings

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import StartError
-from palaver.file_owner import explain_file_error
+from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 

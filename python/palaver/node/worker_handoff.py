@@ -22,9 +22,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from palaver.acceptor import accepted_socket
 from palaver.gateway import ClientGateway, WebSocketConnection
 from palaver.links.port import NodeIncarnation
+from palaver.net.acceptor import accepted_socket
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings, Worker
 from palaver.settings.workers import worker_url

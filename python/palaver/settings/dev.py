@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from palaver.errors import SettingsError, StartError
-from palaver.listening import open_listener
+from palaver.net.listening import open_listener
 from palaver.settings.addresses import ANY_ADDRESS, LOCAL_HOSTS, LOOPBACK, host_addresses, lan_address, url_host
 from palaver.settings.groups import (
     AuthSettings,

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.errors import SettingsError
 from palaver.settings.groups import Settings
-from palaver.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
-from palaver.shared_secrets import normalize_secret as normalize_secret
-from palaver.shared_secrets import secret_variants
+from palaver.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
+from palaver.text.shared_secrets import normalize_secret as normalize_secret
+from palaver.text.shared_secrets import secret_variants
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes

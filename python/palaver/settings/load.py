@@ -223,7 +223,7 @@ class _SettingsReader:
                 self._add_problem(where, None, f"unknown setting {path}{_suggestion(path, self._settings)}")
             return
         if entry:
-            # Quotes around a PEM text are removed. Those of a secret may belong to it (palaver.shared_secrets).
+            # Quotes around a PEM text are removed. Those of a secret may belong to it (palaver.text.shared_secrets).
             value = normalize_secret(value) if isinstance(value, str) and "-----BEGIN " in value else value
             value = {**self.values[group][name], entry: value}
         elif isinstance(value, str):

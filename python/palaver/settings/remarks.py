@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from palaver.outgoing import is_loopback
+from palaver.net.outgoing import is_loopback
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, MediaSettings, Settings

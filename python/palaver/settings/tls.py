@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from palaver.errors import SettingsError
-from palaver.private_file import write_private
+from palaver.storage.private_file import write_private
 
 if TYPE_CHECKING:
     import ssl

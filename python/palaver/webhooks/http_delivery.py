@@ -9,8 +9,8 @@ from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Final
 
-from palaver.http_client import HttpClient
-from palaver.outgoing import RequestFailed
+from palaver.net.http_client import HttpClient
+from palaver.net.outgoing import RequestFailed
 from palaver.settings import WebhookSettings
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventSender, MarkDone, ReadEvent
 from palaver.webhooks.signature import signature_headers

@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
-from palaver.http_client import HttpClient, HttpResponse
-from palaver.outgoing import RequestFailed
+from palaver.net.http_client import HttpClient, HttpResponse
+from palaver.net.outgoing import RequestFailed
 from palaver.protocol.codec import JSON
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
-from palaver.shared_secrets import secret_variants
+from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.signature import sign, signature_headers
 
 log = logging.getLogger(__name__)

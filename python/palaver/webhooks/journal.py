@@ -18,10 +18,10 @@ from typing import Final
 
 import msgspec
 
-from palaver.database import open_database
 from palaver.errors import StartError
-from palaver.file_owner import explain_file_error
 from palaver.rooms.observer import RoomIncarnation
+from palaver.storage.database import open_database
+from palaver.storage.file_owner import explain_file_error
 from palaver.webhooks.event_encoder import JournalRecord
 
 log = logging.getLogger(__name__)

@@ -20,8 +20,8 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
-from palaver.shared_secrets import secret_variants
 from palaver.tasks import cancel_and_wait
+from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queue_name

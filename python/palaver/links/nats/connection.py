@@ -16,8 +16,8 @@ from typing import Final, Protocol
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
+from palaver.links.nats.client import ConnectionEnd, NatsConnectionError, end_connection, stay_connected
 from palaver.links.port import MAX_SILENT_HEARTBEATS, SILENCE_SECONDS
-from palaver.nats_client import ConnectionEnd, NatsConnectionError, end_connection, stay_connected
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import NatsServer
 from palaver.tasks import cancel_and_wait

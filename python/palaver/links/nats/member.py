@@ -17,9 +17,9 @@ from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.links.nats.links import NatsLinks
 from palaver.links.nats.roster import NatsMemberList, as_gossip_member
-from palaver.private_file import read_private, write_private
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
+from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from palaver.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
+from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
 
 if TYPE_CHECKING:
     import aiohttp
@@ -25,7 +25,7 @@ class HttpResponse(NamedTuple):
 
 
 class HttpClient:
-    """Pool of HTTP connections that follows the rules of `palaver.outgoing`. Call `close` at the end.
+    """Pool of HTTP connections that follows the rules of `palaver.net.outgoing`. Call `close` at the end.
 
     The client follows no redirects and keeps no cookies.
     """

@@ -22,7 +22,7 @@ from palaver.settings.tls import read_pem, readable_pem
 if TYPE_CHECKING:
     from nats.aio.client import Client
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("palaver.nats_client")  # operators may filter on this name
 
 CONNECT_SECONDS: Final = 2
 """Timeout for each step of connecting, in seconds."""

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
-from palaver.file_owner import explain_file_error
+from palaver.storage.file_owner import explain_file_error
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("palaver.private_file")  # operators may filter on this name
 
 MAX_BYTES: Final = 1 << 20
 """Default size limit of a file with secrets, in bytes. Keys and credentials need a few hundred."""

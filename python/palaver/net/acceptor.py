@@ -11,7 +11,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from palaver.listening import Address, listen
+from palaver.net.listening import Address, listen
 
 _log = logging.getLogger("palaver.gateway")
 

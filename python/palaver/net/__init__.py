@@ -1,0 +1,1 @@
+"""Networking that all layers share: listening sockets, accepted connections, and outgoing HTTP requests."""

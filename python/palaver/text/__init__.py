@@ -1,0 +1,1 @@
+"""Normalization of untrusted strings: control characters, lone surrogates, and pasted secrets. Needs only Python."""
