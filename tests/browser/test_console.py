@@ -16,8 +16,8 @@ from harness.event_reader import event_stream
 from harness.node import running_node, wait_until
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
-from integration.test_refusals import tries
-from integration.test_rooms_of_others import three_nodes
+from integration.test_cluster_admin_api import three_nodes
+from integration.test_refusal_log import tries
 from palaver.admin import event_feed, web
 from palaver.http.pages import CONSOLE_FILES
 from palaver.protocol.methods.prepared import PrepareRoom

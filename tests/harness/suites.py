@@ -22,12 +22,12 @@ QUICK = (
     "tests/test_docs.py",
     "tests/test_readme.py",
     "tests/integration/test_admin_docs.py",
-    "tests/integration/test_agents.py::test_the_counter_of_the_manual_continues_after_its_worker_has_ended",
+    "tests/integration/test_agents.py::test_documented_counter_agent_continues_after_its_worker_exits",
     "tests/integration/test_client_guide.py",
-    "tests/integration/test_coming_from_others.py",
-    "tests/integration/test_js_package.py::test_the_program_for_node_joins_a_call",
-    "tests/integration/test_node_protocol.py::test_the_first_conversation_goes_as_the_page_shows_it",
-    "tests/integration/test_tokens_page.py",
+    "tests/integration/test_migration_guides.py",
+    "tests/integration/test_js_package.py::test_nodejs_example_joins_a_call",
+    "tests/integration/test_node_protocol.py::test_documented_first_conversation_matches_the_node",
+    "tests/integration/test_token_docs.py",
     # The README's commands, among them a call with native media through two nodes, one of which is killed.
     "tests/integration/test_readme_commands.py",
 )

@@ -51,7 +51,7 @@ def reason(reply: Reply) -> tuple[int, str]:
     return reply[0], reply[1]["error"]["data"]["reason"]
 
 
-async def test_without_a_token_in_the_settings_there_is_no_admin_api() -> None:
+async def test_admin_api_is_disabled_without_an_admin_token() -> None:
     async with running_node() as node:
         for header in ("", "Bearer ", "Bearer x"):
             assert (await node.ask("/v1/rooms", headers={"Authorization": header})).status == 404
@@ -71,7 +71,9 @@ async def test_without_a_token_in_the_settings_there_is_no_admin_api() -> None:
     ],
 )
 @pytest.mark.parametrize("path", ["/v1/rooms", "/v1/openapi.json", "/v1/nothing"])
-async def test_nobody_gets_in_without_the_token(operator: Operator, header: str | None, why: str, path: str) -> None:
+async def test_request_without_the_admin_token_gets_401(
+    operator: Operator, header: str | None, why: str, path: str
+) -> None:
     raw = b"" if header is None else b"Authorization: " + header.encode("utf-8", "surrogateescape") + b"\r\n"
     reader, writer = await asyncio.open_connection(*operator.node.node.http_address)
     writer.write(b"GET " + path.encode() + b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + raw + b"\r\n")
@@ -112,7 +114,7 @@ async def test_rooms_participants_and_sessions_are_shown(operator: Operator) -> 
         assert "ticket" not in str(sessions)
 
 
-async def test_rooms_and_people_are_described(operator: Operator) -> None:
+async def test_patch_updates_the_metadata_of_rooms_and_participants(operator: Operator) -> None:
     async with joined_client(operator.node, "alice", "a") as alice:
         body = {"attributes": {"title": "Plenum"}, "maxPeers": 2}
         assert (await operator("PATCH", "/v1/rooms/a", body))[1]["changed"]
@@ -126,7 +128,7 @@ async def test_rooms_and_people_are_described(operator: Operator) -> None:
         assert (await operator("PATCH", "/v1/rooms/a/participants/nobody", {"name": "x"}))[0] == 404
 
 
-async def test_the_operator_mutes_one_or_all_and_names_what_is_wrong(operator: Operator) -> None:
+async def test_operator_mutes_one_or_all_participants_and_invalid_targets_are_refused(operator: Operator) -> None:
     async with (
         joined_client(operator.node, "alice", "a") as alice,
         joined_client(operator.node, "operator", "a") as other,
@@ -152,7 +154,7 @@ async def test_the_operator_mutes_one_or_all_and_names_what_is_wrong(operator: O
             assert (await operator("POST", "/v1/rooms/a/mute", {"target": target}))[0] == status
 
 
-async def test_pages_follow_one_another(operator: Operator) -> None:
+async def test_room_list_is_paginated(operator: Operator) -> None:
     node = operator.node
     async with joined_client(node, "x", "a"), joined_client(node, "x", "b"), joined_client(node, "x", "c/d?é"):
         _, first = await operator("GET", "/v1/rooms?limit=2")
@@ -169,7 +171,7 @@ async def test_pages_follow_one_another(operator: Operator) -> None:
         assert (status, room["id"]) == (200, "c/d?é")
 
 
-async def test_a_room_is_found_by_whatever_name_it_has(operator: Operator) -> None:
+async def test_room_is_found_by_a_name_with_special_characters(operator: Operator) -> None:
     admin = Admin(operator.node.http, ADMIN_TOKEN)
     for name in ("a/b", "{a}", "a%2Fb", "100%", "?#&=+;", "\\", "..", "//", "💬" * 128):
         async with joined_client(operator.node, "alice", name):
@@ -177,9 +179,7 @@ async def test_a_room_is_found_by_whatever_name_it_has(operator: Operator) -> No
             assert alice["identity"] == "alice"
 
 
-async def test_no_proxy_stands_between_a_node_and_programs_on_its_machine(
-    operator: Operator, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_local_admin_clients_bypass_the_http_proxy(operator: Operator, monkeypatch: pytest.MonkeyPatch) -> None:
     """Many machines name one for all that goes out. It would fail, and learn the token."""
     monkeypatch.setenv("http_proxy", f"http://{UNUSED_ADDRESS}")
     monkeypatch.delenv("no_proxy", raising=False)
@@ -188,7 +188,7 @@ async def test_no_proxy_stands_between_a_node_and_programs_on_its_machine(
     assert await asyncio.to_thread(Admin(url, ADMIN_TOKEN).rooms) == []
 
 
-async def test_what_is_not_there_is_said_in_the_words_of_the_wire(operator: Operator) -> None:
+async def test_unknown_resources_and_methods_get_protocol_errors(operator: Operator) -> None:
     for method, path in [
         ("GET", "/v1/rooms/none"),
         ("GET", "/v1/rooms/none/participants"),
@@ -218,14 +218,16 @@ async def test_what_is_not_there_is_said_in_the_words_of_the_wire(operator: Oper
         ("/v1/drain", {"deadlineS": -1}, "$.deadlineS"),
     ],
 )
-async def test_bodies_are_strict(operator: Operator, path: str, body: Any, where: str) -> None:
+async def test_invalid_body_gets_400_with_the_path_of_the_field(
+    operator: Operator, path: str, body: Any, where: str
+) -> None:
     status, reply = await operator("POST", path, body)
     assert status == 400
     assert reply["error"]["data"]["reason"] == "invalid_params"
     assert reply["error"]["data"]["path"] == where
 
 
-async def test_what_is_no_good_request_changes_nothing(operator: Operator) -> None:
+async def test_invalid_request_changes_no_state(operator: Operator) -> None:
     for query in ("limit=0", "limit=1001", "limit=x", "limit=1&limit=2", "page=2"):
         assert reason(await operator("GET", f"/v1/rooms?{query}")) == (400, "invalid_params")
     large = b'{"identity":"' + b"x" * MAX_BODY_BYTES + b'"}'
@@ -243,7 +245,7 @@ async def test_what_is_no_good_request_changes_nothing(operator: Operator) -> No
     assert await operator("GET", "/v1/bans") == (200, {"bans": []})
 
 
-async def test_requests_that_break_off_or_are_none_leave_no_traceback(
+async def test_truncated_or_malformed_requests_log_no_traceback(
     operator: Operator, caplog: pytest.LogCaptureFixture
 ) -> None:
     head = f"POST /v1/bans HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {ADMIN_TOKEN}\r\n"
@@ -264,7 +266,7 @@ async def test_requests_that_break_off_or_are_none_leave_no_traceback(
     assert [each.exc_info[1] for each in caplog.records if each.exc_info] == []
 
 
-async def test_lock_and_unlock_are_told_to_the_room(operator: Operator) -> None:
+async def test_lock_and_unlock_are_announced_to_the_room(operator: Operator) -> None:
     async with joined_client(operator.node, "alice") as alice:
         status, locked = await operator("POST", "/v1/rooms/room/lock", {"mode": "closed", "message": "full"})
         assert (status, locked["changed"]) == (200, True)
@@ -299,7 +301,7 @@ async def test_the_operator_kicks_even_owners(operator: Operator) -> None:
     assert reason(await operator("POST", "/v1/rooms/room/kick", body)) == (404, "not_found")
 
 
-async def test_a_ban_ends_stays_everywhere_and_can_be_lifted(operator: Operator) -> None:
+async def test_ban_ends_sessions_in_all_rooms_and_can_be_lifted(operator: Operator) -> None:
     node = operator.node
     async with joined_client(node, "mallory", "a") as one, joined_client(node, "mallory", "b") as two:
         status, made = await operator("POST", "/v1/bans", {"identity": "mallory", "reason": "spam"})
@@ -324,7 +326,7 @@ async def test_a_lifted_ban_stays_lifted_after_a_restart(tmp_path: Path) -> None
         assert (await operator("GET", "/v1/bans"))[1]["bans"] == [kept["ban"]]
 
 
-async def test_a_ban_that_cannot_be_kept_is_503_and_does_not_hold(tmp_path: Path) -> None:
+async def test_ban_that_cannot_be_persisted_gets_503_and_has_no_effect(tmp_path: Path) -> None:
     async with operated(state_dir=str(tmp_path)) as operator, joined_client(operator.node, "bob") as bob:
         with sqlite3.connect(tmp_path / "rulings.sqlite") as other:
             other.execute("DROP TABLE rulings")
@@ -332,7 +334,7 @@ async def test_a_ban_that_cannot_be_kept_is_503_and_does_not_hold(tmp_path: Path
         await bob.call("heartbeat", t=1)
 
 
-async def test_a_closed_room_sends_everybody_out(operator: Operator) -> None:
+async def test_closing_a_room_ends_all_its_sessions(operator: Operator) -> None:
     async with joined_client(operator.node, "alice") as alice, joined_client(operator.node, "bob") as bob:
         assert await operator("DELETE", "/v1/rooms/room?reason=over") == (200, {"closed": 2})
         assert [await alice.closed(), await bob.closed()] == [4506, 4506]
@@ -341,7 +343,7 @@ async def test_a_closed_room_sends_everybody_out(operator: Operator) -> None:
         assert await operator("GET", "/v1/sessions") == (200, {"sessions": []})
 
 
-async def test_drain_and_undrain(operator: Operator) -> None:
+async def test_drain_fails_readiness_and_undrain_restores_it(operator: Operator) -> None:
     async with joined_client(operator.node, "alice") as alice:
         status, state = await operator("POST", "/v1/drain", {"deadlineS": 0})
         assert (status, state) == (200, {"draining": True, "sessions": 1})
@@ -356,7 +358,7 @@ async def test_drain_and_undrain(operator: Operator) -> None:
         pass
 
 
-async def test_the_document_names_every_operation(operator: Operator) -> None:
+async def test_openapi_document_lists_every_operation(operator: Operator) -> None:
     _, document = await operator("GET", "/v1/openapi.json")
     assert document["openapi"] == "3.1.0"
     assert len([1 for path in document["paths"].values() for _ in path]) >= 14

@@ -41,7 +41,7 @@ def examples() -> list[str]:
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
-async def test_the_examples_do_what_they_say() -> None:
+async def test_documented_admin_examples_succeed() -> None:
     commands = examples()
     assert len(commands) > 10
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, AsyncExitStack() as people:
@@ -69,7 +69,7 @@ async def test_the_examples_do_what_they_say() -> None:
         pytest.param("docs/browser-client.md", "On your server", "js", marks=needs_websocket),
     ],
 )
-async def test_the_backend_gives_tokens_and_closes_the_room_when_its_moderator_leaves(
+async def test_example_backend_issues_tokens_and_closes_the_room_when_its_moderator_leaves(
     page: str, section: str, language: Literal["python", "js"], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (program,) = code_blocks(page, language, section)
@@ -102,7 +102,9 @@ async def test_the_backend_gives_tokens_and_closes_the_room_when_its_moderator_l
             await wait_for_line("room_finished", backend)
 
 
-async def test_the_application_that_decides_on_joins_does_so(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_example_join_hook_sets_the_role_of_a_participant(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     (program,) = code_blocks("docs/events.md", "python", "Deciding on each join")
     monkeypatch.setenv("SECRET", SECRET)
     port = str(free_port())
@@ -118,7 +120,7 @@ async def test_the_application_that_decides_on_joins_does_so(monkeypatch: pytest
             assert alice.room.you.role == "observer"
 
 
-async def test_every_operation_is_on_the_page() -> None:
+async def test_every_admin_operation_is_documented() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = node.node.side_port._admin
         assert admin is not None

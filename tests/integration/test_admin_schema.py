@@ -42,7 +42,7 @@ def has_no_end(operation: Any) -> bool:
 
 
 @pytest.mark.parametrize("mode", ["positive", "negative"])
-def test_the_node_does_what_its_document_says(api: Any, mode: str) -> None:
+def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str) -> None:
     """Every operation: no request breaks the node, what does not fit is refused, and each answer is a documented one."""
     operations = [each.ok() for each in api.get_all_operations()]
     answers = [each for each in operations if not has_no_end(each)]

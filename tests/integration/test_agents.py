@@ -74,7 +74,7 @@ async def test_a_killed_worker_is_replaced_in_the_same_seat() -> None:
             print(f"the room was without an agent for {pause:.2f} s")
 
 
-async def test_the_counter_of_the_manual_continues_after_its_worker_has_ended(
+async def test_documented_counter_agent_continues_after_its_worker_exits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (counter,) = code_blocks("docs/agents.md", "python", "Run agents")
@@ -97,7 +97,7 @@ async def test_the_counter_of_the_manual_continues_after_its_worker_has_ended(
                 await wait_until(lambda: all(peer.suspended for peer in alice.room.peers.values()))
 
 
-async def test_a_token_and_a_setting_request_agents_and_operators_see_them() -> None:
+async def test_agents_are_dispatched_by_token_or_setting_and_listed_for_operators() -> None:
     config = {"agents": [{"agentName": "counter", "metadata": "{}"}]}
     settings = {"http": {"admin_token": ADMIN_TOKEN}, "rooms": {"agents": ("greeter",)}}
     async with running_node(**settings) as node:
@@ -122,7 +122,7 @@ async def test_a_token_and_a_setting_request_agents_and_operators_see_them() -> 
 
 
 @pytest.mark.parametrize(("fails", "restart"), [(False, "always"), (True, "never")])
-async def test_a_function_that_ends_without_joining_is_called_once(fails: bool, restart: str) -> None:
+async def test_agent_function_that_returns_without_joining_is_called_once(fails: bool, restart: str) -> None:
     attempts = []
 
     async def give_up(job: Job) -> None:
@@ -192,7 +192,7 @@ async def test_a_worker_that_stops_hands_its_jobs_over_without_a_failure() -> No
                 assert (await next_message(alice))["attempt"] == attempt
 
 
-async def test_a_function_that_is_slow_to_join_is_called_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_agent_function_that_is_slow_to_join_is_called_once(monkeypatch: pytest.MonkeyPatch) -> None:
     attempts, requests = [], []
     offer = AgentDispatcher.offer
     monkeypatch.setattr(AgentDispatcher, "offer", lambda *request: requests.append(request) or offer(*request))
@@ -210,7 +210,7 @@ async def test_a_function_that_is_slow_to_join_is_called_once(monkeypatch: pytes
     assert attempts == [1]
 
 
-async def test_the_next_agent_knows_the_chat_and_answers_the_messages_of_the_outage() -> None:
+async def test_replacement_agent_gets_the_chat_history_and_answers_missed_messages() -> None:
     async def answer(job: Job) -> None:
         async with job.connect() as client:
             await client.join(job.room)

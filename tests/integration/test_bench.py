@@ -1,4 +1,4 @@
-"""The load tool against a real node: each preset, made small, finds what it should. Counts only, no times."""
+"""The load generator against a real node, with a small version of each preset. Only counts are checked, no timings."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def short(name: str, **changes: Any) -> Scenario:
     return with_options(load_preset(name), name, seconds=0.4, warm_up=0.1, **changes)
 
 
-async def test_a_plan_in_rounds_keeps_its_clients_from_round_to_round(node: RunningNode) -> None:
+async def test_benchmark_in_rounds_reuses_its_clients(node: RunningNode) -> None:
     scenario = short("trickle", pairs=2)
     plan = build_plan(scenario, parse_target(node.url), lambda who, room, role: node.token(who, room, role), "r")
     plan = replace(plan, timing=replace(plan.timing, warm_up=0.05, measure=0.2, rounds=True))
@@ -100,14 +100,14 @@ async def test_a_round_ends_after_its_joins_in_flight(node: RunningNode) -> None
     assert not node.node.plane.sessions.sessions
 
 
-async def test_a_plan_in_rounds_says_who_is_not_let_in(node: RunningNode) -> None:
+async def test_benchmark_in_rounds_reports_refused_joins(node: RunningNode) -> None:
     plan = build_plan(short("relay", pairs=1), parse_target(node.url), lambda who, room, role: "no token", "r")
     runner = LoadTestRun(replace(plan, timing=replace(plan.timing, rounds=True)), None)
     with pytest.raises(OSError, match=r"2 clients could not join: .*token_invalid"):
         await asyncio.to_thread(runner.wait_until_ready)
 
 
-async def test_relay(node: RunningNode) -> None:
+async def test_relay_preset_measures_latency_and_server_cpu(node: RunningNode) -> None:
     figures = await measured(node, short("relay", pairs=4))
     (stage,) = figures.stages
     assert (figures.sessions, figures.failed, told(figures)) == (8, 0, [])
@@ -115,19 +115,19 @@ async def test_relay(node: RunningNode) -> None:
     assert figures.server is not None and figures.server.cpu_micros_per_message is not None
 
 
-async def test_relay_with_replies(node: RunningNode) -> None:
+async def test_relay_with_replies_counts_a_reply_per_message(node: RunningNode) -> None:
     (stage,) = (await measured(node, short("relay", pairs=2, replies=True))).stages
     assert stage.replies > 2 and abs(stage.replies - stage.arrived) <= 2
     assert stage.lost == 0
 
 
-async def test_relay_at_a_rate(node: RunningNode) -> None:
+async def test_relay_at_a_fixed_rate_records_lateness_and_loses_nothing(node: RunningNode) -> None:
     (stage,) = (await measured(node, short("relay", pairs=2, rate=100.0))).stages
     assert (stage.lost, stage.left_out) == (0, 0)
     assert stage.lateness is not None and stage.lateness.count == stage.sent >= 30
 
 
-async def test_trickle(node: RunningNode) -> None:
+async def test_trickle_preset_sends_candidates_in_batches(node: RunningNode) -> None:
     figures = await measured(node, short("trickle", pairs=2))
     (stage,) = figures.stages
     assert stage.sent % 10 == 0 and stage.arrived > 20
@@ -135,7 +135,7 @@ async def test_trickle(node: RunningNode) -> None:
 
 
 @pytest.mark.parametrize("name", ["fanout", "messages"])
-async def test_everybody_in_a_room_is_told(name: str, node: RunningNode) -> None:
+async def test_fanout_reaches_every_participant_of_a_room(name: str, node: RunningNode) -> None:
     figures = await measured(node, short(name, room_size=5))
     (stage,) = figures.stages
     assert told(figures) == []
@@ -151,31 +151,31 @@ async def test_a_large_room_lists_no_more_participants_than_its_scenario_says(no
     assert results.server.bytes_per_join < 3000, "a list of 210 participants would be ten times as large"
 
 
-async def test_joins(node: RunningNode) -> None:
+async def test_joins_preset_counts_joins_and_leaves_no_session(node: RunningNode) -> None:
     figures = await measured(node, short("joins", clients=4))
     assert figures.stages[0].arrived > 4
     assert (figures.sessions, told(figures)) == (0, [])
 
 
-async def test_storm(node: RunningNode) -> None:
+async def test_storm_preset_measures_the_join_time_of_every_client(node: RunningNode) -> None:
     figures = await measured(node, short("storm", sessions=20))
     assert (figures.sessions, told(figures)) == (20, [])
     assert figures.entering_since_start is not None and figures.entering_since_start.count == 20
 
 
-async def test_idle(node: RunningNode) -> None:
+async def test_idle_preset_measures_memory_per_session(node: RunningNode) -> None:
     figures = await measured(node, short("idle", sessions=20))
     assert (figures.sessions, told(figures)) == (20, [])
     assert figures.server is not None and figures.server.memory_per_session is not None
 
 
-async def test_slow_reader(node: RunningNode) -> None:
+async def test_slow_reader_does_not_hold_up_the_other_receivers(node: RunningNode) -> None:
     figures = await measured(node, short("slow-reader", slow=2, readers=2))
     (stage,) = figures.stages
     assert told(figures) == [] and stage.arrived >= 2 * stage.sent - 4
 
 
-async def test_mixed(node: RunningNode) -> None:
+async def test_mixed_preset_runs_all_stages_without_errors(node: RunningNode) -> None:
     scenario = with_options(short("mixed", room_size=3, pairs=2, clients=20), "mixed", sessions=4)
     figures = await measured(node, scenario)
     assert [stage.name for stage in figures.stages] == ["idle", "joins", "relay", "trickle", "fanout"]
@@ -185,7 +185,7 @@ async def test_mixed(node: RunningNode) -> None:
     assert latency_plot(figures).count("<polyline") == 5 + has_heartbeats
 
 
-async def test_limits_that_are_hit_are_told_whether_the_messages_are_requests_or_not() -> None:
+async def test_rate_limits_are_reported_for_requests_and_notifications() -> None:
     async with running_node(limits={"requests_per_second": 50, "request_burst": 20}) as node:
         answered = await measured(node, short("relay", pairs=1, replies=True), "a")
         unanswered = await measured(node, with_options(short("relay", pairs=1), "relay", seconds=1.0), "b")
@@ -213,9 +213,7 @@ async def test_limits_that_are_hit_are_told_whether_the_messages_are_requests_or
         ("limits.received_burst_bytes", 400_000, short("relay", pairs=1, bytes=200_000, window=8)),
     ],
 )
-async def test_the_limit_that_ends_a_run_is_named_with_what_lifts_it(
-    setting: str, value: int, scenario: Scenario
-) -> None:
+async def test_limit_that_ends_a_run_is_reported_with_its_setting(setting: str, value: int, scenario: Scenario) -> None:
     group, name = setting.split(".")
     async with running_node(**{group: {name: value}}) as node:
         notes = (await measured(node, scenario)).notes
@@ -229,7 +227,7 @@ async def test_the_limit_that_ends_a_run_is_named_with_what_lifts_it(
 
 
 @pytest.mark.parametrize("name", ["relay", "trickle", "fanout", "slow-reader"])
-async def test_a_node_as_it_comes_is_loaded_up_to_its_limits(name: str) -> None:
+async def test_benchmark_loads_a_node_up_to_its_rate_limits(name: str) -> None:
     """With a part of its limits, so that a slow machine reaches them, too, and the bursts are used up while it warms up."""
     limits = {
         **{"requests_per_second": 50, "request_burst": 20},
@@ -246,7 +244,7 @@ async def test_a_node_as_it_comes_is_loaded_up_to_its_limits(name: str) -> None:
     assert figures.closes.keys() <= {"4002"}
 
 
-async def test_a_wrong_token_is_told(node: RunningNode) -> None:
+async def test_invalid_token_is_reported(node: RunningNode) -> None:
     plan = build_plan(short("relay", pairs=1), parse_target(node.url), lambda who, room, role: "nonsense", "t")
     runner = LoadTestRun(plan, None)
     await asyncio.to_thread(lambda: [None for _ in runner.watch()])
@@ -255,7 +253,7 @@ async def test_a_wrong_token_is_told(node: RunningNode) -> None:
     assert [reason for reason, *_ in report.errors] == ["token_invalid"]
 
 
-def test_the_presets_are_what_they_are_named() -> None:
+def test_each_preset_has_the_stage_of_its_name() -> None:
     kinds = {name: type(load_preset(name).stage[0]) for name in ("relay", "fanout", "storm", "idle", "slow-reader")}
     assert kinds == {
         "relay": RelayStage,

@@ -70,7 +70,7 @@ async def run_relay(url: str, node: RunningNode, *pids: int) -> LoadTestResults:
     return await asyncio.to_thread(lambda: benchmark_of(url, node, *pids).run(RELAY))
 
 
-async def test_the_figures_of_a_proxy_are_not_reported_as_those_of_the_node() -> None:
+async def test_metrics_of_a_proxy_are_not_reported_as_those_of_the_node() -> None:
     async with running_node() as node:
         with tcp_proxy(node) as (url, proxy):
             unnamed, named, misnamed = await asyncio.gather(
@@ -158,7 +158,7 @@ async def test_clients_are_spread_over_all_addresses_of_a_name(monkeypatch: pyte
     assert f"an address of the name gets no load: no server listens at 127.0.0.3:{port}" in results.notes
 
 
-async def test_a_url_without_the_path_of_the_gateway_gets_the_right_url() -> None:
+async def test_url_without_the_gateway_path_gets_the_correct_url_as_a_hint() -> None:
     async with running_node() as node:
         with pytest.raises(TargetError, match=f"HTTP 404.*gateway.path, by default {node.url}$"):
             await asyncio.to_thread(check_reachable, parse_target(node.url.removesuffix("/v1")))

@@ -26,7 +26,7 @@ async def test_the_frames_of_each_publisher_are_counted_at_all_other_participant
     assert stage.latency is not None and stage.latency.count == stage.arrived
 
 
-async def test_a_node_that_encodes_again_has_frames_but_no_latency() -> None:
+async def test_transcoding_node_yields_frame_counts_but_no_latency() -> None:
     async with running_node(media={"engine": "aiortc"}) as node:
         results = await run_media(node, room_size=2)
     (stage,) = results.stages

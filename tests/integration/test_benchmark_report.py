@@ -98,7 +98,7 @@ sys.exit(run_target("bench-example", [sys.executable, "-c", {waits!r}], Duration
     ("command", "reason"),
     [(("no-such-compiler",), "no-such-compiler is not installed"), (("sh", "-c", "echo why >&2; exit 3"), "why")],
 )
-def test_a_rival_that_cannot_be_installed_is_skipped_with_the_reason(
+def test_competitor_that_cannot_be_installed_is_skipped_with_the_reason(
     command: tuple[str, ...], reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)

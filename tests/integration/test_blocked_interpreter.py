@@ -1,4 +1,4 @@
-"""A Python that stands still for ten seconds is no dead node: the native thread goes on answering."""
+"""A node whose Python interpreter blocks for ten seconds stays alive, because its native thread answers probes."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def await_(descriptors: list[int], condition: Callable[[], bool], look: Callable
 
 
 @pytest.mark.timeout(150)
-def test_a_blocked_interpreter_is_missed_by_nobody(watchers: list[ClusterDriver]) -> None:
+def test_node_with_a_blocked_interpreter_is_not_suspected(watchers: list[ClusterDriver]) -> None:
     command = [sys.executable, str(Path(__file__).with_name("blocked_node.py")), watchers[0].address, str(BLOCKED)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin

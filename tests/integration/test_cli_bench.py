@@ -60,7 +60,7 @@ FAST = ("--duration", "1", "--warm-up", "0", "--rate", "20")
 """Slow enough for the limits of a node as it comes."""
 
 
-async def test_it_prints_figures_as_json_and_draws_them(node: RunningNode, config: str, tmp_path: Path) -> None:
+async def test_bench_prints_json_results_and_writes_a_plot(node: RunningNode, config: str, tmp_path: Path) -> None:
     plot = tmp_path / "out.svg"
     options = ("--pairs", "2", "--url", node.url, "--config", config, "--json", "--plot", str(plot))
     code, out, err = await bench("relay", *FAST, *options)
@@ -78,7 +78,7 @@ async def test_a_table_has_the_latencies_and_the_servers_cpu(node: RunningNode, 
     assert "p99.9" in out and "µs CPU per message" in out and "load generator" in out
 
 
-async def test_a_scenario_of_ones_own_is_a_file(node: RunningNode, config: str, tmp_path: Path) -> None:
+async def test_bench_runs_a_custom_scenario_file(node: RunningNode, config: str, tmp_path: Path) -> None:
     scenario = tmp_path / "mine.toml"
     scenario.write_text('seconds = 0.2\nwarm-up = 0\n[[stage]]\nkind = "fanout"\nroom-size = 3\nrate = 50\n')
     code, out, _ = await bench(str(scenario), "--url", node.url, "--config", config, "--json")
@@ -87,7 +87,7 @@ async def test_a_scenario_of_ones_own_is_a_file(node: RunningNode, config: str, 
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-async def test_a_signal_ends_the_run_with_the_figures_until_then(number: int, node: RunningNode, config: str) -> None:
+async def test_signal_ends_the_run_with_partial_results(number: int, node: RunningNode, config: str) -> None:
     there = ("--url", node.url, "--config", config, "--json")
     process = await start_palaver("bench", "relay", *FAST, "--duration", "1h", "--pairs", "2", *there)
     sessions = node.node.plane.sessions.sessions
@@ -112,7 +112,7 @@ async def test_a_stopped_ramp_prints_the_highest_rate_that_has_passed(node: Runn
     assert out.splitlines()[-1].startswith(b"capacity: at least ")
 
 
-async def test_it_speaks_tls(config: str, tmp_path: Path) -> None:
+async def test_bench_connects_over_tls_and_verifies_the_certificate(config: str, tmp_path: Path) -> None:
     tls, authority = certified(tmp_path)
     async with running_node(gateway=tls) as node:
         url = node.url.replace("ws://127.0.0.1", "wss://localhost")
@@ -125,7 +125,7 @@ async def test_it_speaks_tls(config: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("names", [(), ("-addext", "subjectAltName=DNS:localhost")])
-async def test_it_trusts_a_certificate_that_has_signed_itself_as_the_client_does(
+async def test_bench_accepts_a_self_signed_certificate_as_ca(
     names: tuple[str, ...], config: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With a name as certificates of today have it, and as OpenSSL makes them unasked."""
@@ -146,7 +146,7 @@ PAIRS = 32
 """So many rooms that both workers have some, but for one time in two billion."""
 
 
-async def test_it_loads_workers_that_share_a_port(tmp_path: Path) -> None:
+async def test_bench_measures_all_workers_that_share_a_port(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         options = ("--pairs", str(PAIRS), "--url", node.url, "--config", str(tmp_path / "palaver.toml"))
         figures = json.loads((await bench("relay", *FAST, *options, "--json"))[1])
@@ -163,7 +163,7 @@ def is_linked(worker: dict[str, Any]) -> bool:
     return metrics(worker["http"])["palaver_links_open"] == 1
 
 
-async def test_it_follows_to_the_worker_that_has_the_room(tmp_path: Path) -> None:
+async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path: Path) -> None:
     tls, authority = certified(tmp_path)
     gateway = tls | {"worker_url": "wss://localhost:{port}/v1"}
     flags = [part for name, value in gateway.items() for part in ("--set", f"gateway.{name}={value}")]
@@ -179,7 +179,7 @@ async def test_it_follows_to_the_worker_that_has_the_room(tmp_path: Path) -> Non
     assert "redirects (4001): " in table and table.count("note") == table.count("the load generator")
 
 
-async def test_a_node_that_is_spoken_to_in_the_wrong_scheme_is_told(
+async def test_wrong_url_scheme_is_reported_with_the_correct_url(
     node: RunningNode, config: str, tmp_path: Path
 ) -> None:
     async with running_node(gateway=certificate(tmp_path, trustme.CA())) as encrypted:
@@ -192,13 +192,13 @@ async def test_a_node_that_is_spoken_to_in_the_wrong_scheme_is_told(
             assert f"use {other}{right.partition('://')[2]}" in err
 
 
-async def test_a_process_that_is_not_there_is_told_before_the_run(node: RunningNode, config: str) -> None:
+async def test_unknown_pid_is_reported_before_the_run(node: RunningNode, config: str) -> None:
     code, out, err = await bench("relay", "--url", node.url, "--config", config, "--pid", str(2**22 + 1))
     assert (code, out) == (1, "")
     assert "there is no process 4194305" in err
 
 
-async def test_where_nobody_listens_it_says_so_and_fails(tmp_path: Path) -> None:
+async def test_bench_fails_with_a_hint_if_no_server_listens(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
     url = f"ws://127.0.0.1:{port}/v1"
@@ -210,13 +210,13 @@ async def test_where_nobody_listens_it_says_so_and_fails(tmp_path: Path) -> None
     ]
 
 
-async def test_a_key_that_the_node_does_not_have_is_told(node: RunningNode, tmp_path: Path) -> None:
+async def test_key_unknown_to_the_node_is_reported(node: RunningNode, tmp_path: Path) -> None:
     code, out, err = await bench("relay", *FAST, "--pairs", "1", "--url", node.url, "--state-dir", str(tmp_path))
     assert code == 1 and "palaver: 2 clients could not join: token_invalid" in err
     assert "does not know the key" in out
 
 
-async def test_of_several_keys_one_must_be_chosen(node: RunningNode, config: str) -> None:
+async def test_bench_requires_token_key_if_there_are_several_keys(node: RunningNode, config: str) -> None:
     with open(config, "a") as file:
         file.write(f"another = '{SECRET}'\n")
     code, _, err = await bench("relay", "--url", node.url, "--config", config)
@@ -244,7 +244,9 @@ async def test_of_several_keys_one_must_be_chosen(node: RunningNode, config: str
         (("media", "--publishers", "7"), "only 6 participants"),
     ],
 )
-async def test_a_wrong_command_line_is_told(arguments: tuple[str, ...], what: str, tmp_path: Path) -> None:
+async def test_invalid_arguments_are_reported_without_a_traceback(
+    arguments: tuple[str, ...], what: str, tmp_path: Path
+) -> None:
     code, out, err = await bench(*arguments, "--state-dir", str(tmp_path))
     assert code in (1, 2) and out == "" and "Traceback" not in err
     assert what in " ".join(err.split())

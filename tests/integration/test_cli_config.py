@@ -22,7 +22,7 @@ def checked(folder: Path, text: str, *flags: str, **variables: str) -> subproces
     return run("check-config", *flags, str(config), **variables)
 
 
-def test_a_wrong_file_is_named_with_the_line_and_ends_with_2(tmp_path: Path) -> None:
+def test_invalid_config_is_reported_with_its_line_and_exit_code_2(tmp_path: Path) -> None:
     text, message = "# one\n[gateway]\nport = 1\nprot = 2\n", "unknown key gateway.prot; did you mean port?"
     where = f"{tmp_path}/palaver.toml"
     done = checked(tmp_path, text)
@@ -45,7 +45,7 @@ def test_a_wrong_file_is_named_with_the_line_and_ends_with_2(tmp_path: Path) -> 
         ),
     ],
 )
-def test_a_file_that_a_start_would_miss_is_named(tmp_path: Path, more: str, what: str) -> None:
+def test_config_check_reports_a_missing_referenced_file(tmp_path: Path, more: str, what: str) -> None:
     done = checked(tmp_path, more)
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr.startswith(f"{tmp_path}/palaver.toml: {what}") and done.stderr.count("\n") == 1
@@ -60,7 +60,7 @@ def test_an_expired_certificate_is_a_warning(tmp_path: Path) -> None:
     assert f"gateway.tls_certificate expired on {times['not_after']:%Y-%m-%d}: renew it" in done.stderr
 
 
-def test_a_key_set_without_a_key_that_can_be_used_is_a_warning_as_in_the_log_of_a_node(tmp_path: Path) -> None:
+def test_key_set_without_a_usable_key_is_a_warning(tmp_path: Path) -> None:
     config, keys = tmp_path / "palaver.toml", tmp_path / "keys.json"
     keys.write_text('{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}')
     done = checked(tmp_path, f"[auth]\njwks = ['{keys}']\n")
@@ -77,12 +77,12 @@ def test_the_default_config_passes_its_own_check(tmp_path: Path) -> None:
     assert "auth.keys is empty" in done.stderr
 
 
-def test_the_environment_counts_as_it_does_for_a_node_unless_it_is_left_out(tmp_path: Path) -> None:
+def test_config_check_reads_the_environment_unless_disabled(tmp_path: Path) -> None:
     for flags, code in (((), 2), (("--env",), 2), (("--no-env",), 0)):
         assert checked(tmp_path, "", *flags, PALAVER_HTTP__PORT="x").returncode == code
 
 
-def test_an_install_by_the_book_has_nothing_wrong_with_it(tmp_path: Path) -> None:
+def test_documented_installation_passes_the_config_check(tmp_path: Path) -> None:
     """As docs/deploying.md has it: each secret is a file of its own, with the line end that openssl writes."""
     text = "[media]\nturn_servers = ['turn:turn.example']\n[webhooks]\nurls = ['https://app.example']\nkey = 'prod'\n"
     secrets = tmp_path / "secrets"
@@ -94,7 +94,7 @@ def test_an_install_by_the_book_has_nothing_wrong_with_it(tmp_path: Path) -> Non
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{tmp_path}/palaver.toml: ok\n", "")
 
 
-def test_an_error_says_where_a_missing_secret_may_come_from(tmp_path: Path) -> None:
+def test_error_for_a_missing_secret_lists_its_possible_sources(tmp_path: Path) -> None:
     text = "[webhooks]\nurls = ['https://app.example']\nkey = 'Prod'\n"
     told = checked(tmp_path, text).stderr
     assert "may also come from PALAVER_AUTH__KEYS__Prod, or from the file auth.keys.Prod in the directory of" in told
@@ -108,7 +108,7 @@ def test_a_document_is_printed_as_text_and_as_json(command: str) -> None:
     assert json.loads(run(command, "--json").stdout)
 
 
-def test_a_reader_that_goes_away_is_no_error() -> None:
+def test_closed_stdout_pipe_is_not_an_error() -> None:
     process = subprocess.run(
         f"'{sys.executable}' -m palaver.cli config-doc | head -1", shell=True, capture_output=True, check=False
     )
@@ -118,13 +118,13 @@ def test_a_reader_that_goes_away_is_no_error() -> None:
 @pytest.mark.parametrize(
     "arguments", [["serve", "--nonsense"], ["nonsense"], ["token"], ["serve", "--port", "x"], ["check-config"]]
 )
-def test_a_wrong_command_line_ends_with_2(arguments: list[str]) -> None:
+def test_invalid_arguments_exit_with_code_2(arguments: list[str]) -> None:
     done = run(*arguments)
     assert done.returncode == 2
     assert done.stdout == ""
 
 
-def test_help_needs_nothing_heavy() -> None:
+def test_help_imports_no_heavy_modules() -> None:
     code = (
         "import sys; from palaver.cli.app import build; build();"
         "print([name for name in ('rich', 'msgspec', 'uvloop', 'aiortc', 'aiohttp', 'jwt', 'structlog')"

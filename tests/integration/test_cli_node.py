@@ -1,4 +1,4 @@
-"""`palaver dev` and `palaver serve` as processes: they say where they listen, they stop when told."""
+"""`palaver dev` and `palaver serve` as processes: printed addresses, signals and startup errors."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def ended(process: subprocess.Popen[str]) -> tuple[int, str, str]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_dev_says_where_it_listens_and_stops_on_a_signal(start: Start, number: signal.Signals) -> None:
+def test_dev_prints_its_addresses_and_stops_on_a_signal(start: Start, number: signal.Signals) -> None:
     process = start(*DEV, "--room", "lab")
     welcome = announced(process)
     assert welcome["room"] == "lab"
@@ -75,14 +75,14 @@ def test_dev_says_where_it_listens_and_stops_on_a_signal(start: Start, number: s
     assert ended(process)[:2] == (0, "")
 
 
-def test_the_page_may_connect_and_others_may_not(start: Start) -> None:
+def test_dev_accepts_only_the_origin_of_its_own_page(start: Start) -> None:
     welcome = announced(start(*DEV))
     assert upgrade(welcome["gateway"], welcome["http"]) == 101
     assert upgrade(welcome["gateway"], welcome["http"].replace("127.0.0.1", "localhost")) == 101
     assert upgrade(welcome["gateway"], "http://evil.example") == 403
 
 
-def test_a_token_of_the_token_command_is_one_of_the_running_node(start: Start) -> None:
+def test_running_node_accepts_a_token_from_the_token_command(start: Start) -> None:
     welcome = announced(start(*DEV))
     token = json.loads(start("token", "--room", "demo", "--identity", "carol", "--json").communicate()[0])["token"]
     assert upgrade(welcome["gateway"], None, f"palaver.v1, bearer.{token}") == 101
@@ -118,7 +118,7 @@ def test_an_application_made_for_livekit_finds_the_node_with_the_printed_variabl
     assert "garden" in asyncio.run(list_rooms())
 
 
-def test_without_json_the_links_are_lines(start: Start) -> None:
+def test_dev_prints_links_as_text_without_the_json_flag(start: Start) -> None:
     process = start("dev", "--port", "0", "--http-port", "0")
     assert process.stdout is not None
     lines = iter(process.stdout.readline, "")
@@ -150,7 +150,7 @@ def test_a_second_signal_ends_the_node_at_once(start: Start) -> None:
         assert ended(process)[0] == 0
 
 
-def test_clients_that_are_told_and_do_not_answer_do_not_keep_the_node(start: Start) -> None:
+def test_clients_that_ignore_the_close_frame_do_not_block_shutdown(start: Start) -> None:
     """For how long they hold it up is judged in test_node_stop.py."""
     process = start(*DEV, "--set", "gateway.drain_seconds=0")
     where = announced(process)
@@ -160,7 +160,7 @@ def test_clients_that_are_told_and_do_not_answer_do_not_keep_the_node(start: Sta
         assert ended(process)[0] == 0
 
 
-def test_a_taken_port_is_one_sentence(start: Start) -> None:
+def test_port_in_use_is_reported_in_one_line(start: Start) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         _, out, err = ended(start("dev", "--port", str(port), "--http-port", "0"))
@@ -168,14 +168,14 @@ def test_a_taken_port_is_one_sentence(start: Start) -> None:
     assert str(port) in err.splitlines()[-1]
 
 
-def test_serve_without_keys_ends_with_2(start: Start) -> None:
+def test_serve_without_keys_exits_with_code_2(start: Start) -> None:
     code, _, err = ended(start("serve"))
     assert code == 2
     assert "auth.keys is empty, so no client could join" in err
     assert len(err.splitlines()) == 1
 
 
-def test_a_weak_secret_ends_with_2_but_for_dev(start: Start) -> None:
+def test_weak_secret_exits_with_code_2_except_in_dev(start: Start) -> None:
     weak = ("--set", "auth.keys.weak=short")
     code, _, err = ended(start("serve", *weak))
     assert code == 2
@@ -184,7 +184,7 @@ def test_a_weak_secret_ends_with_2_but_for_dev(start: Start) -> None:
     assert "http" in announced(start(*DEV, *weak))
 
 
-def test_two_nodes_on_one_port_are_one_node_and_a_sentence(start: Start, tmp_path: Path) -> None:
+def test_second_node_on_a_port_fails_and_the_first_keeps_serving(start: Start, tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth.keys]\na = '{SECRET}'\n[media]\nembedded = false\n")
     first = ("serve", "--config", str(config), "--port", "0", "--http-port", "0", "--json")
@@ -196,7 +196,7 @@ def test_two_nodes_on_one_port_are_one_node_and_a_sentence(start: Start, tmp_pat
     assert upgrade(where["gateway"], None) == 101, "the first goes on"
 
 
-def test_a_missing_native_core_is_one_sentence(tmp_path: Path) -> None:
+def test_missing_native_core_is_reported_in_one_line(tmp_path: Path) -> None:
     code = (
         "import sys; sys.modules['palaver.core._native'] = None;"
         f"from palaver.cli import main; main(['dev', '--state-dir', {str(tmp_path)!r}])"

@@ -36,13 +36,13 @@ def test_json_holds_a_token_that_the_development_key_verifies(tmp_path: Path) ->
     }
 
 
-def test_text_is_the_token_alone_and_lasts_an_hour(tmp_path: Path) -> None:
+def test_text_output_is_only_the_token_which_lasts_an_hour(tmp_path: Path) -> None:
     done = token(PALAVER_STATE_DIR=str(tmp_path))
     claims = jwt.decode(done.stdout.strip(), dev_keys(tmp_path)[1], algorithms=["HS256"])
     assert claims["exp"] == pytest.approx(time.time() + 3600, abs=60)
 
 
-def test_a_config_file_brings_its_own_key(tmp_path: Path) -> None:
+def test_token_is_signed_with_the_key_of_the_config_file(tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth.keys]\nprod = '{SECRET}'\n")
     done = token("--config", str(config), "--state-dir", str(tmp_path / "unused"))
@@ -50,7 +50,7 @@ def test_a_config_file_brings_its_own_key(tmp_path: Path) -> None:
     assert not (tmp_path / "unused").exists()
 
 
-def test_the_audience_that_the_node_wants_is_in_the_token(tmp_path: Path) -> None:
+def test_token_has_the_configured_audience(tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth]\naudience = 'calls'\n[auth.keys]\nprod = '{SECRET}'\n")
     done = token("--config", str(config))
@@ -58,7 +58,7 @@ def test_the_audience_that_the_node_wants_is_in_the_token(tmp_path: Path) -> Non
     assert jwt.decode(done.stdout.strip(), SECRET, algorithms=["HS256"], audience="calls")["aud"] == "calls"
 
 
-def test_names_are_put_into_nfc(tmp_path: Path) -> None:
+def test_names_are_normalized_to_nfc(tmp_path: Path) -> None:
     done = token("--name", "Zoe\u0308", "--state-dir", str(tmp_path))
     assert jwt.decode(done.stdout.strip(), options={"verify_signature": False})["name"] == "Zo\u00eb"
 
@@ -87,7 +87,7 @@ def test_grants_reach_the_token(tmp_path: Path) -> None:
         (["--name", "a\nb"], "without control characters"),
     ],
 )
-def test_a_wrong_command_line_ends_with_2_and_a_sentence(tmp_path: Path, arguments: list[str], message: str) -> None:
+def test_invalid_arguments_exit_with_code_2_and_a_message(tmp_path: Path, arguments: list[str], message: str) -> None:
     done = token(*arguments, PALAVER_STATE_DIR=str(tmp_path))
     assert done.returncode == 2
     assert done.stdout == ""

@@ -50,7 +50,7 @@ async def test_bots_see_and_hear_each_other(mode: str) -> None:
         assert min(ann.sent.values()) >= 10
 
 
-async def test_a_bot_that_is_not_told_how_does_as_the_room_does() -> None:
+async def test_bot_defaults_to_the_call_mode_of_the_room() -> None:
     async with no_tasks_left(), running_node() as node, bots(node, "ann", mode="p2p"):
         await eventually(lambda: "r" in node.node.plane.sessions.rooms, "ann is there")
         async with bots(node, "ben") as (ben,):
@@ -59,7 +59,7 @@ async def test_a_bot_that_is_not_told_how_does_as_the_room_does() -> None:
 
 
 @pytest.mark.parametrize("suffix", [".mp4", ".webm"])
-async def test_a_recording_holds_the_pictures_and_the_sound_that_were_received(tmp_path: Path, suffix: str) -> None:
+async def test_recording_contains_the_received_video_and_audio(tmp_path: Path, suffix: str) -> None:
     path = tmp_path / f"out{suffix}"
     reports = Reports()
     async with (
@@ -77,7 +77,7 @@ async def test_a_recording_holds_the_pictures_and_the_sound_that_were_received(t
     assert kinds.count("AudioFrame") >= 10
 
 
-async def test_who_leaves_is_recorded_whole_with_a_camera_that_came_later(tmp_path: Path) -> None:
+async def test_recording_of_a_leaving_participant_includes_a_camera_published_later(tmp_path: Path) -> None:
     reports = Reports()
 
     async def recorded(track: TestPicture | TestTone, files: int) -> None:
@@ -123,7 +123,7 @@ async def test_a_camera_and_a_screen_are_recorded_in_files_of_their_own(tmp_path
         assert len(times) / times[-1] < 20, "15 pictures a second, and not those of both"
 
 
-async def test_a_file_is_shown_once_and_then_the_bot_leaves(tmp_path: Path) -> None:
+async def test_bot_plays_a_file_once_and_leaves(tmp_path: Path) -> None:
     path = tmp_path / "show.mp4"
     await film(path)
     async with no_tasks_left(), running_node() as node, bots(node, "watcher") as (watcher,):
@@ -140,7 +140,7 @@ async def test_a_refused_join_is_raised_and_leaves_nothing() -> None:
             await Bot(client, room="r").run()
 
 
-def test_what_cannot_be_played_or_recorded_is_one_sentence(tmp_path: Path) -> None:
+def test_unusable_playback_or_recording_file_raises_a_clear_error(tmp_path: Path) -> None:
     junk = tmp_path / "junk.mp4"
     junk.write_bytes(b"no film")
     with pytest.raises(UnplayableMedia, match=r"junk\.mp4"):
@@ -151,7 +151,7 @@ def test_what_cannot_be_played_or_recorded_is_one_sentence(tmp_path: Path) -> No
         Recording(tmp_path / "nowhere" / "x.mp4", ["video"])
 
 
-async def test_a_hole_in_the_sound_becomes_silence(tmp_path: Path) -> None:
+async def test_audio_gap_is_recorded_as_silence(tmp_path: Path) -> None:
     path = tmp_path / "sound.wav"
     clock = [0.0]
     stamper = FrameTimestampConverter("audio", MediaTimeline(lambda: clock[0]))
@@ -168,7 +168,7 @@ async def test_a_hole_in_the_sound_becomes_silence(tmp_path: Path) -> None:
     assert 2.0 <= samples / 48_000 <= 2.3
 
 
-async def test_the_command_joins_reports_and_leaves_on_ctrl_c(tmp_path: Path) -> None:
+async def test_bot_command_joins_reports_and_leaves_on_ctrl_c(tmp_path: Path) -> None:
     async with running_node() as node, bots(node, "ann"):
         where = ("--room", "r", "--url", node.url, "--token", node.token("cmd", "r"))
         process = await start_palaver("bot", *where, "--address", "127.0.0.1", "--json")
@@ -192,7 +192,7 @@ async def test_the_command_joins_reports_and_leaves_on_ctrl_c(tmp_path: Path) ->
         assert err.decode() == ""
 
 
-def test_the_command_says_in_one_sentence_what_is_wrong() -> None:
+def test_bot_command_reports_errors_without_a_traceback() -> None:
     for arguments, code, words in (
         (["--url", f"ws://{UNUSED_ADDRESS}/v1", "--token", "x"], 1, "start a node with `palaver dev`"),
         (["--duration", "soon"], 2, "is not a duration"),
@@ -206,7 +206,7 @@ def test_the_command_says_in_one_sentence_what_is_wrong() -> None:
         assert "Traceback" not in done.stderr
 
 
-async def test_a_node_with_real_keys_wants_a_token_of_theirs(tmp_path: Path) -> None:
+async def test_bot_command_asks_for_a_token_if_the_node_has_production_keys(tmp_path: Path) -> None:
     async with running_node() as node:
         where = ("--room", "r", "--url", node.url, "--state-dir", str(tmp_path))
         done = await asyncio.to_thread(run, "bot", *where)

@@ -27,7 +27,7 @@ async def assert_move_is_noticed(client: Client, move: Move) -> None:
 
 
 @pytest.mark.parametrize("moving_host", [ROBOT, VIEWER], ids=["sender", "receiver"])
-async def test_media_return_without_waiting_for_a_timeout(
+async def test_media_recover_from_a_network_change_without_a_timeout(
     moving_host: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The client ignores connections that time out, so only its check after the resume can restore the media.
@@ -37,6 +37,6 @@ async def test_media_return_without_waiting_for_a_timeout(
 
 
 @without_ice_timeout
-async def test_peer_to_peer_calls_return_without_waiting_for_a_timeout(tmp_path: Path) -> None:
+async def test_peer_to_peer_call_recovers_from_a_network_change_without_a_timeout(tmp_path: Path) -> None:
     async with peer_to_peer_call(tmp_path) as (client, move):
         await assert_move_is_noticed(client, move)

@@ -1,4 +1,4 @@
-"""The programs of docs/python-client.md and docs/recording.md run as printed, with a real node and somebody in the room."""
+"""The programs of docs/python-client.md and docs/recording.md run as printed, with a real node and another participant."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ ROBOT, DRIVER = code_blocks(PAGE, "python", "One driver at a time")
 PORTER, _ = code_blocks(PAGE, "python", "Bots")
 
 
-def test_every_program_is_run() -> None:
+def test_every_documented_program_has_a_test() -> None:
     run = [program(heading) for heading in RUNS]
     assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL])
 
@@ -63,7 +63,7 @@ def program(heading: str) -> str:
 
 
 @pytest.mark.parametrize("heading", RUNS)
-async def test_the_program_runs_as_printed(heading: str, tmp_path: Path) -> None:
+async def test_documented_program_runs_as_printed(heading: str, tmp_path: Path) -> None:
     tracks, happens, told = RUNS[heading]
     async with running_node() as node, connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob:
         await bob.join("garden")
@@ -85,7 +85,7 @@ async def start(stack: AsyncExitStack, node: RunningNode, code: str, identity: s
     return await stack.enter_async_context(process)
 
 
-async def test_a_second_driver_goes_on_when_the_first_one_stops(tmp_path: Path) -> None:
+async def test_second_driver_example_takes_over_when_the_first_stops(tmp_path: Path) -> None:
     async with running_node() as node, AsyncExitStack() as stack:
         robot = await start(stack, node, ROBOT, "robot", tmp_path)
         await wait_until(lambda: node.node.plane.sessions.rooms)
@@ -100,7 +100,7 @@ async def test_a_second_driver_goes_on_when_the_first_one_stops(tmp_path: Path) 
         assert await wait_for_line("the robot is at", ben) == f"the robot is at {at + 1}\n"
 
 
-async def test_the_porter_greets_and_answers_new_questions(tmp_path: Path) -> None:
+async def test_porter_example_greets_and_answers_new_questions(tmp_path: Path) -> None:
     async with running_node() as node, AsyncExitStack() as stack:
         ada = await stack.enter_async_context(connect(node.url, node.token("ada")))
         await ada.join("garden")
@@ -117,7 +117,7 @@ async def test_the_porter_greets_and_answers_new_questions(tmp_path: Path) -> No
         assert await porter.wait() == 0
 
 
-async def test_the_recorder_in_python_keeps_what_the_others_send(tmp_path: Path) -> None:
+async def test_recorder_example_records_the_other_participants(tmp_path: Path) -> None:
     (recorder,) = code_blocks("docs/recording.md", "python", "In Python")
     async with running_node() as node, connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob:
         await bob.join("garden")
@@ -129,7 +129,7 @@ async def test_the_recorder_in_python_keeps_what_the_others_send(tmp_path: Path)
     assert {path.name for path in (tmp_path / "monday").glob("[!.]*")} == {"bob.webm", "recording.json", "scenes.jsonl"}
 
 
-async def test_the_whole_call_prints_events_publishes_and_receives(tmp_path: Path) -> None:
+async def test_full_call_example_prints_events_publishes_and_receives(tmp_path: Path) -> None:
     async with (
         running_node() as node,
         run_example(WHOLE_CALL, node.token("ada"), folder=tmp_path, places={GATEWAY: node.url}) as process,

@@ -24,7 +24,7 @@ class Slide(TestPicture):
         return await super().recv()
 
 
-async def test_a_picture_and_a_tone_go_through_the_media_node() -> None:
+async def test_video_and_audio_pass_through_the_media_node() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         voice = await alice.publish(TestTone())
@@ -39,7 +39,7 @@ async def test_a_picture_and_a_tone_go_through_the_media_node() -> None:
         assert [bob.room.producers[p.id].source for p in (camera, voice)] == ["camera", "microphone"]
 
 
-async def test_both_see_each_other() -> None:
+async def test_two_clients_receive_each_others_video() -> None:
     async with room_with_clients("alice", "bob") as (_, clients):
         publications = await asyncio.gather(*(client.publish(TestPicture()) for client in clients))
         for me, other in (0, 1), (1, 0):
@@ -63,7 +63,7 @@ async def test_pause_stops_the_frames_at_either_end_and_resume_brings_them_back(
         await eventually(lambda: bob.room.producers[camera.id].paused, "the pause is told")
 
 
-async def test_a_subscriber_says_which_size_is_enough_and_the_publisher_hears_of_it() -> None:
+async def test_preferred_size_of_a_subscriber_reaches_the_publisher_as_wanted_layers() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await alice.call("changeEncoding", id=camera.id, encodings=[{"rid": rid} for rid in "qhf"])
@@ -125,7 +125,7 @@ async def test_a_track_may_be_published_twice_and_seen_by_many() -> None:
         await subscribe_and_wait(bob, two)
 
 
-async def test_who_comes_late_sees_a_screen_that_does_not_change() -> None:
+async def test_late_subscriber_gets_a_frame_of_a_static_screen() -> None:
     async with room_with_clients("alice", "bob", "carol") as (_, (alice, *viewers)):
         screen = await alice.publish(Slide(), source="screen")
         for viewer in viewers:
@@ -136,7 +136,7 @@ async def test_who_comes_late_sees_a_screen_that_does_not_change() -> None:
         await Sink((await viewers[0].subscribe(screen.id)).track).wait_for_frames(1)
 
 
-async def test_more_tracks_than_one_connection_takes_come_over_several() -> None:
+async def test_tracks_beyond_the_limit_of_one_transport_use_more_transports() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         voice = await alice.publish(TestTone(), paused=True)
         await wait_for_producer(bob, voice.id)
@@ -162,7 +162,7 @@ async def test_a_refused_publication_leaves_nothing_behind() -> None:
                 await observer.subscribe("nothing")
 
 
-async def test_what_was_given_up_is_not_left_in_the_room(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_timed_out_publish_or_subscribe_leaves_no_producer_or_consumer(monkeypatch: pytest.MonkeyPatch) -> None:
     """The node has done it, and its answer came too late."""
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera = await alice.publish(TestPicture())
@@ -211,7 +211,7 @@ async def test_two_peers_call_each_other_directly() -> None:
             await answered[0].ended.wait()
 
 
-async def test_who_has_hung_up_calls_again() -> None:
+async def test_peer_can_call_again_after_hanging_up() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         alice.answer_calls(lambda call: [])
         for _ in range(2):
@@ -221,7 +221,7 @@ async def test_who_has_hung_up_calls_again() -> None:
 
 
 @pytest.mark.parametrize("is_larger", [False, True])
-async def test_who_calls_a_peer_whose_call_nobody_has_answered_is_connected(is_larger: bool) -> None:
+async def test_calling_a_peer_with_an_unanswered_offer_connects_both(is_larger: bool) -> None:
     """Of offers that cross, that of the larger id wins: here the first, which nobody has heard, or the second."""
     async with room_with_clients("alice", "bob") as (_, clients):
         first, second = sorted(clients, key=lambda client: client.room.you.id, reverse=is_larger)
@@ -230,7 +230,7 @@ async def test_who_calls_a_peer_whose_call_nobody_has_answered_is_connected(is_l
         await asyncio.gather(waiting.connected(), calling.connected())
 
 
-async def test_when_both_call_at_once_there_is_one_call() -> None:
+async def test_simultaneous_offers_result_in_one_call() -> None:
     async with room_with_clients("alice", "bob") as (_, clients):
         for client in clients:
             client.answer_calls(lambda call: [TestPicture()])
@@ -245,7 +245,7 @@ async def test_when_both_call_at_once_there_is_one_call() -> None:
             await Sink(video).wait_for_frames()
 
 
-async def test_leaving_just_when_the_peer_leaves_closes_everything() -> None:
+async def test_simultaneous_leave_of_both_peers_closes_the_call() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         alice.answer_calls(lambda call: [TestPicture(), TestTone()])
         outgoing = await bob.call_peer(alice.room.you.id, [TestPicture(), TestTone()])
@@ -282,7 +282,7 @@ async def test_two_cameras_and_two_microphones_of_one_participant_are_received_a
         assert [each.source for each in viewer.room.producers.values()] == ["camera", "microphone"]
 
 
-async def test_a_client_gets_all_videos_whole_where_nothing_limits_them() -> None:
+async def test_receiver_reports_do_not_throttle_video_on_an_uncongested_network() -> None:
     """What it reports of its line must not look like congestion to the node."""
     async with room_with_clients("robot", "viewer", media={"engine": "native", "port": 0}) as (_, (robot, viewer)):
         limited: list[Event] = []

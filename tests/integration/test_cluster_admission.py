@@ -1,4 +1,4 @@
-"""Who may join: tickets, rotation and bans among running nodes, told through the command line."""
+"""Cluster admission through the command line: invitations, key rotation and bans of running nodes."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def ledger(authority: Path) -> Any:
     return json.loads(palaver("cluster", "keys", "list", "--json", "--authority", str(authority)))
 
 
-def test_invited_nodes_find_each_other_and_others_do_not_get_in(
+def test_invited_nodes_form_a_cluster_and_others_are_refused(
     tmp_path: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     first, _ = pair
@@ -61,7 +61,7 @@ def test_invited_nodes_find_each_other_and_others_do_not_get_in(
     assert f"node {stranger.node_id} wants to join, but is refused: its ticket is not signed by" in said
 
 
-def test_an_invited_node_stays_in_its_cluster_without_its_token_and_without_the_line(
+def test_invited_node_rejoins_after_a_restart_without_its_invitation(
     tmp_path: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     _, second = pair
@@ -73,7 +73,7 @@ def test_an_invited_node_stays_in_its_cluster_without_its_token_and_without_the_
         poll_until(cluster.is_settled)
 
 
-def test_keys_change_and_a_node_is_banned_without_a_restart(
+def test_key_rotation_and_node_ban_need_no_restart(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     first, second = pair
@@ -107,7 +107,7 @@ def test_keys_change_and_a_node_is_banned_without_a_restart(
     assert [node["banned"] for node in listed["nodes"] if node["name"] == "d"] == [True]
 
 
-def test_a_cluster_that_has_not_heard_of_a_new_key_does_before_the_old_one_is_revoked(
+def test_old_key_is_revoked_only_after_the_cluster_knows_the_new_key(
     authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     """Else nobody could tell it anything any more, and whoever is invited would stay outside."""
@@ -122,7 +122,7 @@ def test_a_cluster_that_has_not_heard_of_a_new_key_does_before_the_old_one_is_re
     poll_until(cluster.is_settled)
 
 
-def test_a_node_that_was_away_while_keys_changed_is_told_that_nobody_lets_it_in(
+def test_node_that_missed_a_key_rotation_reports_that_it_is_not_admitted(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     first, second = pair
@@ -138,7 +138,7 @@ def test_a_node_that_was_away_while_keys_changed_is_told_that_nobody_lets_it_in(
     assert f"alone, though {first.gossip} can be reached" in said
 
 
-def test_a_list_of_keys_lets_in_whom_it_names(tmp_path: Path, cluster: ProcessCluster) -> None:
+def test_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster: ProcessCluster) -> None:
     public = {}
     for name in "ab":
         state = tmp_path / name / "state"
@@ -154,7 +154,7 @@ def test_a_list_of_keys_lets_in_whom_it_names(tmp_path: Path, cluster: ProcessCl
     assert "the key of this node is missing in cluster.keys" in said
 
 
-def test_a_state_directory_that_was_copied_is_found(tmp_path: Path) -> None:
+def test_copied_state_directory_is_reported_as_a_duplicate_node_key(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         poll_until(cluster.is_settled)
         shutil.copytree(tmp_path / "b" / "state" / "cluster", tmp_path / "c" / "state" / "cluster")
@@ -166,7 +166,7 @@ def test_a_state_directory_that_was_copied_is_found(tmp_path: Path) -> None:
         assert "another process uses the key of this node" in said
 
 
-def test_without_admission_nothing_but_loopback_is_bound(tmp_path: Path) -> None:
+def test_open_admission_binds_only_to_loopback(tmp_path: Path) -> None:
     told = palaver(
         *("dev", "--set", "cluster.host=0.0.0.0", "--set", "cluster.advertise=192.0.2.1"),
         *("--state-dir", str(tmp_path)),

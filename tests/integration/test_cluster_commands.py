@@ -1,4 +1,4 @@
-"""The commands that look at a cluster, against running nodes, and two development nodes with one flag."""
+"""Commands that inspect a running cluster, and a development cluster of two nodes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from harness.unreachable_addresses import UNUSED_ADDRESS
 pytestmark = pytest.mark.timeout(300)
 
 
-def test_a_cluster_is_looked_at_from_the_command_line(tmp_path: Path) -> None:
+def test_commands_show_the_members_and_state_of_a_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         first, second = cluster.nodes["a"], cluster.nodes["b"]
         state = str(tmp_path / "a" / "state")  # where the node has left its note
@@ -103,7 +103,7 @@ def test_live_views_fit_a_terminal_and_end_with_ctrl_c(tmp_path: Path, command: 
     assert all(len(line) < 80 and "…" not in line and "Traceback" not in line for line in lines)
 
 
-def test_what_goes_on_ends_with_whoever_reads_it(tmp_path: Path) -> None:
+def test_streaming_command_exits_when_its_stdout_is_closed(tmp_path: Path) -> None:
     """As in `palaver monitor | head -1`, where nothing more happens."""
     with process_cluster(tmp_path, "ab"):
         for command in (["monitor"], ["members", "--watch", "--every", "3600"]):
@@ -122,7 +122,7 @@ def test_what_goes_on_ends_with_whoever_reads_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("killed", "after"), [("b", "dead"), ("bc", "unreachable")])
-def test_killed_nodes_are_unreachable_and_one_thing_to_look_at(tmp_path: Path, killed: str, after: str) -> None:
+def test_killed_nodes_are_reported_together_as_unreachable(tmp_path: Path, killed: str, after: str) -> None:
     """The last of three nodes has nobody left who could confirm that the others are gone."""
     with process_cluster(tmp_path, f"a{killed}") as cluster:
         for name in killed:
@@ -136,13 +136,13 @@ def test_killed_nodes_are_unreachable_and_one_thing_to_look_at(tmp_path: Path, k
         assert f"b is {after}" in palaver("force-leave", "b", *where, code=0 if after == "dead" else 1)
 
 
-def test_without_a_node_the_commands_say_what_to_do(tmp_path: Path) -> None:
+def test_commands_print_a_hint_if_no_node_runs(tmp_path: Path) -> None:
     assert "start one (`palaver dev`" in palaver("members", "--state-dir", str(tmp_path), code=1)
     closed = ("--url", f"http://{UNUSED_ADDRESS}", "--admin-token", ADMIN_TOKEN)
     assert "does not answer" in palaver("members", *closed, code=1)
 
 
-def test_the_note_of_a_node_is_its_owners_and_goes_with_it(tmp_path: Path) -> None:
+def test_connection_file_is_private_and_removed_at_exit(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "a") as cluster:
         note = tmp_path / "a" / "state" / "running.json"
         assert note.stat().st_mode & 0o777 == 0o600
@@ -153,7 +153,7 @@ def test_the_note_of_a_node_is_its_owners_and_goes_with_it(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_trial_that_is_told_to_end_leaves_nothing_behind(tmp_path: Path, number: int) -> None:
+def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, number: int) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "palaver.cli", "cluster", "try", "--nodes", "2"],
         env=clean_environ(TMPDIR=str(tmp_path)), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
@@ -173,7 +173,7 @@ def test_a_trial_that_is_told_to_end_leaves_nothing_behind(tmp_path: Path, numbe
     process.stderr.close()
 
 
-def test_a_second_terminal_needs_one_flag(tmp_path: Path) -> None:
+def test_second_dev_node_joins_the_first_with_one_flag(tmp_path: Path) -> None:
     def names() -> set[str]:
         told = json.loads(palaver("members", "--json", "--state-dir", str(tmp_path)))
         return {one["name"] for one in told if one["status"] == "alive"}

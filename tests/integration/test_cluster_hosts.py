@@ -1,4 +1,4 @@
-"""Twenty nodes on hosts of their own: a partition, hosts that hear little or nothing, and what each node believes.
+"""Membership of twenty nodes on separate hosts, under a partition and packet loss.
 
 The hosts are network namespaces on a bridge, so that each fault holds for UDP and for TCP. The cluster is started once, and each
 test fails hosts of its own: a member that went twice within a minute is kept out of views for up to a minute more (flap
@@ -37,13 +37,13 @@ def cluster(whole: HostCluster) -> Iterator[HostCluster]:
     whole.network.remove_faults()
 
 
-def test_hosts_that_start_together_agree_on_one_view_and_blame_nobody(cluster: HostCluster) -> None:
+def test_hosts_started_together_converge_without_false_failures(cluster: HostCluster) -> None:
     assert len(cluster.alive) == HOSTS
     assert_no_false_failures(MembershipLog([]), cluster.alive)
 
 
 @pytest.mark.parametrize(("host", "share"), [(DEAF, 1.0), (HARD_OF_HEARING, 0.8)])
-def test_a_host_that_hears_nothing_or_little_is_out_and_takes_nobody_with_it(
+def test_host_with_inbound_packet_loss_causes_no_false_failures_of_others(
     cluster: HostCluster, host: int, share: float
 ) -> None:
     victim = cluster.nodes[host]
@@ -58,7 +58,7 @@ def test_a_host_that_hears_nothing_or_little_is_out_and_takes_nobody_with_it(
     assert_no_false_failures(since, others)
 
 
-def test_two_halves_lose_each_other_declare_nobody_dead_and_heal_by_themselves(cluster: HostCluster) -> None:
+def test_even_partition_declares_no_member_dead_and_heals(cluster: HostCluster) -> None:
     left = [node for node in cluster.alive if node.host <= HOSTS // 2]
     right = cluster.others(*left)
     since = MembershipLog(cluster.alive)

@@ -1,4 +1,4 @@
-"""The laws of links over sockets, between real members of a cluster on loopback; and who does not get one."""
+"""The link contract over sockets, between real cluster members on loopback, and the refusal of non-members."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class TestClusterLinks(LinkContractTests):
     pass
 
 
-def test_the_laws_hold_on_the_loop_of_the_node(tmp_path: Path) -> None:
+def test_link_contract_holds_on_uvloop(tmp_path: Path) -> None:
     """uvloop, and IPv6 where the machine has it."""
     laws = LinkContractTests()
 
@@ -99,7 +99,7 @@ def has_ipv6() -> bool:
     return True
 
 
-async def test_who_is_no_member_gets_no_link_and_the_log_says_so_once(
+async def test_link_of_a_non_member_is_refused_and_logged_once(
     world: SocketWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     witness = await world.start("a")
@@ -117,7 +117,7 @@ async def test_who_is_no_member_gets_no_link_and_the_log_says_so_once(
     assert not witness.links_seen
 
 
-async def test_a_member_without_links_is_a_member_all_the_same(world: SocketWorld) -> None:
+async def test_member_without_link_support_stays_alive(world: SocketWorld) -> None:
     """As one of an earlier version."""
     a, b = await linked_pair(world)
     cluster, _ = world.running["a"]
@@ -136,7 +136,9 @@ async def test_a_member_without_links_is_a_member_all_the_same(world: SocketWorl
         await silent.close()
 
 
-async def test_a_listener_that_fails_keeps_its_links(world: SocketWorld, caplog: pytest.LogCaptureFixture) -> None:
+async def test_exception_in_a_listener_keeps_its_links_open(
+    world: SocketWorld, caplog: pytest.LogCaptureFixture
+) -> None:
     a, b = await linked_pair(world)
 
     def fail(member: NodeIncarnation, message: bytes) -> None:
@@ -153,7 +155,7 @@ async def test_a_listener_that_fails_keeps_its_links(world: SocketWorld, caplog:
     ]
 
 
-async def test_figures_say_what_a_link_has_carried(world: SocketWorld) -> None:
+async def test_link_statistics_count_messages_and_bytes(world: SocketWorld) -> None:
     a, b = await linked_pair(world)
     for _ in range(5):
         a.links.send(b.links.me, bytes(1_000))

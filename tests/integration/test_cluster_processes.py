@@ -54,7 +54,7 @@ def eight(whole: ProcessCluster) -> ProcessCluster:
     return whole
 
 
-def test_a_ban_that_one_node_is_told_holds_at_all(eight: ProcessCluster) -> None:
+def test_ban_at_one_node_applies_at_all_nodes(eight: ProcessCluster) -> None:
     ban = eight.nodes["c"].post("/v1/bans", {"identity": "mallory"})["ban"]
     poll_until(lambda: all(node.get("/v1/bans")["bans"] == [ban] for node in eight.alive))
     for name, room in product("adh", "123"):
@@ -93,7 +93,7 @@ def test_killed_nodes_are_unreachable_then_dead_and_come_back_with_and_without_t
     assert all((without.node_id, "dead") in node.member_statuses() for node in others)
 
 
-def test_a_node_that_is_stopped_for_five_seconds_is_dead_to_nobody_and_blames_nobody(eight: ProcessCluster) -> None:
+def test_five_second_stall_of_a_node_causes_no_death_and_no_false_suspicion(eight: ProcessCluster) -> None:
     victim = eight.nodes["f"]
     others = [node for node in eight.alive if node is not victim]
     incarnations = [node.view()["incarnation"] for node in others]
@@ -113,7 +113,7 @@ def test_a_node_that_is_stopped_for_five_seconds_is_dead_to_nobody_and_blames_no
     assert [node.view()["incarnation"] for node in others] == incarnations, "nobody had to refute anything"
 
 
-def test_nodes_that_are_restarted_one_after_another_are_blamed_by_nobody(eight: ProcessCluster) -> None:
+def test_rolling_restart_causes_no_false_failures(eight: ProcessCluster) -> None:
     since = MembershipLog(eight.alive)
     for name in "bc":
         old = eight.nodes[name]
@@ -125,7 +125,7 @@ def test_nodes_that_are_restarted_one_after_another_are_blamed_by_nobody(eight: 
     poll_until(lambda: len({node.view()["root"] for node in eight.alive}) == 1)
 
 
-def test_a_node_whose_seeds_are_dead_serves_alone_says_so_and_goes_on_trying(tmp_path: Path) -> None:
+def test_node_with_dead_seeds_serves_alone_reports_it_and_retries(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         seed = cluster.start("a")
         port = seed.gossip.rpartition(":")[2]
@@ -152,7 +152,7 @@ def test_a_node_that_is_its_own_only_seed_is_not_alone(tmp_path: Path) -> None:
         assert first.get("/v1/cluster")["state"] == "member"
 
 
-def test_a_node_that_was_told_to_leave_is_left_and_goes_on_serving(tmp_path: Path) -> None:
+def test_node_that_leaves_the_cluster_keeps_serving(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         leaver = cluster.nodes["c"]
         assert leaver.post("/v1/cluster/leave")["acknowledged"] >= 1
@@ -170,7 +170,7 @@ def test_a_living_member_cannot_be_declared_dead(eight: ProcessCluster) -> None:
     assert alive_members(node) == {*"abcdefgh"}
 
 
-def test_an_operator_has_a_member_that_does_not_answer_treated_as_dead(tmp_path: Path) -> None:
+def test_force_leave_marks_an_unreachable_member_as_dead(tmp_path: Path) -> None:
     """More than half are stopped: deaths are held, and that one is dead is the operator's word."""
     with process_cluster(tmp_path, "abcdefgh") as cluster:
         node = cluster.nodes["a"]
@@ -196,7 +196,7 @@ def test_an_operator_has_a_member_that_does_not_answer_treated_as_dead(tmp_path:
         poll_until(cluster.is_settled)
 
 
-def test_a_cluster_speaks_ipv6(tmp_path: Path) -> None:
+def test_cluster_forms_over_ipv6(tmp_path: Path) -> None:
     try:
         with socket.socket(socket.AF_INET6) as probe:
             probe.bind(("::1", 0))
@@ -213,7 +213,7 @@ def test_a_cluster_speaks_ipv6(tmp_path: Path) -> None:
             poll_until(lambda node=node: node.statuses()["c"] in ("unreachable", "dead"))
 
 
-def test_the_metrics_and_the_members_show_the_vitals_of_all(tmp_path: Path) -> None:
+def test_metrics_and_member_list_show_the_health_of_all_members(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         node = cluster.nodes["a"]
         member = node.get("/v1/cluster/members/b")
@@ -228,7 +228,7 @@ def test_the_metrics_and_the_members_show_the_vitals_of_all(tmp_path: Path) -> N
         assert [report["subject"] for report in reports] == ["gossip activity", "failures", "heartbeats"]
 
 
-def test_seeds_that_cannot_be_looked_up_are_named_and_the_node_says_that_it_is_alone(tmp_path: Path) -> None:
+def test_unresolvable_seeds_are_logged_and_the_node_reports_being_alone(tmp_path: Path) -> None:
     absent = tmp_path / "seeds"
     with serving_process(tmp_path, "", "--join", f"file:{absent}", "--gossip-port", "0") as node:
         said = [

@@ -1,4 +1,4 @@
-"""SIGHUP in a cluster: keys and authorities come and go without a restart."""
+"""SIGHUP adds and removes cluster keys and authorities without a restart."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def refused(node: ClusterNode, other: str) -> bool:
     return any(event["kind"] == "refused" and event["facts"]["member"] == other for event in node.events())
 
 
-def test_a_key_on_the_list_lets_in_and_one_that_is_gone_keeps_out(tmp_path: Path) -> None:
+def test_reload_admits_an_added_node_key_and_refuses_a_removed_one(tmp_path: Path) -> None:
     by_keys = 'admission = "keys"\n'
     public = {name: palaver("cluster", "id", "--state-dir", str(tmp_path / name / "state")).strip() for name in "ab"}
     with process_cluster(tmp_path) as cluster:
@@ -50,7 +50,7 @@ def test_a_key_on_the_list_lets_in_and_one_that_is_gone_keeps_out(tmp_path: Path
         assert alive_members(first) == {"a"}
 
 
-def test_an_authority_on_the_list_lets_in_and_one_that_is_gone_keeps_out(tmp_path: Path) -> None:
+def test_reload_admits_an_added_authority_and_refuses_a_removed_one(tmp_path: Path) -> None:
     keys: dict[str, str] = {}
     for name in ("ours", "theirs"):
         palaver("cluster", "init", "--name", "test", "--authority", str(tmp_path / name))

@@ -1,4 +1,4 @@
-"""Commands find the node of their machine over TLS, whatever becomes of the certificate of its side port."""
+"""Commands reach the local node over TLS, whatever the state of the side port's certificate."""
 
 from __future__ import annotations
 
@@ -31,9 +31,7 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def test_commands_know_a_certificate_that_has_ended_was_replaced_or_has_another_name(
-    node: NodeProcess, tmp_path: Path
-) -> None:
+def test_local_commands_accept_an_expired_replaced_or_misnamed_certificate(node: NodeProcess, tmp_path: Path) -> None:
     assert rooms(tmp_path) == "[]\n", "it has expired"
 
     authority = trustme.CA()
@@ -46,9 +44,7 @@ def test_commands_know_a_certificate_that_has_ended_was_replaced_or_has_another_
     assert rooms(tmp_path) == "[]\n"
 
 
-def test_a_url_that_does_not_fit_the_side_port_is_told_from_a_node_that_is_away(
-    tmp_path: Path, node: NodeProcess
-) -> None:
+def test_mismatched_side_port_url_is_distinguished_from_an_unreachable_node(tmp_path: Path, node: NodeProcess) -> None:
     (tmp_path / "open").mkdir()
     with serving_process(tmp_path / "open", f"[http]\nadmin_token = '{ADMIN_TOKEN}'") as without:
         for url, reason in (

@@ -1,4 +1,4 @@
-"""deploy/Containerfile without a builder of images, which takes minutes: what it installs, and what it then starts."""
+"""deploy/Containerfile without a slow image build: its installed packages and its start command."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def told(instruction: str) -> str:
     return re.findall(rf"^{instruction} (.*)$", TEXT, re.MULTILINE)[-1]
 
 
-def test_what_a_node_needs_is_installed_but_for_aiortc() -> None:
+def test_image_installs_all_node_dependencies_except_aiortc() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert f'ARG WITHOUT="{LEFT_OUT}"' in TEXT
     assert 'ARG EXTRAS="nats otel"' in TEXT
@@ -82,7 +82,9 @@ def node(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[subpr
     process.wait()
 
 
-def test_it_starts_without_aiortc_is_healthy_and_drains(node: tuple[subprocess.Popen[bytes], Health]) -> None:
+def test_container_command_starts_without_aiortc_is_healthy_and_drains(
+    node: tuple[subprocess.Popen[bytes], Health],
+) -> None:
     """Wherever its side port is, with TLS or without, and with media, too."""
     process, health = node
     poll_until(lambda: health() == 0)

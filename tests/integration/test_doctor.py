@@ -1,4 +1,4 @@
-"""`palaver doctor` names each mistake with its cure. All of them are real: files, ports, certificates, servers."""
+"""`palaver doctor` reports each misconfiguration with its remedy, using real files, ports, certificates and servers."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from palaver.cluster import Authority
 from palaver.core import KeyManager
 
 
-def test_where_all_is_well_it_says_so(scene: DoctorSetup) -> None:
+def test_doctor_reports_nothing_for_a_correct_setup(scene: DoctorSetup) -> None:
     scene.set_certificate(scene.trusted_authority().issue_cert("localhost"))
     scene.set("gateway.url=wss://localhost:8443/v1 gateway.origins=https://app.example")
     assert doctor(*scene.flags) == DoctorResult(0, [], [])
     assert not scene.state.exists(), "it only looks"
 
 
-def test_the_port_that_systemd_keeps_for_a_node_is_no_mistake(scene: DoctorSetup) -> None:
+def test_doctor_accepts_a_port_held_by_systemd_socket_activation(scene: DoctorSetup) -> None:
     manager = scene.directory / "systemd"
     manager.symlink_to(os.path.realpath(sys.executable))
     listen = (
@@ -213,7 +213,9 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
 
 
 @pytest.mark.parametrize("mistake", MISTAKES, ids=lambda mistake: getattr(mistake, "__name__", mistake))
-def test_a_mistake_is_named_with_its_cure(scene: DoctorSetup, mistake: str | Callable[[DoctorSetup], None]) -> None:
+def test_doctor_reports_a_misconfiguration_with_its_remedy(
+    scene: DoctorSetup, mistake: str | Callable[[DoctorSetup], None]
+) -> None:
     mistake(scene) if callable(mistake) else scene.set(mistake)
     told = doctor(*scene.flags)
     (message,) = told.errors or told.warnings
@@ -223,7 +225,7 @@ def test_a_mistake_is_named_with_its_cure(scene: DoctorSetup, mistake: str | Cal
 
 
 @needs_nats
-def test_a_bus_that_would_take_no_event_is_named(scene: DoctorSetup) -> None:
+def test_doctor_reports_nats_without_jetstream_or_a_stream(scene: DoctorSetup) -> None:
     with nats_server(scene.directory) as server:
         scene.set(f"events.nats={server.url}")
         assert "start the server with --jetstream" in doctor(*scene.flags).errors[0]
@@ -233,7 +235,7 @@ def test_a_bus_that_would_take_no_event_is_named(scene: DoctorSetup) -> None:
 
 
 @needs_nats
-def test_what_an_account_of_nats_may_not_do_is_named_where_a_node_needs_it(scene: DoctorSetup) -> None:
+def test_doctor_reports_missing_nats_permissions_only_if_the_node_needs_them(scene: DoctorSetup) -> None:
     """Nodes say and hear what is below the cluster's name; for events it is enough to publish."""
     accounts = scene.directory / "accounts.conf"
     accounts.write_text(
@@ -254,7 +256,7 @@ def test_what_an_account_of_nats_may_not_do_is_named_where_a_node_needs_it(scene
 
 @needs_coturn
 @pytest.mark.usefixtures("programs")
-async def test_a_turn_server_with_another_secret_is_named(scene: DoctorSetup) -> None:
+async def test_doctor_reports_a_turn_secret_mismatch(scene: DoctorSetup) -> None:
     async with coturn(scene.directory) as (host, port):
         scene.set(f"media.turn_servers=turn:{host}:{port} media.turn_secret=not-that-of-coturn")
         (message,) = (await asyncio.to_thread(doctor, *scene.flags)).errors
@@ -276,7 +278,7 @@ exec setpriv --bounding-set=-net_bind_service "$@"
     os.geteuid() != 0 or not all(map(shutil.which, ("unshare", "setpriv", "ip"))),
     reason="needs root, util-linux and iproute2",
 )
-def test_what_a_machine_lacks_is_named(scene: DoctorSetup) -> None:
+def test_doctor_reports_insufficient_system_resources(scene: DoctorSetup) -> None:
     """In namespaces of its own: a full disk, a low port that is not for this user, few files, a short backlog."""
     scene.state.mkdir()
     scene.set("gateway.port=443")

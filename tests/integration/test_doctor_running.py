@@ -1,4 +1,4 @@
-"""`palaver doctor` looks at a node that runs, and asks it what only that can know."""
+"""`palaver doctor` inspects a running node and queries its health issues."""
 
 from __future__ import annotations
 
@@ -68,7 +68,9 @@ def inattentive(scene: DoctorSetup) -> dict[str, str]:
     return {"PYTHONPATH": str(scene.directory)}
 
 
-def test_a_running_node_is_looked_at(scene: DoctorSetup, inattentive: dict[str, str]) -> None:
+def test_doctor_reports_origin_proxy_and_certificate_problems_of_a_running_node(
+    scene: DoctorSetup, inattentive: dict[str, str]
+) -> None:
     """A page is turned away, a proxy keeps a header to itself, and a new certificate was not read."""
     authority = scene.trusted_authority()
     scene.set_certificate(authority.issue_cert("127.0.0.1"))
@@ -93,7 +95,7 @@ def test_a_running_node_is_looked_at(scene: DoctorSetup, inattentive: dict[str, 
 
 
 @needs_nats
-def test_a_running_node_tells_which_servers_it_cannot_use(scene: DoctorSetup) -> None:
+def test_doctor_reports_servers_that_a_running_node_cannot_reach(scene: DoctorSetup) -> None:
     """Who it is to them is its secret, so nobody can ask for it."""
     port = scene.silent_port()
     nats = f"nats://somebody:whatever@127.0.0.1:{port}"
@@ -110,7 +112,7 @@ def test_a_running_node_tells_which_servers_it_cannot_use(scene: DoctorSetup) ->
 
 
 @pytest.mark.parametrize("flags", [(), ("--workers", "2")], ids=["one process", "workers"])
-def test_a_side_port_that_still_shows_the_certificate_before_is_named(
+def test_doctor_reports_a_stale_certificate_of_the_side_port(
     scene: DoctorSetup, inattentive: dict[str, str], flags: tuple[str, ...]
 ) -> None:
     """And whom to tell: workers hear of it by their supervisor."""
@@ -125,7 +127,7 @@ def test_a_side_port_that_still_shows_the_certificate_before_is_named(
     assert message.endswith(f"kill -HUP {node.process.pid}")
 
 
-def test_what_a_node_knows_to_be_wrong_is_named(scene: DoctorSetup) -> None:
+def test_doctor_reports_invalid_settings_and_an_expiring_invitation_of_a_running_node(scene: DoctorSetup) -> None:
     """Its settings went bad, and its ticket for the cluster ends soon."""
     authority = Authority.create(scene.directory / "authority", "palaver")
     invitation = authority.invite(name="", ttl_seconds=3 * 86_400)
@@ -141,7 +143,7 @@ def test_what_a_node_knows_to_be_wrong_is_named(scene: DoctorSetup) -> None:
     assert "cluster.invitation expires on" in ticket and "palaver cluster invite" in ticket
 
 
-def test_a_proxy_that_speaks_http_of_1996_is_told_to_pass_upgrades_on(scene: DoctorSetup) -> None:
+def test_doctor_advises_http_1_1_for_a_proxy_that_uses_http_1_0(scene: DoctorSetup) -> None:
     """As nginx does where it has not been told otherwise; the answer is the node's own."""
     scene.set(f"http.admin_token={ADMIN_TOKEN}")
     node = scene.stack.enter_context(serving_process(scene.directory, "", *scene.assignments))

@@ -1,4 +1,4 @@
-"""Nodes of other releases: members of a cluster that take no links, and nodes that lack what a command asks for."""
+"""Compatibility with nodes of earlier releases, which lack links or admin operations."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from palaver.settings import ClusterSettings
 from palaver.sharing import roster
 
 
-async def test_nobody_waits_for_links_that_a_node_of_before_never_has(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_joins_do_not_wait_for_a_link_to_a_node_of_an_earlier_release(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each new node knows the old one first. It must not take that one for all there is."""
     monkeypatch.setattr(roster, "SETTLE_TIMEOUT_SECONDS", 3_600.0)
     with monkeypatch.context() as before:
@@ -49,14 +49,14 @@ async def test_nobody_waits_for_links_that_a_node_of_before_never_has(monkeypatc
         pytest.param(lambda node: node.post("/v1/rooms", {"id": "room", "addedLater": 1}), id="field"),
     ],
 )
-async def test_a_command_that_the_node_is_too_old_for_says_so(request_to: Callable[[LocalNodeClient], Any]) -> None:
+async def test_command_reports_that_the_node_is_too_old(request_to: Callable[[LocalNodeClient], Any]) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}, cluster={"enabled": True}) as node:
         with pytest.raises(NodeError) as refused:
             await asyncio.to_thread(request_to, LocalNodeClient(node.http, ADMIN_TOKEN))
     assert OLDER_RELEASE in str(refused.value)
 
 
-async def test_a_command_for_clusters_says_that_the_node_is_in_none() -> None:
+async def test_cluster_command_reports_that_the_node_is_in_no_cluster() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         with pytest.raises(NodeError, match=NO_CLUSTER):
             await asyncio.to_thread(LocalNodeClient(node.http, ADMIN_TOKEN).members)

@@ -1,4 +1,4 @@
-"""A real node publishes what happens in its rooms to a real JetStream, which is killed, stands still, or has no stream yet."""
+"""A real node publishes room events to a real JetStream server, which is killed, stalls, or has no stream yet."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def told_of(room: str, events: list[dict[str, Any]]) -> list[tuple[int, str]]:
     return [(each["seq"], each["event"]) for each in events if each["room"]["name"] == room]
 
 
-async def test_nothing_is_lost_when_the_server_is_killed(server: NatsServer, tmp_path: Path) -> None:
+async def test_no_event_is_lost_when_the_nats_server_is_killed(server: NatsServer, tmp_path: Path) -> None:
     await make_stream(server)
     settings = {"state_dir": str(tmp_path / "node"), "events": {"nats": server.url}}
     rooms = [f"room-{number}" for number in range(9)]
@@ -90,7 +90,7 @@ async def test_nothing_is_lost_when_the_server_is_killed(server: NatsServer, tmp
         assert told_of(room, events) == list(enumerate(CALL_EVENTS, start=1))
 
 
-async def test_a_stream_drops_what_is_sent_again(server: NatsServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_jetstream_deduplicates_resent_events(server: NatsServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(nats_delivery, "RETRY_SECONDS", 0.01)
     await make_stream(server)
     async with running_node(events={"nats": server.url}, webhooks={"timeout_seconds": 0.1}) as node:
@@ -105,9 +105,7 @@ async def test_a_stream_drops_what_is_sent_again(server: NatsServer, monkeypatch
         assert told_of("meanwhile", await published(server, 12)) == list(enumerate(CALL_EVENTS, start=1))
 
 
-async def test_where_no_stream_takes_them_the_log_says_what_to_do(
-    server: NatsServer, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_missing_stream_is_logged_with_a_remedy(server: NatsServer, caplog: pytest.LogCaptureFixture) -> None:
     async with running_node(events={"nats": server.url}) as node:
         await join_publish_and_leave(node, "room")
         advice = "nats stream add palaver-events --subjects 'palaver-events.>'"
@@ -131,7 +129,7 @@ def bus_of(node: RunningNode) -> dict[str, float]:
     indirect=["server"],
     ids=["sealed", "full account"],
 )
-async def test_nothing_is_given_up_where_a_stream_refuses_everything(
+async def test_no_event_is_dropped_while_the_stream_refuses_all_events(
     server: NatsServer, is_sealed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """JetStream answers 400 to that, as it does to an event that is too large."""
@@ -154,7 +152,7 @@ async def test_nothing_is_given_up_where_a_stream_refuses_everything(
 
 
 @SMALL
-async def test_an_event_that_is_too_large_only_with_its_header_is_given_up_and_others_pass(server: NatsServer) -> None:
+async def test_event_that_exceeds_max_payload_with_its_header_is_dropped_alone(server: NatsServer) -> None:
     """The server counts the header, and ends the connection of whoever sends more than max_payload."""
     await make_stream(server)
     async with running_node(events={"nats": server.url}, webhooks=SOON) as node:
@@ -174,7 +172,7 @@ async def test_an_event_that_is_too_large_only_with_its_header_is_given_up_and_o
 
 
 @SMALL
-async def test_what_is_too_large_for_the_server_holds_up_its_room_until_it_is_given_up(server: NatsServer) -> None:
+async def test_oversized_event_blocks_its_room_until_it_is_dropped(server: NatsServer) -> None:
     await make_stream(server)
     async with running_node(events={"nats": server.url}, webhooks=SOON) as node:
         async with joined_client(node, "alice", attributes={"a": "x" * 1000, "b": "x" * 1000}) as alice:

@@ -1,4 +1,4 @@
-"""A first install by docs/deploying.md: its own lines, in a folder instead of /etc, and what `palaver doctor` says in the end."""
+"""The installation commands of docs/deploying.md, run in a temporary folder and checked by `palaver doctor`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from harness.command import clean_environ
 PAGE = Path(__file__).parents[2] / "docs/deploying.md"
 
 
-def test_it_ends_with_a_doctor_that_finds_nothing_wrong(tmp_path: Path) -> None:
+def test_documented_first_install_passes_the_doctor(tmp_path: Path) -> None:
     (recipe,) = re.findall(
         r"^## As a service\n.*?\n\n((?:    [^\n]+\n)+)", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE
     )

@@ -98,7 +98,7 @@ def recorded_frames(folder: Path) -> int:
 
 
 @pytest.mark.parametrize("has_cluster", ["true", "false"])
-async def test_a_call_and_its_recording_continue_when_the_node_switches(clone: FreshClone, has_cluster: str) -> None:
+async def test_call_and_recording_continue_through_the_engine_switch(clone: FreshClone, has_cluster: str) -> None:
     folder = clone.root / "calls"
     with clone.node(
         *ON_LOOPBACK, "--set", f"recording.folder={folder}", "--set", f"cluster.enabled={has_cluster}"
@@ -124,7 +124,7 @@ async def test_a_call_and_its_recording_continue_when_the_node_switches(clone: F
             assert metrics(node.http)["palaver_media_producers"] == 2
 
 
-async def test_livekit_is_told_to_wait_and_has_video_after_the_switch(clone: FreshClone) -> None:
+async def test_livekit_client_is_asked_to_retry_and_has_video_after_the_engine_switch(clone: FreshClone) -> None:
     with clone.node() as node:
         async with python_client() as anna, python_client() as ben:
             with pytest.raises(AssertionError, match=f"ConnectError: .*LiveKit clients {BEING_BUILT}"):
@@ -141,7 +141,7 @@ async def test_livekit_is_told_to_wait_and_has_video_after_the_switch(clone: Fre
             await ben.hears("anna")
 
 
-async def test_encoders_and_players_are_told_to_wait_and_work_after_the_switch(clone: FreshClone) -> None:
+async def test_whip_and_whep_are_asked_to_retry_and_work_after_the_engine_switch(clone: FreshClone) -> None:
     with clone.node(*ON_LOOPBACK) as node:
         whip, whep = node.where["whip"], node.where["whip"].replace("/whip/", "/whep/")
         for url, offer in ((whip, OBS), (whep, PLAYER)):
@@ -157,7 +157,7 @@ async def test_encoders_and_players_are_told_to_wait_and_work_after_the_switch(c
                 await watching.wait_for_playback()
 
 
-def test_ffmpeg_prints_the_time_to_wait(clone: FreshClone) -> None:
+def test_ffmpeg_prints_the_retry_delay_during_the_engine_build(clone: FreshClone) -> None:
     with clone.node() as node, av.logging.Capture() as printed:
         level = av.logging.get_level()
         av.logging.set_level(av.logging.INFO)  # the default of the ffmpeg command
@@ -218,7 +218,7 @@ async def test_a_failed_build_is_reported_and_make_engine_completes_the_switch(c
         assert (await ask(node.where["whip"], body=OBS)).status == 201
 
 
-async def test_a_cargo_that_is_too_old_is_named(tmp_path: Path) -> None:
+async def test_outdated_cargo_is_reported(tmp_path: Path) -> None:
     with FreshClone(tmp_path, cargo_version="1.70.0").node() as node:
         assert re.search(r"needs Rust 1\.\d+ or newer", (await refusal(node, "this is cargo 1.70.0")).text)
 

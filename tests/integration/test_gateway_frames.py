@@ -73,7 +73,7 @@ pytestmark = pytest.mark.uvloop
     ],
 )
 @pytest.mark.parametrize("trusting", [True, False], ids=["after the token", "before the token"])
-async def test_a_broken_rule_closes_with_its_code(sent: bytes, code: int, trusting: bool) -> None:
+async def test_protocol_violation_closes_with_its_close_code(sent: bytes, code: int, trusting: bool) -> None:
     handler = Recorder(trusting)
     limits: dict[str, Any] = {"max_message_bytes": 1000, "max_message_bytes_before_auth": 1000, "max_fragments": 8}
     async with serving(handler, **limits) as gateway:
@@ -96,13 +96,13 @@ async def test_the_good_frame_before_a_broken_one_is_answered_first() -> None:
 
 @pytest.mark.parametrize("size", [0, 1, 125, 126, 127, 65535, 65536, 262_144])
 @pytest.mark.parametrize("opcode", [TEXT, BINARY])
-async def test_messages_of_every_length_form_come_back(size: int, opcode: int) -> None:
+async def test_messages_of_every_length_encoding_are_echoed(size: int, opcode: int) -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(opcode, b"x" * size))
         assert await client.next_frame() == (opcode, b"x" * size)
 
 
-async def test_a_fragmented_message_with_a_ping_in_between_comes_back_whole() -> None:
+async def test_fragmented_message_with_an_interleaved_ping_is_reassembled() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, "grü".encode()[:3], final=False), frame(PING, b"p"))
         client.send(frame(CONTINUATION, "grü".encode()[3:], final=False), frame(CONTINUATION, b"n"))
@@ -116,7 +116,7 @@ async def test_sixty_thousand_fragments_of_one_byte_are_capped() -> None:
         assert await client.close_code() == 1009
 
 
-async def test_bad_text_is_refused_before_its_message_ends() -> None:
+async def test_invalid_utf8_is_refused_before_its_message_ends() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"good", final=False))
         client.send(frame(CONTINUATION, b"\xff", final=False))  # and no more follows
@@ -126,7 +126,7 @@ async def test_bad_text_is_refused_before_its_message_ends() -> None:
 # --- limits before and after the token ---
 
 
-async def test_a_stranger_may_send_little_and_an_authenticated_client_more() -> None:
+async def test_message_size_limit_is_lower_before_authentication() -> None:
     handler = Recorder(trusting=False)
     handler.on_message = lambda connection, message: setattr(connection, "authenticated", message == b"token")
     limits: dict[str, Any] = {"max_message_bytes_before_auth": 100, "max_message_bytes": 50_000}
@@ -157,13 +157,13 @@ async def test_a_token_that_is_too_long_is_named_with_its_setting(sent: bytes) -
         assert f"the message contains the token and has more than 100 bytes ({setting})" in cause
 
 
-async def test_a_stranger_cannot_make_the_node_buffer_a_large_frame() -> None:
+async def test_unauthenticated_client_cannot_make_the_node_buffer_a_large_frame() -> None:
     async with serving(Recorder(trusting=False)) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 200_000)[:14])  # the header alone
         assert await client.close_code() == 1009
 
 
-async def test_fragments_do_not_help_a_stranger() -> None:
+async def test_fragmentation_does_not_bypass_the_size_limit_before_authentication() -> None:
     async with serving(Recorder(trusting=False)) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 3000, final=False), frame(CONTINUATION, b"x" * 3000))
         assert await client.close_code() == 1009
@@ -189,7 +189,7 @@ async def test_a_flood_of_control_frames_is_rate_limited(opcode: int) -> None:
         assert await client.close_code() == 4013
 
 
-async def test_control_frames_within_the_rate_are_welcome_for_ever() -> None:
+async def test_control_frames_within_the_rate_limit_are_always_accepted() -> None:
     clock = Clock()
     async with (
         serving(Recorder(), clock, control_frames_per_second=20) as gateway,
@@ -234,7 +234,7 @@ async def test_data_after_close_is_ignored() -> None:
         assert handler.ended == [1000]
 
 
-async def test_a_socket_that_goes_without_a_close_is_reported_as_1006() -> None:
+async def test_disconnect_without_a_close_frame_is_reported_as_1006() -> None:
     handler = Recorder()
     async with serving(handler) as gateway:
         async with RawWebSocket.open(gateway) as client:
@@ -245,7 +245,7 @@ async def test_a_socket_that_goes_without_a_close_is_reported_as_1006() -> None:
         assert gateway.counters.connections_open == 0
 
 
-async def test_what_was_queued_before_a_close_arrives_and_what_comes_after_does_not() -> None:
+async def test_close_flushes_queued_messages_and_drops_later_ones() -> None:
     handler = Recorder()
 
     def leave(connection: Any, message: bytes) -> None:
@@ -278,7 +278,7 @@ async def test_a_peer_that_never_answers_a_close_is_cut_off_in_time() -> None:
         await client.ended()
 
 
-async def test_a_close_code_that_may_not_be_sent_becomes_1011() -> None:
+async def test_reserved_close_code_is_sent_as_1011() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))

@@ -1,4 +1,4 @@
-"""A gateway and whoever takes its messages: a handler that raises, keeps them, or is not there."""
+"""The gateway with a message handler that raises or keeps messages, and without a handler."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame
 pytestmark = pytest.mark.uvloop
 
 
-async def test_a_handler_that_raises_costs_its_connection_only(caplog: pytest.LogCaptureFixture) -> None:
+async def test_handler_exception_closes_only_its_connection(caplog: pytest.LogCaptureFixture) -> None:
     handler = Recorder()
 
     def stumble(connection: Any, message: bytes) -> None:
@@ -35,7 +35,9 @@ async def test_a_handler_that_raises_costs_its_connection_only(caplog: pytest.Lo
 
 
 @pytest.mark.parametrize("method", ["connected", "disconnected"])
-async def test_a_handler_that_raises_at_the_edges_does_no_harm(method: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_handler_exception_on_open_or_close_keeps_the_gateway_serving(
+    method: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     handler = Recorder()
 
     def stumble(*_: object) -> None:
@@ -86,7 +88,7 @@ async def test_without_a_handler_connections_and_messages_are_pulled() -> None:
         assert [await connection.receive(), await connection.receive()] == [b"last", None]
 
 
-async def test_an_inbox_that_is_not_emptied_stops_the_reading() -> None:
+async def test_full_inbox_pauses_reading() -> None:
     async with serving() as gateway, RawWebSocket.open(gateway) as client:
         connection = await gateway.accept()
         assert connection is not None
@@ -104,7 +106,7 @@ async def test_an_inbox_that_is_not_emptied_stops_the_reading() -> None:
         client.writer.transport.abort()
 
 
-async def test_accept_ends_with_the_gateway() -> None:
+async def test_accept_returns_none_when_the_gateway_closes() -> None:
     async with serving() as gateway:
         waiting = asyncio.ensure_future(gateway.accept())
         await asyncio.sleep(0)
@@ -112,7 +114,7 @@ async def test_accept_ends_with_the_gateway() -> None:
         assert await waiting is None
 
 
-async def test_with_a_handler_nothing_can_be_pulled() -> None:
+async def test_receive_and_accept_raise_if_a_handler_is_set() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway):
         await handler.until(lambda: bool(handler.connections))

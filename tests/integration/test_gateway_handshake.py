@@ -1,4 +1,4 @@
-"""Requests over real sockets: what is answered, and what is closed in time."""
+"""WebSocket handshakes over real sockets: responses, timeouts and limits."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ async def test_a_silent_socket_is_closed_when_the_handshake_time_is_over() -> No
         writer.close()
 
 
-async def test_a_request_that_trickles_in_gets_no_more_time() -> None:
+async def test_slow_request_does_not_extend_the_handshake_timeout() -> None:
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
@@ -102,7 +102,7 @@ async def test_bytes_after_the_request_are_frames() -> None:
         assert [await client.next_frame() for _ in range(3)] == [(10, b"p"), (TEXT, b"hello"), (TEXT, b"split")]
 
 
-async def test_subprotocol_and_token_reach_their_places() -> None:
+async def test_handshake_passes_on_subprotocol_and_token() -> None:
     handler = Recorder()
     raw = request(extra=[("Sec-WebSocket-Protocol", "palaver.v1, bearer.aaa.bbb.ccc")])
     async with serving(handler) as gateway, RawWebSocket.open(gateway, raw) as client:
@@ -124,7 +124,7 @@ async def test_a_token_is_never_logged(caplog: pytest.LogCaptureFixture) -> None
     assert "sesame" not in caplog.text
 
 
-async def test_forwarded_addresses_are_believed_from_trusted_proxies_only() -> None:
+async def test_forwarded_addresses_are_accepted_only_from_trusted_proxies() -> None:
     raw = request(extra=[("X-Forwarded-For", "203.0.113.9")])
     for proxies, address in (((), "127.0.0.1"), (("127.0.0.0/8",), "203.0.113.9")):
         handler = Recorder()
@@ -174,7 +174,7 @@ async def test_one_address_cannot_take_all_connections() -> None:
 # --- start ---
 
 
-async def test_a_taken_port_is_told_in_one_sentence() -> None:
+async def test_port_in_use_is_reported_in_one_sentence() -> None:
     async with serving(Recorder()) as gateway:
         host, port = gateway.address
         second = ClientGateway(GatewaySettings(host=host, port=port), Recorder())
@@ -182,12 +182,12 @@ async def test_a_taken_port_is_told_in_one_sentence() -> None:
             await second.start()
 
 
-async def test_an_address_of_another_machine_is_told_in_one_sentence() -> None:
+async def test_non_local_bind_address_is_reported_in_one_sentence() -> None:
     with pytest.raises(StartError, match=r"cannot listen on 192\.0\.2\.1:0: .*gateway\.host"):
         await ClientGateway(GatewaySettings(host="192.0.2.1", port=0), Recorder()).start()
 
 
-async def test_tls_is_spoken_where_a_certificate_is_set(tmp_path: Path) -> None:
+async def test_gateway_uses_tls_if_a_certificate_is_set(tmp_path: Path) -> None:
     authority = trustme.CA()
     async with serving(Recorder(), **certificate(tmp_path, authority)) as gateway:
         first = frame(TEXT, b"first")
@@ -202,7 +202,7 @@ async def test_tls_is_spoken_where_a_certificate_is_set(tmp_path: Path) -> None:
         assert (await ask(gateway, request())).status == 0  # plain HTTP on the TLS port
 
 
-def test_a_certificate_that_cannot_be_used_is_told(tmp_path: Path) -> None:
+def test_unusable_certificate_is_reported(tmp_path: Path) -> None:
     settings = GatewaySettings(tls_certificate=str(tmp_path / "none.pem"))
     with pytest.raises(SettingsError, match=r"gateway\.tls_certificate"):
         ClientGateway(settings, Recorder())

@@ -1,4 +1,4 @@
-"""Slow readers, silence, missing tokens, and the end of the node."""
+"""Lifetime of gateway connections: slow readers, idle and authentication timeouts, and shutdown."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ async def test_a_reader_that_never_reads_is_closed_with_4002() -> None:
         assert connection.queued_bytes == 0
 
 
-async def test_a_slow_reader_that_reads_again_is_read_from_again() -> None:
+async def test_reading_resumes_when_a_slow_reader_catches_up() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, NeverReads(gateway) as client:
         await handler.until(lambda: bool(handler.messages))
@@ -136,7 +136,7 @@ async def test_a_slow_reader_gets_whole_frames_and_its_close() -> None:
         assert await client.close_code() == 4002
 
 
-async def test_much_at_once_is_no_slow_reader() -> None:
+async def test_large_burst_does_not_mark_a_client_as_a_slow_reader() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -146,7 +146,7 @@ async def test_much_at_once_is_no_slow_reader() -> None:
         assert handler.ended == []
 
 
-async def test_what_is_sent_in_one_turn_leaves_in_one_write() -> None:
+async def test_messages_of_one_loop_turn_are_sent_in_one_write() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -175,7 +175,7 @@ async def test_without_a_token_in_time_the_connection_is_closed_with_4501() -> N
         assert handler.ended == [4501]
 
 
-async def test_time_for_the_token_does_not_end_while_the_node_keeps_the_client_waiting() -> None:
+async def test_authentication_timeout_is_suspended_while_the_node_delays_the_client() -> None:
     handler, clock = Recorder(trusting=False), Clock()
     async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -189,7 +189,7 @@ async def test_time_for_the_token_does_not_end_while_the_node_keeps_the_client_w
         assert await client.close_code() == 4501
 
 
-async def test_an_authenticated_connection_has_all_the_time() -> None:
+async def test_authenticated_connection_has_no_authentication_timeout() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -225,7 +225,7 @@ async def test_a_client_that_is_silent_for_two_and_a_half_pings_is_closed_with_4
         assert handler.ended == [4003]
 
 
-async def test_a_frame_that_takes_long_to_arrive_is_a_sign_of_life() -> None:
+async def test_partially_received_frame_resets_the_idle_timeout() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"go"))
@@ -243,7 +243,7 @@ async def test_a_frame_that_takes_long_to_arrive_is_a_sign_of_life() -> None:
 # --- the end ---
 
 
-async def test_a_closing_node_tells_every_client_and_waits_for_them() -> None:
+async def test_shutdown_sends_a_close_to_every_client_and_waits_for_replies() -> None:
     handler = Recorder()
     async with serving(handler, close_seconds=PATIENCE) as gateway:
         async with RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as two:
@@ -261,7 +261,7 @@ async def test_a_closing_node_tells_every_client_and_waits_for_them() -> None:
         assert len(gateway.table.wheel) == 0
 
 
-async def test_a_closing_node_does_not_wait_for_ever() -> None:
+async def test_shutdown_stops_waiting_for_clients_after_a_timeout() -> None:
     handler = Recorder()
     async with serving(handler, close_seconds=0.1) as gateway, RawWebSocket.open(gateway):
         await handler.until(lambda: bool(handler.connections))
@@ -313,7 +313,7 @@ async def test_run_serves_until_close() -> None:
     await running
 
 
-async def test_a_connection_that_is_gone_leaves_nothing_behind() -> None:
+async def test_closed_connection_leaves_no_timer() -> None:
     handler = Recorder()
     async with serving(handler) as gateway:
         for ending in (close_frame(1000), frame(3), b""):

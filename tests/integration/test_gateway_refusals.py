@@ -1,4 +1,4 @@
-"""What the operator hears of each kind of refused handshake, and what a page can find out."""
+"""Refused handshakes: warnings for the operator, and status checks for pages and load balancers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.uvloop
         pytest.param(bytes.fromhex("1603010200010001fc03"), "gateway.tls_certificate", id="TLS"),
     ],
 )
-async def test_a_refusal_is_one_warning_that_says_what_to_do(
+async def test_refused_handshake_logs_one_warning_with_a_remedy(
     raw: bytes, told: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with serving(Recorder()) as gateway:
@@ -42,7 +42,7 @@ async def test_a_refusal_is_one_warning_that_says_what_to_do(
     assert "sesame" not in warning
 
 
-async def test_a_full_node_says_so(caplog: pytest.LogCaptureFixture) -> None:
+async def test_full_node_logs_a_hint_to_raise_max_connections(caplog: pytest.LogCaptureFixture) -> None:
     async with serving(Recorder(), max_connections=1) as gateway, RawWebSocket.open(gateway):
         await ask(gateway, request())
     assert "raise gateway.max_connections" in caplog.text
@@ -67,7 +67,7 @@ async def test_a_drain_blames_the_load_balancer_only_for_new_clients_after_its_h
     assert "configure the load balancer to check /readyz" in warning
 
 
-async def test_a_load_balancer_that_asks_for_the_root_hears_whether_the_node_is_ready(
+async def test_root_path_reports_readiness_to_load_balancers(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with serving(Recorder()) as gateway:
@@ -82,7 +82,7 @@ async def test_a_load_balancer_that_asks_for_the_root_hears_whether_the_node_is_
     assert caplog.records == []
 
 
-async def test_a_proxy_that_names_no_clients_is_told_of(caplog: pytest.LogCaptureFixture) -> None:
+async def test_proxy_without_forwarded_addresses_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     """All of them would share one address, and its limits."""
     async with serving(Recorder(), trusted_proxies=("127.0.0.1",)) as gateway:
         async with RawWebSocket.open(gateway, request(extra=[("X-Forwarded-For", "203.0.113.9")])):
@@ -94,7 +94,7 @@ async def test_a_proxy_that_names_no_clients_is_told_of(caplog: pytest.LogCaptur
     assert warning.startswith("all clients of a proxy count as one address: the proxy is in gateway.trusted_proxies")
 
 
-async def test_a_page_learns_that_there_is_no_room_for_it() -> None:
+async def test_preflight_check_of_a_page_gets_503_at_the_connection_limit() -> None:
     asked = question("/v1", ("Origin", "https://app.example"))
     async with serving(Recorder(), max_connections=1, origins=("*",)) as gateway:
         assert (await ask(gateway, asked)).status == 426
@@ -109,7 +109,7 @@ def question(target: str = "/v1", *extra: tuple[str, str]) -> bytes:
     return request(target, without=ours, extra=extra)
 
 
-async def test_a_page_can_ask_whether_it_may_come_in(caplog: pytest.LogCaptureFixture) -> None:
+async def test_preflight_check_reports_whether_the_origin_is_allowed(caplog: pytest.LogCaptureFixture) -> None:
     async with serving(Recorder(), origins=("https://app.example",)) as gateway:
         yes = await ask(gateway, question("/v1", ("Origin", "https://app.example")))
         assert (yes.status, yes.headers["access-control-allow-origin"]) == (426, "*")

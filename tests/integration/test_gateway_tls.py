@@ -1,4 +1,4 @@
-"""TLS before the upgrade: it belongs to the time and the number of half-open sockets."""
+"""TLS handshakes count against the timeout and the limits of half-open sockets."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def test_an_unfinished_tls_handshake_is_counted_and_closed_when_its_time_i
         writer.close()
 
 
-async def test_tls_takes_no_second_helping_of_the_handshake_time(tls: dict[str, str]) -> None:
+async def test_tls_and_upgrade_share_one_handshake_timeout(tls: dict[str, str]) -> None:
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0, **tls) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
@@ -141,7 +141,7 @@ async def test_a_certificate_is_exchanged_under_load(tmp_path: Path) -> None:
         await echoes(old, b"still here")
 
 
-async def test_a_client_that_only_listens_is_sent_everything_at_once_over_tls(tls: dict[str, str]) -> None:
+async def test_receive_only_tls_client_gets_messages_without_delay(tls: dict[str, str]) -> None:
     handler = Recorder()
     async with serving(handler, **tls) as gateway, RawWebSocket.open(gateway, ssl=trusting_anybody()) as client:
         await handler.until(lambda: bool(handler.connections))

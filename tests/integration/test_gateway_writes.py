@@ -137,15 +137,15 @@ async def scene_of_a_byte_that_the_socket_did_not_take() -> None:
         assert rest == b"1\x81\x012"
 
 
-async def test_nothing_overtakes_the_last_byte_in_a_transport_of_uvloop() -> None:
+async def test_partial_write_keeps_byte_order_on_uvloop() -> None:
     await scene_of_a_byte_that_the_socket_did_not_take()
 
 
-def test_nothing_overtakes_the_last_byte_in_a_transport_of_asyncio() -> None:
+def test_partial_write_keeps_byte_order_on_asyncio() -> None:
     asyncio.run(scene_of_a_byte_that_the_socket_did_not_take())
 
 
-async def test_peers_that_have_reset_their_sockets_keep_nothing_from_the_others(
+async def test_reset_sockets_do_not_block_writes_to_other_clients(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     handler = Recorder(echo=False)

@@ -1,4 +1,4 @@
-"""The Helm chart: what it makes is known to Kubernetes, and its variables to palaver.
+"""The Helm chart renders valid Kubernetes objects and valid Palaver settings.
 
 What checks schemas takes seconds to import. Tests do that themselves, for every process of a run reads this file.
 """
@@ -67,7 +67,7 @@ def made(request: pytest.FixtureRequest) -> Objects:
 
 
 @needs_go
-def test_kubernetes_knows_all_that_it_makes(made: Objects) -> None:
+def test_rendered_objects_match_the_kubernetes_schemas(made: Objects) -> None:
     from kubernetes_validate import validate
 
     kinds = {kind for kind, _ in made}
@@ -86,7 +86,7 @@ def environ_of(container: dict[str, Any]) -> dict[str, str]:
 
 
 @needs_go
-def test_its_variables_are_settings(made: Objects) -> None:
+def test_chart_environment_variables_are_valid_settings(made: Objects) -> None:
     """Labels that a cluster does not have are empty texts."""
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
     without_labels = {"PALAVER_NODE__REGION": "", "PALAVER_CLUSTER__ZONE": ""}
@@ -132,7 +132,7 @@ def test_a_release_can_join_the_nodes_of_another_region() -> None:
         ('http.tls_certificate = "a"\n', "HTTPS"),
     ],
 )
-def test_probes_ask_the_side_port_as_it_speaks_and_where_it_is(settings: str, scheme: str) -> None:
+def test_probes_use_the_scheme_and_port_of_the_side_port(settings: str, scheme: str) -> None:
     """Another port among the settings changes nothing: the chart's variables go before them."""
     values = HOST | {"settings": f"{settings}[limits]\nrequests_per_second = 20\n"}
     pod = render(values)["StatefulSet", "calls"]["spec"]["template"]
@@ -148,7 +148,7 @@ def test_probes_ask_the_side_port_as_it_speaks_and_where_it_is(settings: str, sc
 
 @needs_go
 @pytest.mark.parametrize("made", [ALL], indirect=True)
-def test_a_load_balancer_is_where_clients_come_back_to(made: Objects) -> None:
+def test_load_balancer_exposes_port_443_and_preserves_client_addresses(made: Objects) -> None:
     """gateway.url names no port: 443 is meant. Each comes with an address of their own."""
     service = made["Service", "calls"]["spec"]
     ports = {each["port"]: each["targetPort"] for each in service["ports"]}
@@ -166,7 +166,7 @@ def test_frozen_node_fails_its_readiness_probe_before_livekits_sdks_give_up(made
 
 
 @needs_go
-def test_media_come_to_the_port_of_the_machine_by_its_address() -> None:
+def test_media_use_a_host_port_and_the_host_address() -> None:
     for values, address in (({}, "192.0.2.2"), ({"advertise": "203.0.113.7"}, "203.0.113.7")):
         made = render(HOST | {"media": {"enabled": True} | values})
         (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
@@ -181,7 +181,7 @@ def test_media_come_to_the_port_of_the_machine_by_its_address() -> None:
 
 
 @needs_go
-def test_media_come_to_a_node_port_where_pods_may_have_no_port_of_the_machine() -> None:
+def test_media_use_a_node_port_if_host_ports_are_forbidden() -> None:
     """The Pod Security Standards name the fields that a level restricts."""
     values = HOST | {"media": {"enabled": True, "nodePort": 31_883}}
     made = render(values)
@@ -209,7 +209,7 @@ def test_the_notes_name_the_pod_security_levels_that_refuse_a_port_of_the_machin
 
 
 @needs_go
-def test_prometheus_of_another_namespace_is_let_in_beside_the_own_pods() -> None:
+def test_network_policy_admits_prometheus_of_another_namespace() -> None:
     monitoring = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
     values = HOST | {"networkPolicy": {"prometheus": [monitoring]}}
     made = render(values)
@@ -220,7 +220,7 @@ def test_prometheus_of_another_namespace_is_let_in_beside_the_own_pods() -> None
 
 @needs_go
 @pytest.mark.parametrize("made", [HOST], indirect=True)
-def test_a_pod_lets_itself_into_the_cluster(made: Objects, tmp_path: Path) -> None:
+def test_init_container_admits_its_pod_to_the_cluster(made: Objects, tmp_path: Path) -> None:
     pod = made["StatefulSet", "calls"]["spec"]["template"]["spec"]
     (admission,) = pod["initContainers"]
     program = tmp_path / "palaver"
@@ -240,7 +240,7 @@ def test_a_pod_lets_itself_into_the_cluster(made: Objects, tmp_path: Path) -> No
 
 
 @pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
-def test_as_many_nodes_go_on_when_autoscaling_begins() -> None:
+def test_enabling_autoscaling_keeps_the_replica_count() -> None:
     """Kubernetes takes a number that leaves the object for 1, and would end all others at once."""
     there = {"StatefulSet/calls": {"spec": {"replicas": 7}}}
     nodes = render_with_go(HOST | {"autoscaling": {"enabled": True}}, there)["StatefulSet", "calls"]
@@ -248,7 +248,7 @@ def test_as_many_nodes_go_on_when_autoscaling_begins() -> None:
 
 
 @pytest.mark.skipif(HELM is None, reason="helm is not installed")
-def test_helm_finds_no_fault_with_it() -> None:
+def test_chart_passes_helm_lint() -> None:
     assert HELM is not None
     run = subprocess.run([HELM, "lint", "--strict", str(CHART)], capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
@@ -256,12 +256,12 @@ def test_helm_finds_no_fault_with_it() -> None:
 
 @pytest.mark.skipif(HELM is None or GO is None, reason="helm and go are not both installed")
 @pytest.mark.parametrize("values", [HOST, ALL], ids=["least", "all"])
-def test_helm_renders_what_our_program_does(values: dict[str, Any]) -> None:
+def test_helm_and_the_test_renderer_produce_the_same_objects(values: dict[str, Any]) -> None:
     assert render_with_helm(values) == render_with_go(values)
 
 
 @needs_go
-def test_who_names_no_host_is_asked_for_it() -> None:
+def test_chart_requires_a_host() -> None:
     with pytest.raises(AssertionError, match="host is needed: the name that clients connect to"):
         render({})
 

@@ -61,7 +61,7 @@ async def hostile(node: RunningNode, identity: str = "", role: Role = "participa
         yield one
 
 
-async def test_of_duplicate_keys_the_last_counts_for_everybody() -> None:
+async def test_last_duplicate_json_key_applies_to_both_check_and_use() -> None:
     """So that no check sees another value than the one that is used."""
     async with running_node(media=NO_MEDIA) as node, hostile(node) as client:
         token = json.dumps(node.token("alice", room="mine"))
@@ -73,7 +73,7 @@ async def test_of_duplicate_keys_the_last_counts_for_everybody() -> None:
         assert (joined["id"], joined["result"]["room"]["id"]) == (2, "mine")
 
 
-async def test_what_looks_like_code_is_text() -> None:
+async def test_injection_strings_are_treated_as_plain_text() -> None:
     async with running_node(media=NO_MEDIA) as node, hostile(node) as client:
         html, proto = "<img src=x onerror=alert(1)>", "__proto__"
         params = {"room": "../../etc/passwd", "token": node.token("alice"), "name": html}
@@ -103,7 +103,9 @@ async def test_bad_utf8_in_messagepack_is_refused_and_the_connection_stays() -> 
         assert msgspec.msgpack.decode(await client.socket.message())["error"]["code"] == -32001
 
 
-async def test_messages_that_are_refused_write_no_log_and_handshakes_one_line(caplog: pytest.LogCaptureFixture) -> None:
+async def test_refused_messages_log_nothing_and_refused_handshakes_log_one_line(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """Who sends rubbish does not write our logs for us."""
     caplog.set_level(logging.INFO)
     unmoved = {"shed_lag_ms": 60_000}  # a busy machine is worth a line too, which is not asked for here
@@ -156,7 +158,7 @@ async def test_a_flood_of_rooms_with_random_names_ends_at_the_cap_and_leaves_not
             assert (await alice.ask("roomInfo"))["counts"]["peers"] == 1
 
 
-async def test_a_token_that_is_revoked_in_mid_call_ends_the_stay_and_opens_no_other() -> None:
+async def test_token_revoked_during_a_call_ends_the_session_and_cannot_rejoin() -> None:
     async with (
         running_node(media=NO_MEDIA) as node,
         hostile(node, "mo", "moderator") as moderator,
@@ -175,7 +177,7 @@ async def test_a_token_that_is_revoked_in_mid_call_ends_the_stay_and_opens_no_ot
             assert refused["reason"] == "token_revoked"
 
 
-async def test_offers_without_end_do_not_overflow_a_peer_who_reads_slowly() -> None:
+async def test_offer_flood_does_not_overflow_a_slow_peer() -> None:
     """It has them all to read that were delivered, in order, and keeps its connection."""
     media = {"embedded": False}
     async with (

@@ -1,4 +1,4 @@
-"""Invitations between real nodes: made at one, good at all, over a kill and a restart of all, until one takes them back."""
+"""Invitations are valid at all nodes, across a kill and a full restart, until they are revoked."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_an_invitation_outlives_its_node_and_a_restart_of_all(tmp_path: Pa
 
 
 @pytest.mark.parametrize("room", ["x" * 129, "a\x07b", "e\u0301"])
-async def test_nobody_is_invited_to_a_room_that_cannot_be(room: str) -> None:
+async def test_invitation_to_an_invalid_room_name_is_refused(room: str) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         with pytest.raises(AdminError, match="the name of the room is invalid"):
             await asyncio.to_thread(Admin(node.http, ADMIN_TOKEN).invite, room)

@@ -75,7 +75,7 @@ def commonjs(project: Path, tmp_path: Path) -> Path:
 
 
 @needs_npm
-def test_the_built_files_are_those_of_the_source(tmp_path: Path) -> None:
+def test_committed_build_output_matches_the_source(tmp_path: Path) -> None:
     """To mend: `make client`."""
     client = tmp_path / "js"
     shutil.copytree(CLIENT, client, ignore=shutil.ignore_patterns("node_modules", "dist"))
@@ -102,7 +102,7 @@ def test_all_manifests_name_the_same_package() -> None:
 
 @needs_npm
 @pytest.mark.parametrize("way", ["folder", "git"])
-def test_it_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
+def test_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
     source = str(CLIENT) if way == "folder" else f"git+file://{repository(tmp_path)}"
     project = tmp_path / "project"
     project.mkdir()
@@ -114,7 +114,7 @@ def test_it_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) 
 
 @needs_npm
 @pytest.mark.parametrize("way", ["nest", "node16", "nodenext", "bundler"])
-def test_typescript_makes_commonjs_that_finds_the_package(way: str, commonjs: Path) -> None:
+def test_typescript_project_compiled_to_commonjs_imports_the_package(way: str, commonjs: Path) -> None:
     """In the settings of a NestJS 10 project, which TypeScript 7 does not have any more, and in those of today."""
     tsc = "../node_modules/.bin/tsc" if way == "nest" else compiler()
     run(tsc, "--project", f"{way}.json", cwd=commonjs)
@@ -122,7 +122,7 @@ def test_typescript_makes_commonjs_that_finds_the_package(way: str, commonjs: Pa
 
 
 @needs_npm
-def test_tsx_knows_the_components_and_the_elements(project: Path, tmp_path: Path) -> None:
+def test_tsx_type_checks_the_components_and_custom_elements(project: Path, tmp_path: Path) -> None:
     """The application compiles with the types of React, which `types.ts` is compiled without."""
     packages = tmp_path / "node_modules"
     shutil.copytree(project / "node_modules/palaver-rtc", packages / "palaver-rtc")
@@ -145,7 +145,7 @@ def test_the_entry_points_for_react_are_client_modules() -> None:
         assert re.match(r'("use strict";\s*)?"use client";', (CLIENT / entry).read_text("utf-8")), entry
 
 
-def test_a_page_loads_less_than_25_kb_of_it() -> None:
+def test_browser_bundle_is_smaller_than_25_kb() -> None:
     modules, wanted = texts(CLIENT / "dist", "*.js"), {"index.js"}
     loaded: dict[str, str] = {}
     while wanted:
@@ -156,7 +156,7 @@ def test_a_page_loads_less_than_25_kb_of_it() -> None:
 
 
 @needs_websocket
-async def test_the_program_for_node_joins_a_call(tmp_path: Path) -> None:
+async def test_nodejs_example_joins_a_call(tmp_path: Path) -> None:
     (program,) = code_blocks("docs/browser-client.md", "js", "In Node")
     link_client(tmp_path)
     async with running_node() as node, connect(node.url, node.token("bob")) as bob:

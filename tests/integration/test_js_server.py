@@ -1,4 +1,4 @@
-"""palaver-rtc/server, for JavaScript, makes and reads what palaver.server does."""
+"""The JavaScript package palaver-rtc/server behaves like palaver.server."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def part(data: bytes) -> bytes:
     return base64.urlsafe_b64encode(data).rstrip(b"=")
 
 
-def test_both_read_the_same_in_every_token() -> None:
+def test_javascript_and_python_read_tokens_identically() -> None:
     now, header = int(time.time()), {"alg": "HS256", "typ": "JWT"}
     good = make_token(KEY_ID, SECRET, "älice", "a room/?", name="Ada ✨", video={"canPublish": False})
     rest, _, signature = good.rpartition(".")
@@ -105,7 +105,7 @@ def test_both_read_the_same_in_every_token() -> None:
     assert sum("result" in answer for answer in answers) == 4
 
 
-def test_a_token_made_in_javascript_says_what_one_made_in_python_says() -> None:
+def test_javascript_and_python_tokens_have_the_same_claims() -> None:
     more: dict[str, Any] = {
         "name": "Ada ✨ \ud83d",
         "attributes": {"team": "blue"},
@@ -128,7 +128,7 @@ def test_a_token_made_in_javascript_says_what_one_made_in_python_says() -> None:
         assert claims["exp"] - claims["iat"] == seconds
 
 
-def test_both_take_grants_by_name_and_refuse_misspelled_ones() -> None:
+def test_javascript_and_python_accept_named_grants_and_refuse_misspelled_ones() -> None:
     given: list[dict[str, Any]] = [
         {"recorder": True, "can_publish": False, "hidden": True, "tenant": 7},
         {"video": {"can_subscribe": False, "agent": True}},
@@ -155,7 +155,7 @@ def test_both_take_grants_by_name_and_refuse_misspelled_ones() -> None:
 
 
 @pytest.mark.parametrize(("name", "read"), [("readWebhook", read_webhook), ("readQuestion", read_question)])
-def test_both_read_what_a_node_has_signed(name: str, read: Callable[..., dict[str, Any]]) -> None:
+def test_javascript_and_python_verify_signed_webhooks(name: str, read: Callable[..., dict[str, Any]]) -> None:
     body = json.dumps({"event": "room_started", "room": {"name": "Zoë"}}, ensure_ascii=False)
     signature = sign(body.encode(), KEY_ID, SECRET, int(time.time()))
     event, changed, unsigned = ask(
@@ -168,7 +168,7 @@ def test_both_read_what_a_node_has_signed(name: str, read: Callable[..., dict[st
     assert unsigned["error"]["name"] == "BadSignature"
 
 
-def test_both_read_a_secret_the_same_with_what_came_along_with_it() -> None:
+def test_javascript_and_python_normalize_secrets_identically() -> None:
     around = ["{}\n", ' "{}"\r\n', "'{}\"", "'{}'s'"]
     written = [each.format(SECRET) for each in around] + [f"{'x':>40}", "x\n", '""', "ü" * 16 + "\n"]
     made = ask(*(["makeToken", KEY_ID, each, "alice"] for each in written))
@@ -182,14 +182,14 @@ def test_both_read_a_secret_the_same_with_what_came_along_with_it() -> None:
     assert [each.get("result") for each in read] == [{}] * len(every)
 
 
-def test_both_can_ask_a_node_for_the_same() -> None:
+def test_javascript_and_python_admin_clients_have_the_same_methods() -> None:
     typed = (CLIENT / "dist/cjs/server.d.ts").read_text("utf-8").partition("class Admin {")[2]
     asked = set(re.findall(r"^    (\w+)\(", typed, re.M)) - {"constructor"}
     in_snake_case = {re.sub("([A-Z])", r"_\1", name).lower() for name in asked}
     assert in_snake_case == {name for name in vars(Admin) if not name.startswith("_")}
 
 
-async def test_both_name_an_address_at_which_no_node_answers() -> None:
+async def test_javascript_and_python_report_an_unreachable_node_identically() -> None:
     async def page(request: web.Request) -> web.Response:
         return web.Response(text="<html>")
 
@@ -215,7 +215,7 @@ async def test_both_name_an_address_at_which_no_node_answers() -> None:
     assert "ECONNREFUSED" in answers[0]["error"]["message"]
 
 
-async def test_a_server_in_javascript_looks_into_rooms_and_sends_people_out() -> None:
+async def test_javascript_admin_client_lists_rooms_and_kicks_participants() -> None:
     room = "a room/?"
     async with running_node(http={"admin_token": ADMIN_TOKEN}, media={"embedded": False}) as node:
         admin = [node.http, ADMIN_TOKEN]

@@ -88,28 +88,28 @@ async def key_sets_of(*sources: str, seconds: float = 3600.0) -> AsyncIterator[t
         await sets.close()
 
 
-async def test_a_key_that_was_published_since_lets_in_at_once() -> None:
+async def test_newly_published_key_is_accepted_at_once() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         one.names = ("two",)
         async with connected_client(node.url) as alice:
             assert (await alice.call("join", room="r", token=token("two")))["you"]["identity"] == "alice"
 
 
-async def test_so_does_one_whose_token_came_with_the_handshake() -> None:
+async def test_newly_published_key_is_accepted_in_the_handshake() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         one.names = ("two",)
         async with connected_client(node.url, f"bearer.{token('two')}") as alice:
             assert (await alice.call("join", room="r"))["you"]["identity"] == "alice"
 
 
-async def test_an_unknown_key_in_the_handshake_closes_once_the_issuer_was_asked() -> None:
+async def test_unknown_key_in_the_handshake_closes_the_socket_after_a_refetch() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         async with connected_client(node.url, f"bearer.{token('two')}") as alice:
             assert await alice.closed() == 4501
         assert one.requests == 2
 
 
-async def test_a_storm_of_key_ids_asks_the_issuer_once_and_locks_nobody_out() -> None:
+async def test_flood_of_unknown_key_ids_causes_one_fetch_and_blocks_no_valid_token() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         async with connected_client(node.url) as alice:
             for number in range(2):
@@ -119,7 +119,7 @@ async def test_a_storm_of_key_ids_asks_the_issuer_once_and_locks_nobody_out() ->
         assert one.requests == 2
 
 
-async def test_a_reload_fetches_again() -> None:
+async def test_reload_fetches_the_key_sets_again() -> None:
     async with issuer() as one:
         settings = node_settings(auth={"jwks": (one.url,)})
         async with running_node(settings, lambda: settings) as node:
@@ -137,7 +137,7 @@ async def test_a_reload_without_key_sets_trusts_none() -> None:
             node.node.plane.verifier.verify(token("one"))
 
 
-async def test_sets_are_read_again_by_time() -> None:
+async def test_key_sets_are_refreshed_periodically() -> None:
     async with issuer() as one, key_sets_of(one.url, seconds=0.01) as (_, trust):
         one.names = ("one", "two")
         await one.asked(3)
@@ -161,14 +161,14 @@ async def test_a_failing_fetch_keeps_the_last_good_set(answer: dict[str, Any]) -
         assert (one.requests, trust.names) == (2, [["one"], ["one"]])
 
 
-async def test_an_issuer_that_is_away_does_not_keep_a_node_from_starting(tmp_path: Path) -> None:
+async def test_unreachable_issuer_does_not_prevent_startup(tmp_path: Path) -> None:
     async with issuer() as one:
         url = one.url
     async with key_sets_of(url) as (_, trust):
         assert trust.names == [[]]
 
 
-async def test_a_slow_issuer_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fetch_from_a_slow_issuer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_sets, "FETCH_SECONDS", 0.05)
     async with await asyncio.start_server(lambda reader, writer: None, "127.0.0.1", 0) as silent:
         host, port = silent.sockets[0].getsockname()
@@ -176,7 +176,7 @@ async def test_a_slow_issuer_is_given_up(monkeypatch: pytest.MonkeyPatch) -> Non
             assert trust.names == [[]]
 
 
-async def test_files_and_urls_add_up_and_a_broken_file_keeps_its_keys(tmp_path: Path) -> None:
+async def test_key_sets_of_files_and_urls_are_merged_and_a_broken_file_keeps_its_keys(tmp_path: Path) -> None:
     file = tmp_path / "jwks.json"
     file.write_text(json.dumps(document("two")))
     async with issuer() as one, key_sets_of(one.url, str(file)) as (sets, trust):

@@ -233,7 +233,7 @@ async def test_an_application_requests_lists_and_dismisses_agents() -> None:
         await wait_until(lambda: not alice.room.peers)
 
 
-async def test_a_worker_that_accepts_too_late_is_told_so() -> None:
+async def test_worker_that_accepts_a_job_too_late_is_notified() -> None:
     async with (
         running_node(doors={"livekit": True}) as node,
         manual_worker(node, "tone") as one,
@@ -249,7 +249,7 @@ async def test_a_worker_that_accepts_too_late_is_told_so() -> None:
         assert (await other.receive("termination")).job_id == answers[1].job_id
 
 
-async def test_a_worker_that_reconnects_is_told_to_terminate_a_replaced_job() -> None:
+async def test_reconnecting_worker_gets_a_termination_for_a_replaced_job() -> None:
     async def accept(worker: ManualWorker) -> Any:
         offer = (await worker.receive("availability")).job
         await worker.send(availability=AvailabilityResponse(job_id=offer.id, available=True))

@@ -218,7 +218,7 @@ async def test_only_a_server_sees_hidden_participants(node: RunningNode) -> None
             assert (await call_api(node, token, "GetParticipant", request)).code == code
 
 
-async def test_a_moderator_does_not_change_what_the_operator_has_prepared(node: RunningNode) -> None:
+async def test_moderator_cannot_change_a_room_prepared_by_the_operator(node: RunningNode) -> None:
     prepared = node.node.plane.prepared
     before = prepared.prepare(PrepareRoom("demo", attributes={"lk.metadata": "planned"}))
     token = node.token("mona", "demo", "moderator", roomCreate=True)

@@ -35,7 +35,7 @@ async def ingress_api(node: RunningNode) -> AsyncIterator[Any]:
         yield livekit.ingress
 
 
-async def test_a_subscriber_decodes_the_stream_of_ffmpeg_and_the_application_is_told(tmp_path: Path) -> None:
+async def test_subscriber_decodes_an_ffmpeg_ingress_and_the_application_is_notified(tmp_path: Path) -> None:
     events: asyncio.Queue[api.WebhookEvent] = asyncio.Queue()
 
     async def receive(request: web.Request) -> web.Response:

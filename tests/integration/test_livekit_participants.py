@@ -54,7 +54,7 @@ async def test_the_python_sdk_sees_join_times_permissions_counts_quality_and_lar
         assert await lena.run("call", "otto", "x" * 40_000) == "lena says " + "x" * 40_000
 
 
-async def test_others_see_a_changed_permission_and_who_has_left_for_which_reason(node: RunningNode) -> None:
+async def test_others_see_permission_changes_and_disconnect_reasons(node: RunningNode) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann, joined(node, node.token("ben", ROOM)) as ben:
         await receive(ann, "update")
         permission = ParticipantPermission(can_subscribe=True)
@@ -128,7 +128,7 @@ async def test_a_refreshed_token_has_the_changes_of_the_server_and_granted_chang
     assert own.attributes == {"team": "red"} | ({"mood": "calm"} if has_grant else {})
 
 
-async def test_a_subscriber_is_told_the_state_of_a_video_and_why_a_subscription_fails(node: RunningNode) -> None:
+async def test_subscriber_gets_stream_states_and_subscription_errors(node: RunningNode) -> None:
     async with ours(node, "otto") as otto, joined(node, node.token("ann", ROOM), "/rtc?adaptive_stream=1") as ann:
         await otto.call("createProducer", transport="t", kind="video", source="camera", id="cam")
         (stream,) = (await receive(ann, "stream_state_update")).stream_state_update.stream_states

@@ -14,7 +14,7 @@ from harness.node import running_node
 
 
 @pytest.mark.parametrize("feature", FEATURES)
-async def test_an_application_made_for_livekit_works(feature: str) -> None:
+async def test_livekit_python_sdk_application_works_unchanged(feature: str) -> None:
     async with running_node(doors={"livekit": True}) as node:
         await FEATURES[feature](node, python_client)
 

@@ -132,7 +132,7 @@ async def test_a_restriction_outlasts_the_loss_of_the_last_token(ann: Ann) -> No
     assert ann.participant.producers[id].allow == {"bob"}
 
 
-async def test_a_restriction_that_exceeds_a_token_admits_nobody_else(ann: Ann) -> None:
+async def test_subscription_restriction_too_large_for_a_token_admits_no_other_subscriber(ann: Ann) -> None:
     identities = {f"a participant with the number {number}" for number in range(500)}
     async with ann.connected():
         await ann.restrict(*identities)
@@ -164,7 +164,7 @@ async def test_a_track_announced_before_a_resume_is_published_after_it(ann: Ann)
     assert [*ann.participant.producers] == [id]
 
 
-async def test_a_resumed_client_learns_what_has_changed_meanwhile(node: RunningNode, ann: Ann, bob: Client) -> None:
+async def test_resumed_client_receives_the_changes_that_it_missed(node: RunningNode, ann: Ann, bob: Client) -> None:
     async with ann.connected():
         id = await ann.publish()
     await bob.call("createConsumer", transport="t", producer=id, paused=False)

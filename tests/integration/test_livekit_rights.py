@@ -242,7 +242,7 @@ async def test_a_client_enters_a_room_whose_snapshot_exceeds_the_limit_of_its_ou
             pass
 
 
-async def test_an_event_that_cannot_be_translated_costs_no_other_event(
+async def test_untranslatable_event_does_not_drop_other_events(
     node: RunningNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def apply(view: RoomView, event: events.Event, original: Any = RoomView.apply) -> Any:

@@ -25,7 +25,7 @@ def test_a_starved_process_is_loaded_although_it_uses_little_cpu_time(tmp_path: 
         poll_until(starve)
 
 
-async def test_other_nodes_learn_that_a_node_has_reached_its_limit_and_has_room_again() -> None:
+async def test_other_nodes_learn_when_a_node_becomes_full_and_available_again() -> None:
     common = {"media": {"embedded": False}, "http": {"admin_token": ADMIN_TOKEN}}
     async with running_node(cluster={"enabled": True, "zone": "east"}, limits={"sessions": 1}, **common) as limited:
         assert limited.node.cluster is not None

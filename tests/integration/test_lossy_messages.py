@@ -1,4 +1,4 @@
-"""What may be lost goes through data channels with the media node, and reaches the others by whatever way they have."""
+"""Lossy messages use data channels with the media node, and the WebSocket for clients without a channel."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def channels(*clients: Client) -> None:
     await eventually(are_open, "the data channels open")
 
 
-async def test_they_go_from_one_data_channel_to_the_others_and_by_the_socket_to_who_has_none() -> None:
+async def test_lossy_messages_use_data_channels_and_fall_back_to_the_websocket() -> None:
     async with room_with_clients("alice", "bob", "carol", media={"engine": "native"}) as (node, (alice, bob, carol)):
         await talk(alice, bob)
         await channels(alice, bob)
@@ -57,7 +57,7 @@ async def test_they_go_from_one_data_channel_to_the_others_and_by_the_socket_to_
         assert [each["data"] for each in heard[2][5:]] == ["and for good"]
 
 
-async def test_a_message_to_nobody_in_the_room_is_refused() -> None:
+async def test_lossy_message_to_an_unknown_recipient_is_refused() -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (_, (alice, bob)):
 
         async def refuse() -> None:
@@ -75,7 +75,7 @@ async def test_a_message_to_nobody_in_the_room_is_refused() -> None:
         assert heard[0].seq is None, "by the data channel"
 
 
-async def test_a_message_that_is_refused_is_refused_as_by_the_socket() -> None:
+async def test_data_channel_message_is_refused_like_a_websocket_message() -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (_, (alice, bob)):
         await talk(alice, bob)
         await channels(alice, bob)
@@ -92,7 +92,7 @@ async def test_a_message_that_is_refused_is_refused_as_by_the_socket() -> None:
         assert {each["data"] for each in heard} == {0, 1, 2}
 
 
-async def test_a_connection_that_is_made_anew_has_its_sections_and_a_channel_again() -> None:
+async def test_recreated_transport_restores_its_sections_and_data_channel() -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (node, (alice, bob)):
         await talk(alice, bob)
         await channels(alice, bob)

@@ -1,4 +1,4 @@
-"""Peer connections of palaver.rtc on loopback: what they may not do, and that they can be closed at any moment."""
+"""Peer connections of palaver.rtc on loopback: candidate gathering, and closing at any moment."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.sdp import Description
 
 
-async def test_candidates_are_on_the_chosen_addresses_only_and_no_server_is_asked() -> None:
+async def test_only_host_candidates_of_the_chosen_addresses_are_gathered() -> None:
     pc = peer_connection(addresses=LOOPBACK)
     pc.addTransceiver("audio")
     await pc.setLocalDescription()
@@ -23,7 +23,7 @@ async def test_candidates_are_on_the_chosen_addresses_only_and_no_server_is_aske
     await close_connection(pc)
 
 
-async def test_closing_goes_on_when_nobody_waits_for_it_any_more() -> None:
+async def test_connection_finishes_closing_after_the_caller_is_cancelled() -> None:
     async with no_tasks_left():
         pc = peer_connection(addresses=LOOPBACK)
         pc.addTransceiver("audio")

@@ -1,4 +1,4 @@
-"""What becomes of a call where a client sends nonsense, or the native media engine has a fault of its own."""
+"""Calls after invalid input from a client or a crash of the native media engine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real peer connections on loopback, driven through the MediaNode port, over each engine, near and at the other end of a link."""
+"""Real peer connections on loopback, driven through the MediaNode port, with each engine, locally and over a link."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(media, "ENGINE", request.param)
 
 
-async def test_a_picture_and_a_tone_reach_two_subscribers() -> None:
+async def test_video_and_audio_reach_two_subscribers() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
         sinks = [
@@ -50,7 +50,7 @@ async def test_a_picture_and_a_tone_reach_two_subscribers() -> None:
             assert stats["busyMicros"] > 0
 
 
-async def test_the_picture_that_arrives_is_the_picture_that_was_sent() -> None:
+async def test_received_frame_matches_a_sent_frame() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         picture = TestPicture()
         await alice.publish(camera=picture)
@@ -167,7 +167,7 @@ async def test_candidates_may_come_before_the_offer_and_one_by_one() -> None:
         await (await bob.subscribe("video", "camera", "c1")).wait_for_frames()
 
 
-async def test_the_node_can_be_the_one_that_offers() -> None:
+async def test_media_node_can_create_the_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
         for consumer, producer, kind in (("c1", "camera", "video"), ("c2", "microphone", "audio")):
@@ -217,7 +217,7 @@ async def test_an_offer_names_the_sections_whose_track_has_changed() -> None:
         await bob.sink(mid).wait_for_frames()
 
 
-async def test_a_client_with_a_new_peer_connection_gets_an_offer_for_that() -> None:
+async def test_new_peer_connection_of_a_client_gets_a_new_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture())
         node.consume(bob.recv, "c1", "camera", "video", False)
@@ -227,7 +227,7 @@ async def test_a_client_with_a_new_peer_connection_gets_an_offer_for_that() -> N
         await bob.sink((await answer_offer(node, bob, "connection")).consumers["c1"]).wait_for_frames()
 
 
-async def test_an_offer_with_other_credentials_begins_the_transport_anew() -> None:
+async def test_offer_with_new_ice_credentials_restarts_the_transport() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         sink = await send_video(alice, bob)
         await alice.sending.close()
@@ -238,7 +238,7 @@ async def test_an_offer_with_other_credentials_begins_the_transport_anew() -> No
         assert sink.times == sorted(set(sink.times))
 
 
-async def test_an_offer_that_is_made_again_is_answered_again() -> None:
+async def test_repeated_offer_is_answered_again() -> None:
     """As for a client whose first answer was lost with the node that decided its room."""
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         alice.sending.addTransceiver(TestPicture(), "sendonly")
@@ -250,7 +250,7 @@ async def test_an_offer_that_is_made_again_is_answered_again() -> None:
         await (await bob.subscribe("video", "camera", "c1")).wait_for_frames()
 
 
-async def test_what_another_process_goes_on_with_stays_and_the_rest_ends() -> None:
+async def test_takeover_keeps_adopted_media_and_closes_the_rest() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", "carol", states=states) as (node, (alice, bob, carol)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
@@ -267,7 +267,7 @@ async def test_what_another_process_goes_on_with_stays_and_the_rest_ends() -> No
         await sink.wait_for_frames()
 
 
-async def test_states_are_told_in_order() -> None:
+async def test_transport_states_are_reported_in_order() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", states=states) as (node, (alice,)):
         await alice.publish(camera=TestPicture())
@@ -286,7 +286,7 @@ async def test_a_client_that_hangs_up_closes_its_transport() -> None:
         assert node.stats()["transports"] == 1
 
 
-async def test_the_node_hears_who_speaks() -> None:
+async def test_media_node_reports_active_speakers() -> None:
     if media.ENGINE == "aiortc":
         pytest.skip("the media node on aiortc does not detect speakers")
     states = RecordedMediaEvents()
@@ -352,7 +352,7 @@ def second_section(sdp: str) -> str:
     return section.replace("VP8/", "XX8/").replace("H264/", "XX4/")
 
 
-async def test_a_section_without_a_codec_that_we_have_is_rejected_alone() -> None:
+async def test_section_without_a_supported_codec_is_rejected_alone() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture())
         sink = await bob.subscribe("video", "camera", "c1")
@@ -397,7 +397,7 @@ async def test_closing_a_transport_during_its_offer_leaves_nothing() -> None:
         await eventually(lambda: node.stats()["transports"] == 0, "nothing is left")
 
 
-async def test_who_leaves_in_the_middle_of_a_later_offer_leaves_nothing() -> None:
+async def test_closing_a_transport_during_renegotiation_leaks_nothing() -> None:
     names = [str(turns) for turns in range(20)]
     async with connected_peers(*names) as (node, peers):
 
@@ -429,7 +429,7 @@ async def test_unknown_ids_are_ignored() -> None:
         assert not any(count for name, count in node.stats().items() if name != "busyMicros")
 
 
-async def test_a_closed_node_serves_nobody() -> None:
+async def test_closed_media_node_refuses_requests() -> None:
     async with media_node() as node:
         await node.close()
         handle = SfuTransportId("n1", "r", "late", "t")
@@ -439,7 +439,7 @@ async def test_a_closed_node_serves_nobody() -> None:
             await node.make_offer(handle)
 
 
-async def test_a_producer_that_stops_and_starts_by_itself_goes_on() -> None:
+async def test_producer_continues_after_its_client_stops_and_restarts_sending() -> None:
     """The client pauses by not sending: its own clock stood still meanwhile."""
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         sink = await send_video(alice, bob)
@@ -454,7 +454,7 @@ async def test_a_producer_that_stops_and_starts_by_itself_goes_on() -> None:
         await asyncio.wait([sound._task])
 
 
-async def test_a_section_goes_on_after_one_of_its_sources_said_goodbye() -> None:
+async def test_section_continues_after_an_rtcp_bye() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         await alice.publish(microphone=TestTone())
         sink = await bob.subscribe("audio", "microphone", "c1")

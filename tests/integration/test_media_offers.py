@@ -1,4 +1,4 @@
-"""Offers with more in them than the media node can use: what it can use flows."""
+"""SDP offers with unsupported parts: the media node accepts the supported ones."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from palaver.signaling.ports import CodecUnsupported, Direction, SfuTransportId
     ],
     ids=["mixed", "no BUNDLE", "ice-lite", "64 sections"],
 )
-async def test_each_section_is_accepted_or_rejected_in_its_place(sdp: str, expected: list[bool]) -> None:
+async def test_answer_accepts_or_rejects_each_section_in_offer_order(sdp: str, expected: list[bool]) -> None:
     async with media_node() as node:
         answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", sdp)).sdp
         assert [accepted for _, accepted, _, _ in section_summaries(answer)] == expected
@@ -74,7 +74,7 @@ async def test_the_answer_has_the_payload_types_of_the_offer() -> None:
         assert [line.split()[3:] for line in answer.splitlines() if line.startswith("m=")] == [["0", "50"], ["45"]]
 
 
-async def test_media_flows_beside_a_data_channel_and_goes_on_when_a_section_ends() -> None:
+async def test_media_flow_beside_a_data_channel_and_continue_when_a_section_ends() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         alice.sending.createDataChannel("chat")
         await alice.publish(microphone=TestTone(), camera=TestPicture())
@@ -106,7 +106,7 @@ async def test_a_transport_whose_sections_have_all_ended_can_be_used_again() -> 
         await again.close()
 
 
-async def test_an_offer_with_nothing_usable_is_told_what_the_node_has() -> None:
+async def test_offer_without_a_supported_codec_is_refused_with_the_supported_codecs() -> None:
     async with media_node() as node:
         with pytest.raises(CodecUnsupported, match=r"opus.* for audio and VP8, H264.* for video"):
             await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", offer(media("speex")))

@@ -46,7 +46,7 @@ async def two_nodes() -> AsyncIterator[TwoNodes]:
         await asyncio.gather(nodes.origin.close(), nodes.edge.close())
 
 
-async def test_picture_and_sound_cross_pipes_through_a_pause_and_a_takeover() -> None:
+async def test_video_and_audio_cross_pipes_through_a_pause_and_a_takeover() -> None:
     async with two_nodes() as nodes:
         origin, edge, alice, bob = nodes.origin, nodes.edge, nodes.alice, nodes.bob
         assert origin.pipe_addresses == (f"127.0.0.1:{origin.port}",)

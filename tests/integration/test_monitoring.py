@@ -1,4 +1,4 @@
-"""What a node has in numbers: names that operators can rely on, and all that the dashboard and the alerts of deploy/ ask for."""
+"""Metrics of a node: stable names, and all series that the dashboard and the alerts of deploy/ query."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def numbers(tmp_path: Path) -> str:
         return (await node.ask("/metrics")).text
 
 
-async def test_a_node_has_all_numbers_that_are_asked_for(numbers: str) -> None:
+async def test_node_exports_all_metrics_that_dashboard_and_alerts_query(numbers: str) -> None:
     kinds = re.findall(r"^# TYPE (\S+) (\S+)", numbers, re.MULTILINE)
     shown = {f"{name}_bucket" if kind == "histogram" else name for name, kind in kinds}
     for file in (DASHBOARD, RULES):
@@ -49,7 +49,7 @@ async def test_a_node_has_all_numbers_that_are_asked_for(numbers: str) -> None:
         assert unknown == [], page_of_docs.name
 
 
-async def test_what_is_alerted_at_its_first_time_is_counted_from_zero() -> None:
+async def test_counters_used_by_alerts_start_at_zero() -> None:
     """Prometheus knows no increase of a number that was not there before."""
     async with running_node() as node:
         shown = (await node.ask("/metrics")).text
@@ -79,7 +79,7 @@ def promtool(*command: str | Path) -> str:
 
 @needs_promtool
 @pytest.mark.usefixtures("programs")
-def test_each_alert_tells_of_its_trouble_and_none_of_a_node_that_is_well() -> None:
+def test_each_alert_fires_for_its_issue_and_none_for_a_healthy_node() -> None:
     alerts = re.findall(r"alert: (\w+)", RULES.read_text())
     assert len(alerts) == RULES.read_text().count("runbook: ")
     assert f"{len(alerts)} rules found" in promtool("check", "rules", RULES)
@@ -90,7 +90,7 @@ def test_each_alert_tells_of_its_trouble_and_none_of_a_node_that_is_well() -> No
 
 @needs_promtool
 @pytest.mark.usefixtures("programs")
-def test_what_the_dashboard_asks_can_be_answered(tmp_path: Path) -> None:
+def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
     panels = json.loads(DASHBOARD.read_text())["panels"]
     asked = [target["expr"] for panel in panels for target in panel.get("targets", ())]
     rules = [
@@ -123,7 +123,7 @@ async def test_a_call_shows_in_the_metrics() -> None:
         assert shown["palaver_source_up", source] == 1
 
 
-async def test_every_number_is_explained_in_words_of_its_own(numbers: str) -> None:
+async def test_every_metric_has_a_handwritten_help_text(numbers: str) -> None:
     said = dict(re.findall(r"^# HELP (\S+) (.*)", numbers, re.MULTILINE))
     parts = {"gateway", "signaling", "media", "cluster", "webhooks", "bus", "node"}
     assert {name.split("_")[1] for name in said} >= parts

@@ -1,4 +1,4 @@
-"""Where authorities decide who is a member, their word counts over NATS as it does by gossip."""
+"""Admission by authorities applies over NATS as it does with gossip."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[Invited]:
             await member.close()
 
 
-async def test_a_banned_node_is_out_everywhere_and_for_ever(nodes: Invited) -> None:
+async def test_banned_node_is_refused_permanently_by_all_members(nodes: Invited) -> None:
     await nodes.start("abc")
     await wait_until(lambda: all(len(nodes.linked(name)) == 2 for name in "abc"))
     banned = nodes.members["c"].node_id
@@ -89,7 +89,9 @@ async def test_a_banned_node_is_out_everywhere_and_for_ever(nodes: Invited) -> N
         assert link.discovery.admission.refusal_reason(nodes.members["c"].open_links().discovery.admission.greeting)
 
 
-async def test_who_is_banned_while_it_is_called_gets_no_link(nodes: Invited, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_node_banned_during_the_link_handshake_gets_no_link(
+    nodes: Invited, monkeypatch: pytest.MonkeyPatch
+) -> None:
     callers = []
     call = NatsDiscovery._request_link
 
@@ -107,7 +109,7 @@ async def test_who_is_banned_while_it_is_called_gets_no_link(nodes: Invited, mon
     assert caller.open_links().link_with(banned) is None
 
 
-async def test_keys_of_the_authority_change_while_links_last(nodes: Invited) -> None:
+async def test_authority_key_rotation_keeps_links_open(nodes: Invited) -> None:
     await nodes.start("abc")
     await wait_until(lambda: all(len(nodes.linked(name)) == 2 for name in "abc"))
     first = nodes.authority.ledger.keys[0].id

@@ -1,4 +1,4 @@
-"""A node shows a NATS server who it is in each way that NATS users have, and looks who the server is."""
+"""Authentication of a node to a NATS server by each method, and verification of the server."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def outcome(nats: str, **settings: str) -> str:
         await member.close()
 
 
-async def test_a_user_with_a_password_or_a_token(tmp_path: Path) -> None:
+async def test_node_authenticates_to_nats_with_a_password_or_a_token(tmp_path: Path) -> None:
     with nats_server(tmp_path, "--user", "ann", "--pass", "p@ss, word") as server:
         where = server.url.removeprefix("nats://")
         assert await outcome(f"nats://ann:p%40ss%2C%20word@{where}") == ""
@@ -56,7 +56,7 @@ async def test_a_user_with_a_password_or_a_token(tmp_path: Path) -> None:
         assert await outcome(server.url.replace("://", "://a-token@")) == ""
 
 
-async def test_where_one_server_is_away_the_next_is_asked(tmp_path: Path) -> None:
+async def test_node_fails_over_to_the_next_nats_server(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server, socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # and does not listen
         servers = f"nats://127.0.0.1:{silent.getsockname()[1]},{server.url}"
@@ -67,7 +67,7 @@ async def test_where_one_server_is_away_the_next_is_asked(tmp_path: Path) -> Non
         await member.close()
 
 
-async def test_a_server_is_known_by_its_certificate(tmp_path: Path) -> None:
+async def test_nats_server_certificate_is_verified(tmp_path: Path) -> None:
     authority, stranger = trustme.CA(), trustme.CA()
     for name, each in (("ca.pem", authority), ("stranger.pem", stranger)):
         each.cert_pem.write_to_path(tmp_path / name)
@@ -80,7 +80,7 @@ async def test_a_server_is_known_by_its_certificate(tmp_path: Path) -> None:
         assert "secure connection" in await outcome(server.url.replace("nats:", "tls:"))
 
 
-def test_links_go_over_tls_on_the_loop_of_the_node(tmp_path: Path) -> None:
+def test_links_work_over_nats_with_tls_on_uvloop(tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     pem = certificate(tmp_path, authority)["tls_key"]
@@ -125,7 +125,7 @@ def signed(issuer: nkeys.KeyPair, subject: nkeys.KeyPair, kind: str, **more: Any
     return (text + b"." + base64.urlsafe_b64encode(issuer.sign(text)).rstrip(b"=")).decode()
 
 
-async def test_a_credentials_file(tmp_path: Path) -> None:
+async def test_node_authenticates_to_nats_with_a_credentials_file(tmp_path: Path) -> None:
     operator, account, user = (
         drawn(kind) for kind in (nkeys.PREFIX_BYTE_OPERATOR, nkeys.PREFIX_BYTE_ACCOUNT, nkeys.PREFIX_BYTE_USER)
     )
@@ -151,7 +151,7 @@ async def test_a_credentials_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("subject", ["palaver.palaver.>", "palaver.palaver.all"])
-async def test_a_subject_that_is_refused_is_named(tmp_path: Path, subject: str) -> None:
+async def test_refused_nats_subject_is_reported(tmp_path: Path, subject: str) -> None:
     config = tmp_path / "nats.conf"
     user = {"user": "a", "password": "b", "permissions": {"subscribe": {"deny": subject}}}
     config.write_text(json.dumps({"authorization": {"users": [user]}}))

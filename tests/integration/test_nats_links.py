@@ -1,4 +1,4 @@
-"""The laws of links over a real NATS server; what breaks them there, and what strangers at the server can do to them."""
+"""The link contract over a real NATS server, with outages and with other clients of that server."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class TestNatsLinks(LinkContractTests):
     pass
 
 
-async def test_a_server_that_is_away_breaks_all_links_and_they_come_back_with_it(own: NatsWorld) -> None:
+async def test_nats_outage_breaks_all_links_and_recovery_restores_them(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     wholes: list[bool] = []
     a.ended = lambda member, is_complete: wholes.append(is_complete)
@@ -100,7 +100,7 @@ async def test_a_server_that_is_away_breaks_all_links_and_they_come_back_with_it
     assert own.running["a"].why_alone() is None
 
 
-async def test_a_server_that_stands_still_is_given_up(own: NatsWorld) -> None:
+async def test_stalled_nats_server_is_disconnected_and_links_recover(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     own.server.pause()
     await own.until(lambda: a.unlinked_from and b.unlinked_from)
@@ -109,7 +109,7 @@ async def test_a_server_that_stands_still_is_given_up(own: NatsWorld) -> None:
 
 
 @pytest.mark.parametrize("own", ["max_pending: 1048576\nwrite_deadline: 100ms\n"], indirect=True, ids=["impatient"])
-async def test_who_reads_too_slowly_for_the_server_loses_its_links_and_gets_new_ones(own: NatsWorld) -> None:
+async def test_slow_nats_consumer_loses_its_links_and_gets_new_ones(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     wholes: list[bool] = []
     a.ended = lambda member, is_complete: wholes.append(is_complete)
@@ -123,7 +123,7 @@ async def test_who_reads_too_slowly_for_the_server_loses_its_links_and_gets_new_
 
 
 @pytest.mark.parametrize("own", ["max_payload: 4096\n"], indirect=True, ids=["4 KiB"])
-async def test_messages_are_cut_to_what_the_server_takes(own: NatsWorld) -> None:
+async def test_messages_are_split_to_fit_max_payload(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     long = bytes(range(256)) * 1_000
     a.links.send(b.links.me, long)
@@ -131,7 +131,7 @@ async def test_messages_are_cut_to_what_the_server_takes(own: NatsWorld) -> None
     assert b.heard == {a.links.me: [long]}
 
 
-async def test_who_hears_and_repeats_everything_learns_nothing_and_stops_nothing(world: NatsWorld) -> None:
+async def test_eavesdropper_that_replays_messages_cannot_read_or_break_links(world: NatsWorld) -> None:
     a, b = await linked_pair(world)
     stranger = await nats.connect(world.server.url)
     heard: list[tuple[str, bytes]] = []
@@ -167,7 +167,7 @@ async def test_who_hears_and_repeats_everything_learns_nothing_and_stops_nothing
     await stranger.close()
 
 
-async def test_only_those_on_the_list_get_links(world: NatsWorld) -> None:
+async def test_only_nodes_on_the_key_allowlist_get_links(world: NatsWorld) -> None:
     names = ("a", "b")
     for name in names:
         (world.directory / name).mkdir()
@@ -181,7 +181,7 @@ async def test_only_those_on_the_list_get_links(world: NatsWorld) -> None:
     assert a.links_seen == [b.links.me, late.links.me]
 
 
-async def test_who_is_taken_off_the_list_loses_its_link(world: NatsWorld) -> None:
+async def test_node_removed_from_the_key_allowlist_loses_its_link(world: NatsWorld) -> None:
     a, b = await linked_pair(world)
     assert a.linked_with == {b.links.me}
     mine = world.running["a"].keeper.keys.public_key.hex()

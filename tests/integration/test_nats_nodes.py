@@ -1,4 +1,4 @@
-"""Nodes with no way to each other but a NATS server are a cluster all the same, and each goes on alone while that is away."""
+"""Nodes connected only by a NATS server form a cluster, and each keeps serving during a NATS outage."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def has(node: RunningNode, room: str) -> bool:
     return room in node.node.plane.sessions.rooms
 
 
-async def test_rooms_bans_and_views_span_nodes_that_know_only_the_server(tmp_path: Path) -> None:
+async def test_rooms_bans_and_admin_views_span_nodes_connected_only_by_nats(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server:
         async with two_nodes(server) as (a, b), joined_client(a, "alice") as alice, joined_client(b, "bob") as bob:
             assert has(a, "room") != has(b, "room")
@@ -68,7 +68,7 @@ async def test_rooms_bans_and_views_span_nodes_that_know_only_the_server(tmp_pat
             await bob.call("roomInfo")
 
 
-async def test_an_operator_sees_the_members_and_is_told_what_only_gossip_has(tmp_path: Path) -> None:
+async def test_nats_cluster_lists_members_and_refuses_gossip_only_commands(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server:
         async with two_nodes(server) as (a, b):
             members = (await a.ask("/v1/cluster/members")).json["members"]
@@ -97,7 +97,7 @@ async def rooms_of(node: RunningNode, people: AsyncExitStack) -> tuple[str, RawC
     raise AssertionError("it decides no room")
 
 
-async def test_a_server_that_is_away_costs_no_client_the_rooms_of_its_own_node(tmp_path: Path) -> None:
+async def test_nats_outage_keeps_local_rooms_available(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server:
         async with two_nodes(server) as nodes, AsyncExitStack() as people:
             own = [await rooms_of(node, people) for node in nodes]
@@ -122,7 +122,7 @@ async def test_a_server_that_is_away_costs_no_client_the_rooms_of_its_own_node(t
                 assert await node.ask("/readyz") == (200, "ok\n")
 
 
-async def test_where_the_smaller_side_refuses_all_do_while_the_server_is_away(tmp_path: Path) -> None:
+async def test_all_nodes_refuse_clients_during_a_nats_outage_if_minorities_refuse(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server:
         async with AsyncExitStack() as stack:
             nodes = [await stack.enter_async_context(node_at(server, name, partition="refuse")) for name in "abc"]
@@ -157,7 +157,7 @@ async def names_both(node: NodeProcess) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_a_killed_node_of_the_example_in_the_docs_takes_nobody_with_it(tmp_path: Path) -> None:
+async def test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed(tmp_path: Path) -> None:
     directories = [tmp_path / name for name in ("one", "two")]
     keys = [IdentityStore(each / "state/cluster").keys().public_key.hex() for each in directories]
     with nats_server(tmp_path, "--user", "palaver", "--pass", "a-password") as server, ExitStack() as running:

@@ -1,4 +1,4 @@
-"""A process that runs out of file descriptors: newcomers wait, calls go on, and everybody can read why."""
+"""A node that runs out of file descriptors delays new clients, keeps its calls and reports the cause."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def limit_descriptors(node: NodeProcess, free: int) -> None:
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (taken + free + RESERVED_DESCRIPTORS, most))
 
 
-async def test_out_of_descriptors_newcomers_wait_and_calls_go_on(tmp_path: Path) -> None:
+async def test_descriptor_exhaustion_delays_new_clients_and_keeps_calls(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
         host, port = node.url.split("/")[2].rsplit(":", 1)
         async with operator_of(node) as operator, connect(node.url, node.token("alice")) as alice:

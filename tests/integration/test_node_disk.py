@@ -1,4 +1,4 @@
-"""Disks that fail under a real process: what cannot be kept is not acknowledged, calls go on, readiness says why."""
+"""Disk failures under a real process: failed writes are not acknowledged, calls continue, and readiness names the cause."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def is_ready_again(operator: Operator) -> None:
             pass
 
 
-async def test_an_error_of_fsync_is_no_acknowledgement_and_no_end(tmp_path: Path, failing_disk_library: Path) -> None:
+async def test_fsync_error_fails_the_write_and_the_node_recovers(tmp_path: Path, failing_disk_library: Path) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "state", tmp_path / "disk")
     with serving_process(tmp_path, ADMIN_SETTINGS, **disk.environ) as node:
         async with call_under_way(node) as (alice, operator):
@@ -68,7 +68,7 @@ async def test_an_error_of_fsync_is_no_acknowledgement_and_no_end(tmp_path: Path
             assert await operator.banned() == {"bob"}
 
 
-async def test_a_full_disk_is_no_acknowledgement_and_no_end(tmp_path: Path) -> None:
+async def test_full_disk_fails_the_write_and_the_node_recovers(tmp_path: Path) -> None:
     """A limit on the size of files stands for the disk: the next page of the journal does not fit."""
     with serving_process(tmp_path, ADMIN_SETTINGS) as node:
         async with call_under_way(node) as (alice, operator):
@@ -82,7 +82,7 @@ async def test_a_full_disk_is_no_acknowledgement_and_no_end(tmp_path: Path) -> N
             assert (await operator.ban("bob"))[0] == 201
 
 
-def test_a_read_only_disk_is_one_sentence_at_the_start(tmp_path: Path) -> None:
+def test_read_only_disk_is_reported_in_one_sentence_at_startup(tmp_path: Path) -> None:
     """In a mount namespace of its own, so that it is read-only for root, too."""
     state = tmp_path / "state"
     state.mkdir()
@@ -142,7 +142,7 @@ def ruling(number: int) -> BanRecord:
     )
 
 
-def test_no_flipped_bit_changes_a_ruling_unseen(tmp_path: Path) -> None:
+def test_flipped_bit_in_the_ledger_is_detected_or_harmless(tmp_path: Path) -> None:
     """One bit in every byte that matters: the file is refused, or says what it said. No ban is altered or lost."""
     path = tmp_path / "rulings.sqlite"
     written = [ruling(number) for number in range(5)]
@@ -169,7 +169,7 @@ def test_no_flipped_bit_changes_a_ruling_unseen(tmp_path: Path) -> None:
     assert refused > len(used) / 2
 
 
-def test_a_file_of_an_earlier_version_is_taken_over(tmp_path: Path) -> None:
+def test_ledger_of_an_earlier_version_is_migrated(tmp_path: Path) -> None:
     import sqlite3
 
     import msgspec
@@ -188,7 +188,7 @@ def test_a_file_of_an_earlier_version_is_taken_over(tmp_path: Path) -> None:
     again.close()
 
 
-async def test_damaged_rulings_are_one_sentence_at_the_start(tmp_path: Path) -> None:
+async def test_corrupt_ledger_is_reported_in_one_sentence_at_startup(tmp_path: Path) -> None:
     state = tmp_path / "state"
     state.mkdir()
     (state / "rulings.sqlite").write_bytes(b"this is no database" * 100)

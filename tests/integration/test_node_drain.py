@@ -1,4 +1,4 @@
-"""A node that drains: what it says to load balancers, to newcomers, and to those who are there; and that it can be undone."""
+"""Draining a node: effects on load balancers, new clients and connected clients, and undraining."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def start(node: RunningNode, seconds: float | None = None) -> asyncio.Task[bool]
     return asyncio.create_task(node.node.drain(seconds))
 
 
-async def test_readiness_turns_and_newcomers_are_answered_503_with_retry_after() -> None:
+async def test_drain_fails_readiness_and_answers_new_clients_with_503_and_retry_after() -> None:
     async with running_node(media={"embedded": False}) as node, guests(node, "alice", "bob") as here:
         assert await node.ask("/readyz") == (200, "ok\n")
         start(node, LONG)
@@ -51,14 +51,14 @@ async def test_readiness_turns_and_newcomers_are_answered_503_with_retry_after()
         assert (answer.status, answer.headers["retry-after"]) == (503, "5")
 
 
-async def test_clients_are_told_where_to_go() -> None:
+async def test_drain_redirects_clients_to_the_given_url() -> None:
     async with running_node(gateway={"alternatives": (ELSEWHERE,)}) as node, guests(node, "alice") as here:
         draining = start(node)
         assert await goodbye(here[0]) == (4001, f"go to {ELSEWHERE}")
         assert await draining is True
 
 
-async def test_clients_are_sent_away_in_turn_until_the_deadline() -> None:
+async def test_drain_disconnects_clients_gradually_until_the_deadline() -> None:
     async with running_node() as node, guests(node, "a", "b", "c") as here:
         draining = start(node, 0.3)
         codes = await asyncio.gather(*map(goodbye, here))
@@ -66,7 +66,7 @@ async def test_clients_are_sent_away_in_turn_until_the_deadline() -> None:
         assert await draining is True
 
 
-async def test_undrain_keeps_those_who_were_not_sent_away_yet() -> None:
+async def test_undrain_keeps_the_remaining_clients() -> None:
     async with running_node() as node, guests(node, "a", "b", "c") as here:
         draining = start(node, LONG)
         assert await goodbye(here[0]) == (4001, "the node shuts down")
@@ -91,7 +91,7 @@ async def test_a_new_session_is_refused_with_retry_elsewhere_and_a_seat_is_kept(
         assert "result" in await late.ask("join", **bob)
 
 
-async def test_draining_again_begins_anew_with_the_new_deadline() -> None:
+async def test_second_drain_restarts_with_the_new_deadline() -> None:
     async with running_node() as node, guests(node, "a", "b") as here:
         slow = start(node, LONG)
         await goodbye(here[0])
@@ -100,7 +100,7 @@ async def test_draining_again_begins_anew_with_the_new_deadline() -> None:
         assert (await slow, await fast) == (False, True)
 
 
-async def test_a_stop_waits_for_a_drain_that_is_begun_meanwhile_and_is_not_taken_back() -> None:
+async def test_shutdown_waits_for_a_later_drain_and_cannot_be_undone() -> None:
     async with running_node(gateway={"drain_seconds": LONG}) as node, guests(node, "a", "b", "c") as here:
         running = asyncio.create_task(node.node.run_until_stopped())
         node.node.stop()

@@ -1,4 +1,4 @@
-"""A node whose loop stands still refuses statistics for a while, and nothing else."""
+"""A node with a stalled event loop temporarily refuses statistics requests, and no others."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from harness.node import running_node
 pytestmark = pytest.mark.uvloop
 
 
-async def test_a_stalled_loop_sheds_and_recovers() -> None:
+async def test_stalled_event_loop_sheds_load_and_recovers() -> None:
     limits = {"shed_lag_ms": 400}
     async with running_node(limits=limits, media={"embedded": False}) as node:
         admission = node.node.plane.admission

@@ -89,7 +89,7 @@ def learn(shown: Any, real: Any, words: dict[str, Any]) -> None:
         words[str(shown)] = real
 
 
-async def test_the_first_conversation_goes_as_the_page_shows_it() -> None:
+async def test_documented_first_conversation_matches_the_node() -> None:
     page = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text("utf-8")
     call, back = re.findall(r"^```\n(→.*?)^```", page, re.DOTALL | re.MULTILINE)
     async with running_node() as node, clients(node, "alice", "bob", "alice again") as (alice, bob, again):

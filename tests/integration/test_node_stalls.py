@@ -1,4 +1,4 @@
-"""A node that is held up: by its media node, by its machine, by everybody coming back at once."""
+"""A node that is delayed by its media node, by its machine or by a reconnect storm."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def offer() -> str:
     return str(description.sdp)
 
 
-async def test_a_media_node_that_hangs_costs_its_request_a_timeout_and_nothing_else(
+async def test_hanging_media_node_times_out_only_its_request(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     sdp = await offer()
@@ -126,7 +126,7 @@ class Listener:
         await self._reading
 
 
-async def test_a_loop_that_stands_still_for_two_seconds_loses_nobody(tmp_path: Path) -> None:
+async def test_two_second_event_loop_stall_disconnects_no_client(tmp_path: Path) -> None:
     """Longer than 2.5 pings and than the flap: but it was the node that heard nothing, not they who were silent."""
     settings = "[gateway]\nping_ms = 400\n[rooms]\nflap_ms = 300\ngrace_ms = 1000\n"
     with serving_process(tmp_path, settings) as node:
@@ -152,7 +152,7 @@ async def test_a_loop_that_stands_still_for_two_seconds_loses_nobody(tmp_path: P
                 await one.close()
 
 
-async def test_everybody_comes_back_at_once_after_a_restart(tmp_path: Path) -> None:
+async def test_reconnect_storm_after_a_restart_admits_all_clients(tmp_path: Path) -> None:
     """Each connects, joins, and is answered: nobody is refused, nobody waits in vain, no error is logged."""
     # One process plays all the clients, from one address: it may be slower than each of them would be.
     gateway = f"[gateway]\nmax_half_open_per_address = {STORM}\nhandshake_seconds = 60\n"
@@ -208,7 +208,7 @@ os.execvp(sys.argv[1], sys.argv[1:])
 """Becomes a command whose stderr takes no byte more."""
 
 
-async def test_a_log_that_nobody_reads_stops_no_call(tmp_path: Path) -> None:
+async def test_blocked_log_pipe_does_not_stop_calls(tmp_path: Path) -> None:
     with serving_process(tmp_path, before=(sys.executable, "-c", NOBODY_READS)) as node:
         async with asyncio.timeout(60), connect(node.url, node.token("ada")) as ada:
             await ada.join("demo")

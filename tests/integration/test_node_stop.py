@@ -1,4 +1,4 @@
-"""How long a stop takes: what clients can hold up, and what they cannot. On a clock that skips every wait."""
+"""Duration of a shutdown with unresponsive clients, measured on a simulated clock."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def stopped(node: RunningNode, *clients: RawWebSocket, answering: bool) ->
 
 
 @pytest.mark.parametrize("answering", [True, False])
-def test_clients_hold_a_stop_up_for_a_second_after_the_last_goodbye_at_most(answering: bool) -> None:
+def test_clients_delay_shutdown_at_most_one_second_after_the_last_close_frame(answering: bool) -> None:
     async def scene() -> None:
         async with (
             running_node(media={"embedded": False}, gateway={"drain_seconds": SPREAD}) as node,

@@ -1,4 +1,4 @@
-"""What somebody may send and receive, and a moderator's mute, in calls that Python clients make directly."""
+"""Grants and moderator mutes in peer-to-peer calls of Python clients."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def called(caller: str, callee: str, **claims: Any) -> AsyncIterator[tuple
 
 
 @pytest.mark.parametrize("ends", [("alice", "ben"), ("ben", "alice")], ids=["called", "calls"])
-async def test_who_came_to_watch_sees_the_others_and_is_seen_once_they_may_speak(ends: tuple[str, str]) -> None:
+async def test_observer_receives_media_and_sends_only_after_a_promotion(ends: tuple[str, str]) -> None:
     async with called(*ends, role="observer") as (calls, olga):
         for track in calls["ben"].tracks:
             await Sink(track).wait_for_frames()
@@ -60,7 +60,7 @@ async def test_who_came_to_watch_sees_the_others_and_is_seen_once_they_may_speak
             await Sink(await came.get()).wait_for_frames()
 
 
-async def test_what_a_moderator_has_muted_is_not_heard_whatever_its_sender_does() -> None:
+async def test_track_muted_by_a_moderator_is_not_played_even_if_its_sender_continues() -> None:
     async with called("ben", "alice") as (calls, olga):
         sinks = [Sink(track) for track in calls["alice"].tracks]
         clock = Sink(calls["ben"].tracks[0])

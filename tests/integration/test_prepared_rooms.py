@@ -1,4 +1,4 @@
-"""A room is prepared at one node, joined at another, and there after each of them was killed, and after all were restarted."""
+"""Prepared rooms apply at all nodes, and survive killed nodes and a full restart."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
         return await client.join(room)
 
 
-async def test_a_room_that_was_prepared_outlives_every_node(tmp_path: Path) -> None:
+async def test_prepared_room_survives_the_loss_of_every_node(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         # A node only counts the participants at nodes to which it has a link.
         await wait_until_clients_know_all_nodes(cluster)
@@ -68,7 +68,7 @@ async def test_a_room_that_was_prepared_outlives_every_node(tmp_path: Path) -> N
         await asyncio.to_thread(poll_until, lambda: not prepared(again))
 
 
-def test_operators_see_rooms_that_nobody_has_opened(tmp_path: Path) -> None:
+def test_operators_see_prepared_rooms_that_are_not_open(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "a") as cluster:
         node = cluster.nodes["a"]
         made = node.post("/v1/rooms", {"id": "plenum", "lock": {"mode": "knock"}, "endsAt": time.time() + 600})
@@ -89,7 +89,7 @@ def test_operators_see_rooms_that_nobody_has_opened(tmp_path: Path) -> None:
         assert "not opened yet; prepared, ends " in palaver("rooms", "plenum", *asked)
 
 
-async def test_a_room_that_one_worker_was_told_is_prepared_at_all_of_them(tmp_path: Path) -> None:
+async def test_room_prepared_at_one_worker_applies_at_all_workers(tmp_path: Path) -> None:
     names = [f"room-{number}" for number in range(8)]
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         first, _ = node.where["workers"]

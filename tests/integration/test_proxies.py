@@ -1,4 +1,4 @@
-"""The files of deploy/proxies/ in the proxies that they are for, before two nodes of a cluster."""
+"""The configurations of deploy/proxies/ in real proxies, in front of two nodes of a cluster."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def proxied(request: pytest.FixtureRequest, nodes: ProxiedCluster, programs: str
         yield Proxied(nodes)
 
 
-async def test_the_node_knows_the_address_of_a_client_and_believes_no_other(proxied: Proxied) -> None:
+async def test_node_gets_the_client_address_from_the_proxy_and_ignores_forged_ones(proxied: Proxied) -> None:
     connector = aiohttp.TCPConnector(family=socket.AF_INET, local_addr=(PHONE, 0), ssl=proxied.tls)
     false = {"X-Forwarded-For": "192.0.2.7"}
     async with aiohttp.ClientSession(connector=connector) as http, http.ws_connect(proxied.url, headers=false) as phone:
@@ -111,7 +111,7 @@ async def test_the_node_knows_the_address_of_a_client_and_believes_no_other(prox
         assert (await proxied.sessions())["phone"]["address"] == PHONE
 
 
-async def test_while_a_node_drains_nobody_is_refused(proxied: Proxied) -> None:
+async def test_proxy_refuses_no_client_while_a_node_drains(proxied: Proxied) -> None:
     """Newcomers go to the other one, and so does who is sent away, through the proxy; the others stay until then."""
     newcomers = ("eve", "fay", "gus", "hal")
     async with proxied.people(*(earlier := ("ann", "bob", "cem", "dot"))) as old:
@@ -156,7 +156,7 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
             assert ServerMessage.FromString(await socket.receive_bytes(timeout=10)).register.worker_id
 
 
-def test_a_process_of_nginx_takes_as_many_clients_as_a_node() -> None:
+def test_nginx_worker_limits_allow_as_many_clients_as_a_node() -> None:
     """Each of them takes two connections, and so two files."""
     found = re.findall(r"^#     .*\bworker_\w+ (\d+);", (FILES / "nginx.conf").read_text(), re.MULTILINE)
     files, connections = map(int, found)
@@ -173,7 +173,7 @@ def test_idle_timeouts_exceed_the_ping_intervals_of_all_entrances() -> None:
     assert min(map(int, timeouts)) >= 2 * max(GatewaySettings().ping_ms / 1_000, HEARTBEAT_SECONDS)
 
 
-def test_the_file_for_traefik_says_what_the_others_do() -> None:
+def test_traefik_config_matches_the_other_proxy_configs() -> None:
     """It names the same nodes and checks, also where no Traefik is installed to read it."""
     http = tomllib.loads((FILES / "traefik.toml").read_text())["http"]
     balancer = http["services"]["palaver"]["loadBalancer"]

@@ -1,4 +1,4 @@
-"""Recordings of real calls, read back from their files: over both engines, and nothing is encoded anew."""
+"""Recordings of real calls with both engines, without transcoding, read back from their files."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(room_recorder, "SAVE_SECONDS", 0.5)
 
 
-async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(node: RunningNode, tmp_path: Path) -> None:
+async def test_recording_contains_the_media_of_a_participant_unchanged(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "alice") as alice, recorder(node, tmp_path / "call") as reports:
         picture = TestPicture()
         await alice.publish(TestTone())
@@ -121,7 +121,7 @@ async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(node: Run
     assert hole < 0.05
 
 
-async def test_a_camera_that_was_off_for_a_while_goes_on_in_time(node: RunningNode, tmp_path: Path) -> None:
+async def test_recording_keeps_timestamps_across_a_camera_pause(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "alice") as alice, recorder(node, tmp_path) as reports:
         picture = TestPicture()
         camera = await alice.publish(picture)
@@ -141,7 +141,7 @@ async def test_a_camera_that_was_off_for_a_while_goes_on_in_time(node: RunningNo
     assert seen[last] - seen[first] == pytest.approx((last - first) / 15, abs=0.5), "and that time is in the file"
 
 
-async def test_everybody_has_files_of_their_own_and_a_screen_too(node: RunningNode, tmp_path: Path) -> None:
+async def test_each_participant_and_screen_share_gets_its_own_file(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "al/ice") as alice, participant(node, "bob") as bob:
         await alice.publish(TestPicture())
         async with recorder(node, tmp_path) as reports:
@@ -200,7 +200,7 @@ def only_codec(name: str) -> Iterator[None]:
         yield
 
 
-async def test_a_recording_names_what_is_missing_for_its_codec(tmp_path: Path) -> None:
+async def test_recording_index_lists_tracks_with_unsupported_codecs(tmp_path: Path) -> None:
     async with running_node(media={"engine": "native", "port": 0}) as node, participant(node, "alice") as alice:
         with only_codec("H264"):
             await alice.publish(TestPicture())
@@ -211,7 +211,7 @@ async def test_a_recording_names_what_is_missing_for_its_codec(tmp_path: Path) -
     assert index["missing"] == ["the codec of alice's camera cannot be recorded"]
 
 
-async def test_the_voice_of_a_telephone_is_recorded(node: RunningNode, tmp_path: Path) -> None:
+async def test_audio_in_a_telephone_codec_is_recorded(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "telephone") as telephone:
         with only_codec("PCMU"):
             await telephone.publish(TestTone())
@@ -242,7 +242,7 @@ async def test_a_node_finishes_the_files_of_recorders_that_died_with_it(tmp_path
     assert duration(file) == pytest.approx(pictures(file)[-1][0], abs=0.2)
 
 
-async def test_a_killed_command_leaves_files_that_play_and_the_next_one_goes_on(tmp_path: Path) -> None:
+async def test_killed_record_command_leaves_playable_files_and_the_next_run_continues(tmp_path: Path) -> None:
     async with running_node() as node, participant(node, "alice") as alice:
         await alice.publish(TestPicture())
         token = node.token("recorder", "r", hidden=True, recorder=True)
@@ -334,7 +334,7 @@ async def test_a_full_disk_ends_the_recording_and_not_the_call(tmp_path: Path, m
         assert alice.state == "joined"
 
 
-async def test_an_owner_has_the_node_record_and_everybody_is_told(tmp_path: Path) -> None:
+async def test_room_owner_starts_a_recording_and_participants_are_notified(tmp_path: Path) -> None:
     settings = {"recording": {"folder": str(tmp_path)}, "media": {"engine": "native", "port": 0}}
     async with (
         no_tasks_left(),
@@ -356,7 +356,7 @@ async def test_an_owner_has_the_node_record_and_everybody_is_told(tmp_path: Path
     assert len(pictures(file)) > 15
 
 
-async def test_the_operator_has_a_room_recorded_and_sees_where(tmp_path: Path) -> None:
+async def test_operator_starts_and_stops_a_recording_and_sees_its_location(tmp_path: Path) -> None:
     (tmp_path / "disk").mkdir()
     (tmp_path / "calls").symlink_to("disk")
     recording, media = {"folder": str(tmp_path / "calls")}, {"engine": "native", "port": 0}
@@ -463,7 +463,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
         node.post("/v1/undrain")
 
 
-async def test_a_recording_goes_on_when_its_room_moves_from_a_node_that_lives_on(tmp_path: Path) -> None:
+async def test_recording_continues_when_its_room_moves_from_a_running_node(tmp_path: Path) -> None:
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
     folder = tmp_path / "calls"
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
@@ -496,7 +496,7 @@ async def test_a_recording_goes_on_when_its_room_moves_from_a_node_that_lives_on
 
 
 @needs_hosts()
-async def test_a_recording_goes_on_during_and_after_a_partition(tmp_path: Path) -> None:
+async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) -> None:
     """The recorder is cut off with the room's owner, and the sender is on the other side."""
     folder, people = tmp_path / "calls", 4
     flags = {
@@ -587,7 +587,7 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
             assert (alice.room.recorded, ends) == (True, [])
 
 
-async def test_everybody_is_told_why_a_recording_has_ended(tmp_path: Path, failing_disk_library: Path) -> None:
+async def test_participants_get_the_reason_why_a_recording_ended(tmp_path: Path, failing_disk_library: Path) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "calls", tmp_path / "disk")
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
     folder = ("--set", f"recording.folder={disk.files}")

@@ -1,4 +1,4 @@
-"""What palaver.server makes and reads is what nodes take and send."""
+"""Tokens, webhook verification and the admin client of palaver.server, checked against real nodes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from palaver.server import Admin, AdminError, BadSignature, make_token, read_tok
 from palaver.webhooks.signature import sign
 
 
-async def test_a_server_lets_somebody_in_looks_and_sends_them_out() -> None:
+async def test_backend_issues_a_token_lists_rooms_and_kicks_a_participant() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = Admin(node.http, ADMIN_TOKEN)
         token = make_token(KEY_ID, SECRET, "alice", "a room/?", name="Ada", video={"canPublish": False})
@@ -41,7 +41,7 @@ async def test_a_server_lets_somebody_in_looks_and_sends_them_out() -> None:
             await asyncio.to_thread(Admin(node.http, "wrong").rooms)
 
 
-async def test_a_server_bans_somebody_from_a_room_that_is_not_open_yet() -> None:
+async def test_backend_bans_an_identity_from_a_room_that_is_not_open_yet() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = Admin(node.http, ADMIN_TOKEN)
         await asyncio.to_thread(admin.prepare, "later", opensAt=int(time.time()) + 3600)
@@ -68,7 +68,7 @@ async def test_a_server_bans_somebody_from_a_room_that_is_not_open_yet() -> None
         assert await asyncio.to_thread(admin.bans) == []
 
 
-def test_an_address_without_a_node_is_named() -> None:
+def test_admin_client_reports_an_unreachable_address() -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # taken, but nobody listens
         address = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -88,7 +88,7 @@ def test_grants_are_given_by_name_and_misspelled_ones_refused() -> None:
         make_token(KEY_ID, SECRET, "app", can_publsh=False)
 
 
-def test_a_webhook_is_read_as_a_node_signs_it() -> None:
+def test_read_webhook_verifies_the_signature_of_a_node() -> None:
     body, keys = json.dumps({"event": "room_started"}).encode(), {KEY_ID: SECRET}
     signature = sign(body, KEY_ID, SECRET, read_token(make_token(KEY_ID, SECRET, "x"), keys)["iat"])
     assert read_webhook(body, signature, keys) == {"event": "room_started"}
@@ -98,7 +98,7 @@ def test_a_webhook_is_read_as_a_node_signs_it() -> None:
 
 
 @pytest.mark.parametrize("surplus", ["{}\n", "{}\r\n", ' "{}"'])
-def test_a_secret_may_come_with_the_line_end_of_its_file_or_with_quotes(surplus: str) -> None:
+def test_secret_may_have_a_trailing_newline_or_quotes(surplus: str) -> None:
     written = surplus.format(SECRET)
     assert read_token(make_token(KEY_ID, written, "x"), {KEY_ID: SECRET})["sub"] == "x"
     for signs in (SECRET, written):  # a node that has read the same file may sign with all of it
@@ -106,19 +106,19 @@ def test_a_secret_may_come_with_the_line_end_of_its_file_or_with_quotes(surplus:
         assert read_webhook(b"{}", signature, {KEY_ID: written}) == {}
 
 
-def test_blanks_around_a_word_are_no_secret() -> None:
+def test_short_secret_padded_with_whitespace_does_not_verify_a_token() -> None:
     padded = f"{'x':>40}"
     with pytest.raises(BadSignature):
         read_token(make_token(KEY_ID, "x", "mallory"), {KEY_ID: padded})
 
 
-def test_a_token_out_of_time_is_none() -> None:
+def test_expired_token_is_refused() -> None:
     for seconds in (-61, -3600):
         with pytest.raises(BadSignature, match="expired"):
             read_token(make_token(KEY_ID, SECRET, "alice", seconds=seconds - 1), {KEY_ID: SECRET})
 
 
-def test_it_needs_nothing_but_python() -> None:
+def test_server_module_imports_only_the_standard_library() -> None:
     code = "import sys; import palaver.server; print(*{each.partition('.')[0] for each in sys.modules} - sys.stdlib_module_names)"
     said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert {each for each in said if not each.startswith("_")} == {"palaver"}

@@ -1,4 +1,4 @@
-"""Connections of the side port that say nothing: they end, and shut nobody out."""
+"""Idle connections to the side port time out and do not block other clients."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Silent(NamedTuple):
         self.writer.close()
 
 
-async def test_silent_sockets_shut_out_neither_clients_nor_probes(tmp_path: Path) -> None:
+async def test_idle_sockets_block_neither_clients_nor_health_probes(tmp_path: Path) -> None:
     with serving_process(tmp_path, "[gateway]\nhandshake_seconds = 2.0\n") as node:
         limit_files(node, 512)
         host, port = node.http.split("/")[2].rsplit(":", 1)
@@ -66,7 +66,7 @@ async def test_silent_sockets_shut_out_neither_clients_nor_probes(tmp_path: Path
 
 
 @pytest.mark.parametrize("words", [b"", b"GET /livez HTTP/1.1\r\n"])
-async def test_a_first_request_has_the_time_that_it_has_at_the_gateway(words: bytes) -> None:
+async def test_first_request_has_the_handshake_timeout_of_the_gateway(words: bytes) -> None:
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}, demo=True) as node,
         event_stream(node) as events,
@@ -90,7 +90,7 @@ async def test_a_first_request_has_the_time_that_it_has_at_the_gateway(words: by
         writer.close()
 
 
-async def test_a_probe_is_heard_in_a_storm_of_silent_sockets(tmp_path: Path) -> None:
+async def test_health_probe_is_answered_during_a_flood_of_idle_sockets(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
         limit_files(node, 512)
         host, port = node.http.split("/")[2].rsplit(":", 1)
@@ -106,7 +106,7 @@ async def test_a_probe_is_heard_in_a_storm_of_silent_sockets(tmp_path: Path) -> 
             each.writer.close()
 
 
-async def test_a_websocket_that_comes_here_gets_none_of_the_last_files(tmp_path: Path) -> None:
+async def test_websocket_at_the_side_port_cannot_use_reserved_descriptors(tmp_path: Path) -> None:
     with serving_process(tmp_path, DEMO) as node:
         taken = len(os.listdir(f"/proc/{node.process.pid}/fd"))
         limit_files(node, taken + RESERVED_DESCRIPTORS)
@@ -115,7 +115,7 @@ async def test_a_websocket_that_comes_here_gets_none_of_the_last_files(tmp_path:
         assert ask(node.http, "/readyz").status == 200
 
 
-async def test_a_visitor_that_takes_nothing_of_its_answers_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_that_reads_no_responses_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "WRITE_TIMEOUT_SECONDS", 0.3)
     async with running_node(demo=True) as node:
         _, writer = await asyncio.open_connection(*node.node.http_address, limit=1024)

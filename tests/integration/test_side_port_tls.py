@@ -1,4 +1,4 @@
-"""The side port: with a certificate, for WebSockets that come there, and for the page that is told where the gateway is."""
+"""The side port: TLS, WebSocket upgrades, and the gateway URL that the meeting page gets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def joins(node: RunningNode, gateway: str, trust: ssl.SSLContext | bool = 
         assert there.address == "127.0.0.1"
 
 
-async def test_a_page_that_came_over_tls_finds_the_gateway_at_its_own_port(tmp_path: Path) -> None:
+async def test_page_served_over_tls_gets_a_gateway_url_on_the_side_port(tmp_path: Path) -> None:
     authority = trustme.CA()
     trust = trusting(authority)
     async with running_node(
@@ -43,7 +43,7 @@ async def test_a_page_that_came_over_tls_finds_the_gateway_at_its_own_port(tmp_p
         await joins(node, gateway, trust)
 
 
-async def test_without_tls_a_websocket_gets_in_at_the_port_of_the_page_too() -> None:
+async def test_side_port_accepts_websockets_without_tls() -> None:
     async with running_node(demo=True, gateway={"origins": ()}, media={"embedded": False}) as node:
         await joins(node, node.http.replace("http", "ws") + "/v1")
 
@@ -51,13 +51,13 @@ async def test_without_tls_a_websocket_gets_in_at_the_port_of_the_page_too() -> 
 @pytest.mark.parametrize(
     ("query", "status"), [("", 404), ("?origin=https://own", 426), ("?origin=https://evil.example", 403)]
 )
-async def test_the_gateway_answers_pages_at_that_port_and_nobody_else(query: str, status: int) -> None:
+async def test_side_port_passes_only_preflight_checks_of_pages_to_the_gateway(query: str, status: int) -> None:
     async with running_node(demo=True, gateway={"origins": ("https://own",)}, media={"embedded": False}) as node:
         assert (await node.ask(f"/v1{query}")).status == status
         assert (await node.ask("/livez")).status == 200
 
 
-async def test_a_side_port_without_a_page_passes_nobody_on() -> None:
+async def test_side_port_without_the_meeting_page_refuses_websockets() -> None:
     async with running_node(media={"embedded": False}) as node, aiohttp.ClientSession() as session:
         with pytest.raises(aiohttp.WSServerHandshakeError, match="404"):
             await session.ws_connect(f"{node.http}/v1")
@@ -83,7 +83,7 @@ async def test_a_new_certificate_is_shown_after_a_reload_and_a_bad_one_is_not(tm
         await sees(new)
 
 
-async def test_commands_on_the_same_machine_know_the_node_by_its_certificate(tmp_path: Path) -> None:
+async def test_local_commands_pin_the_certificate_of_the_node(tmp_path: Path) -> None:
     """Whoever issued it, and whatever name it has; any other node is refused."""
     files = certificate(tmp_path, trustme.CA(), "calls.example")
     (tmp_path / "other").mkdir()
@@ -104,7 +104,7 @@ async def config(node: RunningNode, host: str, **forwarded: str) -> str:
     return str((await node.ask("/config.json", headers=headers)).json["gateway"])
 
 
-async def test_a_gateway_on_all_interfaces_is_where_the_page_came_from() -> None:
+async def test_gateway_url_uses_the_host_of_the_page_if_bound_to_all_interfaces() -> None:
     async with running_node(gateway={"host": "0.0.0.0"}, media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example:7881") == f"ws://calls.example:{port}/v1"
@@ -112,13 +112,13 @@ async def test_a_gateway_on_all_interfaces_is_where_the_page_came_from() -> None
         assert await config(node, "no host/") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_a_gateway_on_one_interface_is_there_whatever_the_page_was_called() -> None:
+async def test_gateway_url_uses_the_bound_address_if_bound_to_one_interface() -> None:
     async with running_node(media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example:7881") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_a_gateway_is_behind_the_proxy_that_serves_the_page_by_https() -> None:
+async def test_gateway_url_uses_the_https_proxy_that_serves_the_page() -> None:
     async with running_node(media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example", Proto="https") == "wss://calls.example/v1"
@@ -128,7 +128,7 @@ async def test_a_gateway_is_behind_the_proxy_that_serves_the_page_by_https() -> 
         assert await config(node, "no host/", Proto="https") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_the_page_of_a_node_gets_in_without_any_origin_in_the_settings() -> None:
+async def test_own_page_of_a_node_connects_without_configured_origins() -> None:
     async with running_node(gateway={"origins": ()}, http={"demo": True}, media={"embedded": False}) as node:
         page = node.http.replace("127.0.0.1", "localhost")
         async with connected_client(node.url, origin=page) as one:

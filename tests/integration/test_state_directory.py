@@ -1,4 +1,4 @@
-"""`palaver serve` twice on one state directory: the second is refused, and the first goes on."""
+"""Locking and file ownership of the state directory of `palaver serve`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ gives_rights_away = pytest.mark.skipif(
 )
 
 
-def test_a_second_node_is_refused_and_the_first_keeps_its_note(tmp_path: Path) -> None:
+def test_second_node_is_refused_and_the_first_keeps_its_connection_file(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, *CLUSTER) as node:
         state, pid = tmp_path / "state", node.process.pid
         note = (state / "running.json").read_text()
@@ -41,7 +41,7 @@ def test_a_second_node_is_refused_and_the_first_keeps_its_note(tmp_path: Path) -
 
 @gives_rights_away
 @pytest.mark.parametrize("name", ["rulings.sqlite", "events.sqlite", "cluster/identity", "cluster/view/incarnation"])
-def test_a_file_that_another_user_has_made_is_named_with_what_changes_that(scene: DoctorSetup, name: str) -> None:
+def test_state_file_of_another_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
     """As after `sudo palaver serve`."""
     with serving_process(scene.directory, ADMIN_SETTINGS, *CLUSTER):
         pass
@@ -59,7 +59,7 @@ def test_a_file_that_another_user_has_made_is_named_with_what_changes_that(scene
 
 
 @gives_rights_away
-def test_a_node_of_another_user_is_told_from_none(tmp_path: Path) -> None:
+def test_command_reports_that_the_node_runs_as_another_user(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS):
         os.chown(tmp_path / "state" / "running.json", 10001, -1)
         command = [*WITHOUT_RIGHTS, sys.executable, "-m", "palaver.cli", "rooms"]

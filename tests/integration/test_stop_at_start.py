@@ -1,4 +1,4 @@
-"""A node that is told to stop before it serves ends with 0, as the first process of a container, too."""
+"""A node that gets a stop signal during startup exits with 0, also as the first process of a container."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def may(command: tuple[str, ...]) -> bool:
     [(CONTAINER, signal.SIGTERM, ()), ((), signal.SIGINT, ("--workers", "2"))],
     ids=["container", "workers"],
 )
-def test_a_stop_while_the_node_starts(
+def test_stop_signal_during_startup_exits_with_code_0(
     tmp_path: Path, before: tuple[str, ...], number: signal.Signals, more: tuple[str, ...]
 ) -> None:
     if not may(before):

@@ -1,4 +1,4 @@
-"""The units of deploy/systemd/: what systemd says of them, and what a node does that is started as they say."""
+"""The units of deploy/systemd/: systemd's checks, and a node that is started as the units specify."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def service(tmp_path: Path) -> Iterator[ServiceManagerStub]:
 
 
 @analyzes
-def test_systemd_finds_no_fault_with_the_units(tmp_path: Path) -> None:
+def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
     for unit in UNITS.iterdir():
         text = unit.read_text().replace("/opt/palaver/bin/palaver", sys.executable)
         (tmp_path / unit.name).write_text(text)
@@ -53,18 +53,18 @@ def test_systemd_finds_no_fault_with_the_units(tmp_path: Path) -> None:
 
 
 @analyzes
-def test_the_service_is_exposed_below_two_of_ten() -> None:
+def test_service_has_a_security_exposure_score_below_2() -> None:
     command = ["systemd-analyze", "security", "--offline=true", "--threshold=19", "--no-pager"]
     run = subprocess.run([*command, str(UNITS / "palaver.service")], capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-def test_a_stop_has_the_time_that_a_drain_takes_by_default() -> None:
+def test_stop_timeout_exceeds_half_the_watchdog_interval() -> None:
     unit = Unit("palaver.service")["Service"]
     assert int(unit["TimeoutStopSec"]) > int(unit["WatchdogSec"]) / 2, "the first request for more time comes before"
 
 
-def test_clients_wait_while_a_node_starts_again(service: ServiceManagerStub) -> None:
+def test_socket_activation_queues_clients_during_a_restart(service: ServiceManagerStub) -> None:
     """Its port is systemd's. Reloads and the end are told, too."""
     address = service.port.getsockname()
     with service.started() as process:
@@ -79,7 +79,7 @@ def test_clients_wait_while_a_node_starts_again(service: ServiceManagerStub) -> 
             assert client.recv(4096).startswith(b"HTTP/1.1 101 ")
 
 
-def test_a_reload_fails_where_the_settings_are_bad_and_the_node_hears_nothing_of_it(
+def test_systemd_reload_with_invalid_settings_fails_without_signaling_the_node(
     service: ServiceManagerStub, tmp_path: Path
 ) -> None:
     with service.started() as process:
@@ -92,7 +92,7 @@ def test_a_reload_fails_where_the_settings_are_bad_and_the_node_hears_nothing_of
         service.wait_for_notification("RELOADING")
 
 
-async def test_workers_share_the_port_that_systemd_keeps(service: ServiceManagerStub) -> None:
+async def test_workers_share_the_socket_passed_by_systemd(service: ServiceManagerStub) -> None:
     url = "ws://{}:{}/v1".format(*service.port.getsockname())
     with service.started("--workers=2"):
         assert service.wait_for_notification("STATUS") == "workers: 2 of 2"
@@ -105,7 +105,7 @@ async def test_workers_share_the_port_that_systemd_keeps(service: ServiceManager
             assert len(bob.room.peers) == 1
 
 
-def test_a_node_whose_loop_hangs_is_missed_and_its_end_tells_where(service: ServiceManagerStub) -> None:
+def test_hung_event_loop_misses_the_watchdog_and_dumps_a_traceback(service: ServiceManagerStub) -> None:
     with service.started(watchdog_seconds=WATCHDOG_SECONDS) as process:
         assert service.wait_for_notification("STATUS") == "clients: 0, rooms: 0"
         process.send_signal(signal.SIGUSR1)

@@ -53,7 +53,7 @@ async def collector(status: int = 200) -> AsyncIterator[Collector]:
         yield one
 
 
-async def test_spans_arrive_at_the_collector_while_the_node_runs_and_the_last_at_its_end() -> None:
+async def test_spans_are_exported_while_the_node_runs_and_flushed_at_shutdown() -> None:
     async with collector() as one:
         async with (
             running_node(media=NO_MEDIA, tracing={"endpoint": one.url}) as node,
@@ -68,7 +68,7 @@ async def test_spans_arrive_at_the_collector_while_the_node_runs_and_the_last_at
         assert one.services == {"palaver"}
 
 
-async def test_a_trace_of_the_python_client_goes_on_at_the_node() -> None:
+async def test_trace_of_the_python_client_continues_at_the_node() -> None:
     trace, spans = "4bf92f3577b34da6a3ce929d0e0e4736", iter(range(1, 100))
     async with collector() as one:
         async with running_node(media=NO_MEDIA, tracing={"endpoint": one.url}) as node:
@@ -81,7 +81,7 @@ async def test_a_trace_of_the_python_client_goes_on_at_the_node() -> None:
         assert said["join"] < said["roomInfo"] < said["leave"]
 
 
-async def test_a_collector_that_is_not_there_holds_up_neither_calls_nor_the_end() -> None:
+async def test_unreachable_collector_delays_neither_calls_nor_shutdown() -> None:
     endpoint = f"http://{UNUSED_ADDRESS}/v1/traces"
     async with running_node(media=NO_MEDIA, tracing={"endpoint": endpoint}) as node, joined_client(node, "a") as one:
         for _ in range(20):
@@ -89,7 +89,7 @@ async def test_a_collector_that_is_not_there_holds_up_neither_calls_nor_the_end(
     assert node.node.spans is not None
 
 
-async def test_a_collector_that_was_given_up_is_asked_no_more() -> None:
+async def test_abandoned_collector_gets_no_more_requests() -> None:
     async with collector(status=503) as one:
         async with running_node(media=NO_MEDIA, tracing={"endpoint": one.url}) as node, joined_client(node, "a"):
             pass

@@ -56,14 +56,14 @@ async def allocate(address: tuple[str, int], server: IceServer) -> tuple[str, in
         return relayed
 
 
-async def test_a_client_may_allocate_with_what_it_was_handed(tmp_path: Path) -> None:
+async def test_client_allocates_a_relay_with_its_turn_credentials(tmp_path: Path) -> None:
     async with coturn(tmp_path) as address:
         host, port = await allocate(address, minted(address))
         assert host == "127.0.0.1"
         assert port != address[1]
 
 
-async def test_coturn_takes_everybody_whatever_the_name(tmp_path: Path) -> None:
+async def test_coturn_accepts_credentials_for_any_identity(tmp_path: Path) -> None:
     names = ["Anna O'Neill", 'the "boss"', "CORP\\anna", "user:42", "a%sb", "Zoë", "日本" * 64, "x" * 128]
     async with coturn(tmp_path) as address:
         for name in names:
@@ -73,7 +73,7 @@ async def test_coturn_takes_everybody_whatever_the_name(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("secret", "age"), [("another secret", 0.0), (SECRET, 3600.0)], ids=["wrong secret", "expired"]
 )
-async def test_coturn_refuses_credentials_of_another_secret_and_of_yesterday(
+async def test_coturn_refuses_expired_credentials_and_those_of_another_secret(
     tmp_path: Path, secret: str, age: float
 ) -> None:
     async with coturn(tmp_path) as address:

@@ -1,4 +1,4 @@
-"""A real node tells a real receiver what happens in its rooms."""
+"""A real node sends room events to a real webhook receiver."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def is_told(node: RunningNode, away: dict[str, str]) -> None:
             pass
 
 
-async def test_a_call_is_told_in_order_and_signed() -> None:
+async def test_events_of_a_call_are_delivered_in_order_and_signed() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         await join_publish_and_leave(node)
         told = await to.wait_for_events(taken=6)
@@ -48,7 +48,7 @@ async def test_a_call_is_told_in_order_and_signed() -> None:
 
 
 @pytest.mark.parametrize("its_own", [SECRET, f"{SECRET}\n"], ids=["bare", "all bytes of the file"])
-async def test_a_secret_from_a_file_signs_for_whoever_has_read_that_file(its_own: str) -> None:
+async def test_webhook_signed_with_a_secret_file_verifies_with_the_same_file(its_own: str) -> None:
     async with webhook_receiver(its_own) as to, telling(to, secret=f"{SECRET}\n") as node:
         await join_publish_and_leave(node)
         assert [each["event"] for each in await to.wait_for_events(taken=6)] == CALL_EVENTS
@@ -57,7 +57,7 @@ async def test_a_secret_from_a_file_signs_for_whoever_has_read_that_file(its_own
         assert deliverer.failed == 0
 
 
-async def test_a_receiver_that_fails_gets_them_again_in_order() -> None:
+async def test_failed_deliveries_are_retried_in_order() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         to.status = 500
         await join_publish_and_leave(node)
@@ -72,7 +72,7 @@ async def test_a_receiver_that_fails_gets_them_again_in_order() -> None:
         await is_told(node, {})
 
 
-async def test_a_receiver_that_wants_a_rest_gets_nothing_of_any_room_meanwhile() -> None:
+async def test_retry_after_pauses_deliveries_for_all_rooms() -> None:
     async with webhook_receiver() as busy, webhook_receiver() as other:
         busy.status, busy.retry_after = 429, "3600"
         async with telling(busy, urls=(busy.url, other.url)) as node:
@@ -84,7 +84,7 @@ async def test_a_receiver_that_wants_a_rest_gets_nothing_of_any_room_meanwhile()
         assert len(busy.refused) == 1
 
 
-async def test_a_receiver_that_never_answers_is_tried_again() -> None:
+async def test_delivery_is_retried_after_a_timeout() -> None:
     async with webhook_receiver() as to, telling(to, timeout_seconds=0.1) as node:
         to.status = -1
         await join_publish_and_leave(node)
@@ -93,7 +93,7 @@ async def test_a_receiver_that_never_answers_is_tried_again() -> None:
         assert [each["event"] for each in await to.wait_for_events(taken=6)] == CALL_EVENTS
 
 
-async def test_an_event_for_no_url_is_tried_again_as_any_other() -> None:
+async def test_delivery_to_an_invalid_url_counts_as_a_retryable_failure() -> None:
     async with webhook_receiver() as to, telling(to, urls=("http://[::1/", to.url)) as node:
         await join_publish_and_leave(node)
         await to.wait_for_events(taken=6)
@@ -101,7 +101,7 @@ async def test_an_event_for_no_url_is_tried_again_as_any_other() -> None:
         assert node.node.webhooks._http_deliveries[0].failed == 1
 
 
-async def test_what_is_secret_in_a_url_is_told_to_nobody(caplog: pytest.LogCaptureFixture) -> None:
+async def test_secrets_in_a_webhook_url_are_redacted(caplog: pytest.LogCaptureFixture) -> None:
     async with webhook_receiver() as to, telling(to, urls=(f"{to.url}?key=hush",)) as node:
         to.status = 500
         await join_publish_and_leave(node)
@@ -113,7 +113,7 @@ async def test_what_is_secret_in_a_url_is_told_to_nobody(caplog: pytest.LogCaptu
     assert "hush" not in f"{report}{[vars(each) for each in caplog.records]}"
 
 
-async def test_rooms_do_not_wait_for_one_another() -> None:
+async def test_deliveries_of_different_rooms_do_not_block_each_other() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         for room in ("a", "b", "c"):
             await join_publish_and_leave(node, room)
@@ -122,7 +122,7 @@ async def test_rooms_do_not_wait_for_one_another() -> None:
             assert [each["event"] for each in told if each["room"]["name"] == room] == CALL_EVENTS
 
 
-async def test_each_receiver_gets_all() -> None:
+async def test_each_receiver_gets_all_events() -> None:
     async with webhook_receiver() as one, webhook_receiver() as two:
         two.status = 503
         async with telling(one, urls=(one.url, two.url)) as node:
@@ -133,7 +133,7 @@ async def test_each_receiver_gets_all() -> None:
             assert [each["event"] for each in await two.wait_for_events(taken=6)] == CALL_EVENTS
 
 
-async def test_the_queue_outlives_the_node(tmp_path: Path) -> None:
+async def test_webhook_queue_survives_a_restart(tmp_path: Path) -> None:
     async with webhook_receiver() as to:
         to.status = 503
         async with telling(to, tmp_path) as node:
@@ -158,7 +158,7 @@ async def test_the_queue_outlives_the_node(tmp_path: Path) -> None:
             assert sorted(each["number"] for each in told) == list(range(1, 16))
 
 
-async def test_what_a_worker_has_left_is_sent_by_those_that_there_are(tmp_path: Path) -> None:
+async def test_queue_of_a_removed_worker_is_delivered_by_the_remaining_workers(tmp_path: Path) -> None:
     """The third of three, of which the next start has none."""
     async with webhook_receiver() as to:
         to.status = 503
@@ -171,7 +171,7 @@ async def test_what_a_worker_has_left_is_sent_by_those_that_there_are(tmp_path: 
             assert "palaver_webhooks_sent_total 6.0" in (await node.ask("/metrics")).text
 
 
-async def test_what_was_sent_can_be_read_again(tmp_path: Path) -> None:
+async def test_delivered_events_can_be_read_from_the_admin_api(tmp_path: Path) -> None:
     async with webhook_receiver() as to, telling(to, tmp_path) as node:
         await join_publish_and_leave(node)
         told = await to.wait_for_events(taken=6)
@@ -189,7 +189,7 @@ async def test_without_receivers_events_can_still_be_read(tmp_path: Path) -> Non
         assert [each["event"] for each in (await node.ask("/v1/events")).json["events"]] == CALL_EVENTS
 
 
-async def test_a_full_disk_turns_readiness_and_stops_no_call(tmp_path: Path) -> None:
+async def test_full_disk_fails_readiness_and_stops_no_call(tmp_path: Path) -> None:
     def fill_up(journal: Journal) -> None:
         pages = journal._database.execute("PRAGMA page_count").fetchone()[0]
         journal._database.execute(f"PRAGMA max_page_count={pages}")
@@ -246,7 +246,7 @@ async def test_events_that_cannot_be_read_are_unavailable_and_sent_later(
     assert [each for each in caplog.records if each.exc_info] == []
 
 
-async def test_what_is_counted(tmp_path: Path) -> None:
+async def test_webhook_deliveries_are_counted_in_metrics(tmp_path: Path) -> None:
     async with webhook_receiver() as to, telling(to, tmp_path) as node:
         await join_publish_and_leave(node)
         await to.wait_for_events(taken=6)

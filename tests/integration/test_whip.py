@@ -273,7 +273,7 @@ async def test_early_and_late_players_show_the_same_participant() -> None:
         await wait_until_players_show(node, "ben", "ben")
 
 
-async def test_players_show_the_named_publisher_or_its_backup_and_nobody_else() -> None:
+async def test_players_show_only_the_named_publisher_or_its_backup() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         main = node.node.plane.administration.invite("studio", CreateInvitation(name="Main"), OPERATOR)
         whip, whep = (

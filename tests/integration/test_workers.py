@@ -66,7 +66,7 @@ async def refusal(stack: AsyncExitStack, node: NodeProcess, room: str, identity:
     return getattr(refused.value, "reason", "")
 
 
-async def test_clients_of_a_room_meet_whichever_worker_took_them(tmp_path: Path) -> None:
+async def test_clients_of_a_room_meet_through_any_worker(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             for room in ROOMS:
@@ -90,7 +90,7 @@ async def test_clients_of_a_room_meet_whichever_worker_took_them(tmp_path: Path)
             assert sum(metrics(worker["http"])["palaver_rooms_decided"] for worker in workers) == len(ROOMS)
 
 
-async def test_with_tls_clients_meet_too(tmp_path: Path) -> None:
+async def test_clients_of_a_room_meet_through_any_worker_over_tls(tmp_path: Path) -> None:
     paths = certificate(tmp_path, trustme.CA())
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
@@ -117,7 +117,7 @@ def homes(node: NodeProcess, rooms: list[str]) -> dict[str, int]:
     return found
 
 
-async def test_a_ban_from_everywhere_holds_at_all_workers_and_over_a_restart(tmp_path: Path) -> None:
+async def test_global_ban_applies_at_all_workers_and_survives_a_restart(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             owners = [await joined(stack, node, room, "owner-" + room, role="owner") for room in ROOMS]
@@ -142,7 +142,7 @@ async def test_a_ban_from_everywhere_holds_at_all_workers_and_over_a_restart(tmp
                 await joined(stack, node, room, "guest")
 
 
-async def test_whoever_rules_over_one_room_rules_at_all_workers(tmp_path: Path) -> None:
+async def test_room_moderation_applies_at_all_workers(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             owner = await joined(stack, node, "a room", "owner", role="owner")
@@ -162,7 +162,7 @@ async def test_whoever_rules_over_one_room_rules_at_all_workers(tmp_path: Path) 
             await eventually(lambda: all(each.state == "closed" for each in guests.values()), "out of all")
 
 
-async def test_who_may_list_rooms_is_told_of_those_of_any_worker(tmp_path: Path) -> None:
+async def test_room_list_includes_the_rooms_of_all_workers(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             clients = {room: await joined(stack, node, room, room) for room in ROOMS}
@@ -223,7 +223,7 @@ async def test_rooms_outlive_their_worker(tmp_path: Path) -> None:
             assert seats == {room: [one.room.you.id for one in pair] for room, pair in pairs.items()}
 
 
-def test_signals_reach_all_workers_and_nothing_is_left(tmp_path: Path) -> None:
+def test_signals_reach_all_workers_and_no_process_remains(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "3") as node:
         workers = node.where["workers"]
         assert [worker["worker"] for worker in workers] == [1, 2, 3]
@@ -284,7 +284,7 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
         (("--workers", "2", "--set", "cluster.invitation=x"), "only admits one node"),
     ],
 )
-def test_what_cannot_be_is_said(tmp_path: Path, flags: tuple[str, ...], sentence: str) -> None:
+def test_invalid_worker_configuration_is_reported(tmp_path: Path, flags: tuple[str, ...], sentence: str) -> None:
     with pytest.raises(AssertionError, match=sentence), serving_process(tmp_path, "", *flags):
         pass
 

@@ -1,4 +1,4 @@
-"""One participant asks another, each with a client of another language at a node of its own, and one of the nodes is killed."""
+"""RPC between a Python and a JavaScript client at different nodes, one of which is killed."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def refused(client: Client, robot: str, method: str, params: Any = None) -
 
 
 @needs_websocket
-async def test_each_asks_the_other_once_although_a_node_is_killed(tmp_path: Path) -> None:
+async def test_rpc_between_participants_runs_once_although_a_node_is_killed(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         await asyncio.to_thread(cluster.start_all, ["a", "b", "c"])
         await wait_until_clients_know_all_nodes(cluster)

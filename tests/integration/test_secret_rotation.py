@@ -1,4 +1,4 @@
-"""Certificates and secrets that are exchanged while a node runs, where nobody sends it a signal."""
+"""Certificates and secrets that are replaced on disk while a node runs, without a signal."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ async def shown_to(node: RunningNode, trust: ssl.SSLContext) -> bool:
     return all(found)
 
 
-async def test_a_running_node_takes_what_kubernetes_has_exchanged(
+async def test_node_reloads_secrets_that_kubernetes_has_replaced(
     secrets: Mounted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_reload, "CHECK_SECONDS", 0.05)
@@ -116,7 +116,7 @@ async def test_a_running_node_takes_what_kubernetes_has_exchanged(
         await serving_on
 
 
-async def test_of_a_pair_that_does_not_match_yet_the_old_one_stays(secrets: Mounted) -> None:
+async def test_old_certificate_stays_until_the_new_certificate_and_key_match(secrets: Mounted) -> None:
     """certbot replaces one file after the other."""
     old, new = trustme.CA(), trustme.CA()
     secrets.hold(auth__keys__prod=OLD.encode(), **pair(old))
@@ -134,7 +134,7 @@ async def test_of_a_pair_that_does_not_match_yet_the_old_one_stays(secrets: Moun
         assert await node.node.reloader.needs_reload() is False, "it has them"
 
 
-async def test_other_settings_wait_until_they_are_asked_for_and_are_checked_all_the_same(secrets: Mounted) -> None:
+async def test_changed_settings_are_validated_but_applied_only_by_an_explicit_reload(secrets: Mounted) -> None:
     secrets.hold(auth__keys__prod=OLD.encode(), **pair(trustme.CA()))
     config = secrets.directory.parent / "palaver.toml"
     sound = config.read_text()
@@ -152,7 +152,7 @@ async def test_other_settings_wait_until_they_are_asked_for_and_are_checked_all_
         assert node.node.settings.gateway.max_connections == 30
 
 
-async def test_what_only_the_next_start_would_refuse_is_known_and_holds_up_no_certificate(secrets: Mounted) -> None:
+async def test_invalid_startup_only_setting_is_reported_and_does_not_block_certificate_reload(secrets: Mounted) -> None:
     secrets.hold(auth__keys__prod=OLD.encode(), **pair(trustme.CA()))
     state = secrets.directory.parent / "state"
     config = secrets.directory.parent / "palaver.toml"

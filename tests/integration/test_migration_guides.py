@@ -1,4 +1,4 @@
-"""The programs for people who come from LiveKit and mediasoup run as printed."""
+"""The programs of the migration guides for LiveKit and mediasoup run as printed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from harness.settings import KEY_ID, SECRET
 from palaver.client import connect
 
 
-async def test_the_program_with_livekits_sdk_opens_a_room(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_livekit_migration_example_opens_a_room(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (program,) = code_blocks("docs/coming-from-livekit.md", "python")
     async with running_node(doors={"livekit": True}) as node:
         monkeypatch.setenv("LIVEKIT_URL", http_url(node).replace("http", "ws"))
@@ -32,9 +32,7 @@ async def test_the_program_with_livekits_sdk_opens_a_room(monkeypatch: pytest.Mo
 
 
 @needs_websocket
-async def test_the_server_that_replaces_one_with_mediasoup_gives_tokens(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+async def test_mediasoup_migration_example_issues_tokens(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (program,) = code_blocks("docs/coming-from-mediasoup.md", "js")
     link_client(tmp_path)
     monkeypatch.setenv("SECRET", SECRET)

@@ -24,7 +24,7 @@ async def arrived(client: Client, node: RunningNode) -> None:
     await eventually(lambda: (client.url, client.state) == (node.url, "joined"), f"it is at {node.url}")
 
 
-async def test_clients_of_a_draining_node_arrive_at_the_one_it_names_and_meet_there() -> None:
+async def test_clients_of_a_draining_node_move_to_the_announced_node() -> None:
     async with (
         running_node(media=NO_MEDIA) as there,
         running_node(media=NO_MEDIA, gateway={"alternatives": (there.url,)}) as here,
@@ -44,7 +44,7 @@ async def test_clients_of_a_draining_node_arrive_at_the_one_it_names_and_meet_th
         assert there.node.plane.messages.errors == {"not_found": 2}, "each has shown its ticket once"
 
 
-async def test_a_request_after_the_end_of_the_session_names_what_ended_it() -> None:
+async def test_request_after_the_session_has_ended_reports_the_cause() -> None:
     async with (
         running_node(media=NO_MEDIA, limits={"errors_per_window": 1}) as node,
         connect(node.url, node.token("alice")) as alice,
@@ -58,7 +58,7 @@ async def test_a_request_after_the_end_of_the_session_names_what_ended_it() -> N
         assert lost.value.code == 4505
 
 
-async def test_a_client_that_gives_up_a_join_leaves_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cancelled_join_leaves_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
     """The node has made the seat, and its reply is lost."""
     async with (
         running_node(media=NO_MEDIA, rooms={"grace_ms": 600_000}) as node,

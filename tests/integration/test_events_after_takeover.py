@@ -1,4 +1,4 @@
-"""The record of a room, from real nodes to a real receiver: each change once, in order, and by whom."""
+"""Room events reach a real webhook receiver once, in order and with their actor, across a takeover."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def taken(hook: WebhookReceiver, count: int) -> list[dict[str, Any]]:
     return told
 
 
-async def test_a_killed_owner_takes_no_event_with_it(tmp_path: Path) -> None:
+async def test_killed_owner_loses_and_duplicates_no_webhook_event(tmp_path: Path) -> None:
     """The receiver is away then, and the moderator at the other node. Nothing comes twice when the owner is back."""
     async with webhook_receiver() as hook:
         flags = ("--set", f"webhooks.urls={hook.url}", "--set", f"webhooks.key={KEY_ID}")

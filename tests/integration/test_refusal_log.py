@@ -1,4 +1,4 @@
-"""Who did not get in, as their operator reads it."""
+"""The list of refused clients in the admin API."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET
-from integration.test_rooms_of_others import three_nodes
+from integration.test_cluster_admin_api import three_nodes
 from palaver.signaling.tokens import mint
 
 SHOWN = ("identity", "room", "reason", "message", "times")
@@ -28,7 +28,7 @@ async def refusals(node: RunningNode, query: str = "") -> Any:
     return (await node.ask(f"/v1/refusals?{query}")).json
 
 
-async def test_an_operator_reads_who_was_refused_where_and_why() -> None:
+async def test_admin_api_lists_refused_clients_with_their_reasons() -> None:
     gateway = {"trusted_proxies": ("127.0.0.1",), "origins": ()}
     async with running_node(http={"admin_token": ADMIN_TOKEN}, gateway=gateway) as node:
         async with joined_client(node, "maud", "attic", role="moderator") as maud:
@@ -58,7 +58,7 @@ async def test_an_operator_reads_who_was_refused_where_and_why() -> None:
     assert over not in str(found)
 
 
-async def test_any_node_knows_whom_the_others_have_refused() -> None:
+async def test_any_node_lists_the_refusals_of_the_whole_cluster() -> None:
     async with three_nodes() as nodes:
         for name, node in nodes.running.items():
             await tries(node, node.token(f"of-{name}", room="attic"))

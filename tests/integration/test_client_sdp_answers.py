@@ -1,4 +1,4 @@
-"""What the Python client answers to whoever calls it: offers of browsers and others, with more in them than it can use."""
+"""SDP answers of the Python client to offers of browsers and other peers, including unsupported sections."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ async def accepted(call: PeerCall, sdp: str, generation: int = 1) -> list[bool]:
     ],
     ids=["mixed", "Firefox", "no BUNDLE", "H.264 High", "no DTLS role", "nothing"],
 )
-async def test_each_section_is_accepted_or_rejected_in_its_place(sdp: str, expected: list[bool]) -> None:
+async def test_answer_accepts_or_rejects_each_section_in_offer_order(sdp: str, expected: list[bool]) -> None:
     async with called() as call:
         assert await accepted(call, sdp) == expected
 
 
-async def test_a_peer_may_stop_its_camera_and_use_the_line_again() -> None:
+async def test_peer_can_stop_its_camera_and_reuse_the_media_section() -> None:
     async with called() as call:
         assert await accepted(call, offer(AUDIO, VIDEO)) == [True, True]
         assert await accepted(call, offer(AUDIO, STOPPED), 2) == [True, False]
@@ -77,7 +77,7 @@ async def test_a_call_may_end_while_it_is_answered() -> None:
 
 
 @pytest.mark.parametrize("lines", ["", "a=mid:MID\r\n"], ids=["bare", "with mids"])
-async def test_an_answer_may_be_as_short_as_the_rules_allow(lines: str) -> None:
+async def test_minimal_valid_sdp_answer_is_accepted(lines: str) -> None:
     async with called() as call:
         kinds = [kind for kind, _, _, _ in section_summaries((await call.offer())["sdp"])]
         sections = [
@@ -91,7 +91,7 @@ async def test_an_answer_may_be_as_short_as_the_rules_allow(lines: str) -> None:
         assert not call.offering
 
 
-async def test_a_peer_may_stop_everything_and_begin_anew() -> None:
+async def test_peer_can_stop_all_sections_and_offer_new_ones() -> None:
     async with called() as call:
         assert await accepted(call, offer(AUDIO, VIDEO)) == [True, True]
         assert await accepted(call, offer(media("opus", port=0), STOPPED), 2) == [False, False]

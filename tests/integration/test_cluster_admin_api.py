@@ -1,4 +1,4 @@
-"""An operator rules the rooms of a whole cluster through any of its nodes."""
+"""An operator administers all rooms of a cluster through any of its nodes."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ async def nodes() -> AsyncIterator[Nodes]:
         yield found
 
 
-async def test_any_node_answers_for_the_one_that_decides_a_room(nodes: Nodes) -> None:
+async def test_any_node_forwards_admin_requests_to_the_room_owner(nodes: Nodes) -> None:
     guests = {name: await nodes.guest(name, f"at {name}", "a/b") for name in NAMES}
     owner = nodes.owner("a/b")
     for asked in ("a", "b"):
@@ -104,7 +104,7 @@ async def test_any_node_answers_for_the_one_that_decides_a_room(nodes: Nodes) ->
     assert await guests["c"].closed() == 4506
 
 
-async def test_lists_are_the_nodes_own_or_those_of_the_cluster(nodes: Nodes) -> None:
+async def test_admin_lists_cover_one_node_or_the_whole_cluster(nodes: Nodes) -> None:
     names = [f"room{number}" for number in range(8)]
     for number, name in enumerate(names):
         await nodes.guest(NAMES[number % 3], "alice", name)
@@ -124,7 +124,7 @@ async def test_lists_are_the_nodes_own_or_those_of_the_cluster(nodes: Nodes) -> 
         assert [each["id"] for each in found] == sorted(each["id"] for each in found)
 
 
-async def test_a_stream_tells_of_the_rooms_of_all_nodes_that_keep_events(nodes: Nodes) -> None:
+async def test_event_stream_covers_all_nodes_that_store_events(nodes: Nodes) -> None:
     async with event_stream(nodes.running["a"], "cluster=true") as reader:
         (silent,) = await reader.read_events()
         assert (silent.event, silent.data["node"]["name"]) == ("silent", "c")
@@ -139,7 +139,7 @@ async def test_a_stream_tells_of_the_rooms_of_all_nodes_that_keep_events(nodes: 
         assert {each.event for each in left} == {"participant_left", "room_finished"}
 
 
-async def test_the_log_of_a_room_comes_from_the_node_that_has_it_or_had_it(nodes: Nodes) -> None:
+async def test_room_log_comes_from_the_current_or_former_owner(nodes: Nodes) -> None:
     owners, guests = await nodes.spread()
     began = ["room_started", "participant_joined"]
     for is_over in (False, True):
@@ -155,7 +155,7 @@ async def test_the_log_of_a_room_comes_from_the_node_that_has_it_or_had_it(nodes
         await wait_until(lambda: not any(each.node.plane.sessions.rooms for each in nodes.running.values()))
 
 
-async def test_the_log_of_a_room_goes_back_to_before_it_was_handed_over(nodes: Nodes) -> None:
+async def test_room_log_includes_events_from_before_a_handover(nodes: Nodes) -> None:
     routers = {name: each.node.rooms.router for name, each in nodes.running.items() if each.node.rooms}
     name_of = {router.links.me: name for name, router in routers.items()}
     for number in range(100):  # until it is one whose owner and successor keep events
@@ -178,7 +178,7 @@ async def test_the_log_of_a_room_goes_back_to_before_it_was_handed_over(nodes: N
         ]
 
 
-async def test_a_draining_node_lets_people_into_rooms_that_others_take_up(nodes: Nodes) -> None:
+async def test_draining_node_admits_joins_to_rooms_that_other_nodes_take_over(nodes: Nodes) -> None:
     """Into one that somebody is in, and into one that was only asked for when the drain began."""
     leaving = nodes.running["a"].node
     rooms = leaving.plane.sessions.rooms

@@ -1,4 +1,4 @@
-"""What operators leave behind: who has changed what, from where, and who was refused as one."""
+"""Log entries for admin operations and for refused admin tokens."""
 
 from __future__ import annotations
 

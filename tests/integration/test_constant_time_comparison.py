@@ -37,7 +37,7 @@ def with_byte(text: str, at: int) -> str:
 
 
 @pytest.mark.parametrize("wrong", [0, 20, -2])
-def test_the_signature_of_a_token(compared: list[tuple[int, int]], wrong: int) -> None:
+def test_token_signature_is_compared_in_constant_time(compared: list[tuple[int, int]], wrong: int) -> None:
     head, _, signature = mint(KEY_ID, SECRET, identity="alice", now=time.time()).rpartition(".")
     verifier = TokenVerifier(AuthSettings(keys={KEY_ID: SECRET}), time.time)
     compared.clear()
@@ -47,7 +47,7 @@ def test_the_signature_of_a_token(compared: list[tuple[int, int]], wrong: int) -
 
 
 @pytest.mark.parametrize("wrong", [0, -1])
-async def test_the_admin_token(compared: list[tuple[int, int]], wrong: int) -> None:
+async def test_admin_token_is_compared_in_constant_time(compared: list[tuple[int, int]], wrong: int) -> None:
     http = {"admin_token": ADMIN_TOKEN}
     async with running_node(media={"embedded": False}, http=http) as node:
         headers = {"Authorization": f"Bearer {with_byte(ADMIN_TOKEN, wrong)}"}

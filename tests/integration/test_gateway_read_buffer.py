@@ -1,4 +1,4 @@
-"""All connections read into one buffer, and nothing of one shows in another."""
+"""Connections share one read buffer without affecting each other."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from unit.gateway.raw_websocket import BINARY, CLOSE, PING, TEXT, RawWebSocket, 
 pytestmark = pytest.mark.uvloop
 
 
-async def test_clients_by_turns_are_told_apart() -> None:
+async def test_interleaved_messages_of_clients_are_not_mixed_up() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as other:
         for number in range(3):
             for client, opcode in ((one, TEXT), (other, BINARY)):
@@ -17,7 +17,7 @@ async def test_clients_by_turns_are_told_apart() -> None:
                 assert await client.next_frame() == (opcode, b"%d" % number)
 
 
-async def test_who_is_in_the_middle_of_a_frame_holds_up_nobody() -> None:
+async def test_partial_frame_does_not_block_other_connections() -> None:
     whole = frame(TEXT, b"begun early, ended late")
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as slow, RawWebSocket.open(gateway) as quick:
         slow.send(frame(TEXT, b"first"))
@@ -40,7 +40,7 @@ async def test_who_is_in_the_middle_of_a_frame_holds_up_nobody() -> None:
     ],
     ids=["half a frame", "a broken rule", "a goodbye", "a ping and a goodbye"],
 )
-async def test_how_one_ends_is_nothing_to_another(left: bytes) -> None:
+async def test_end_of_one_connection_does_not_affect_another(left: bytes) -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as other:
         for number in range(3):
             async with RawWebSocket.open(gateway) as client:
@@ -54,7 +54,7 @@ async def test_how_one_ends_is_nothing_to_another(left: bytes) -> None:
 
 
 @pytest.mark.parametrize("before", [b"", frame(PING, b"?")], ids=["alone", "behind a ping"])
-async def test_a_goodbye_is_answered(before: bytes) -> None:
+async def test_close_frame_is_answered(before: bytes) -> None:
     async with serving(Recorder()) as gateway:
         for _ in range(3):
             async with RawWebSocket.open(gateway) as client:
@@ -64,7 +64,7 @@ async def test_a_goodbye_is_answered(before: bytes) -> None:
                 assert await client.close_code() == 1000
 
 
-async def test_a_message_that_was_begun_is_forgotten() -> None:
+async def test_unfinished_message_of_a_closed_connection_is_discarded() -> None:
     async with serving(Recorder()) as gateway:
         async with RawWebSocket.open(gateway) as client:
             client.send(frame(TEXT, b"begun", final=False), close_frame(1000))

@@ -1,4 +1,4 @@
-"""An application decides who may join: real nodes, and a real HTTP server that says no, hangs, is away and comes back."""
+"""The join hook, with real nodes and an HTTP server that refuses, hangs, fails and recovers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def join(node: RunningNode, identity: str) -> Client:
         return client
 
 
-async def test_whoever_is_refused_reads_the_words_of_the_application() -> None:
+async def test_refused_client_gets_the_message_of_the_join_hook() -> None:
     async with application() as hook, node_that_asks(hook) as node:
         hook.reply = {"admit": False, "reason": "Your ticket is for tomorrow. \ud83d"}  # half an emoji
         with pytest.raises(RequestRefused, match="Your ticket is for tomorrow"):
@@ -44,14 +44,14 @@ async def test_whoever_is_refused_reads_the_words_of_the_application() -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"admit": "yes"}, {"admit": True, "grant": {}}, {}, [], "x" * 100_000])
-async def test_nobody_comes_in_by_an_answer_that_cannot_be_read(wrong: object) -> None:
+async def test_invalid_response_of_the_join_hook_refuses_the_join(wrong: object) -> None:
     async with application() as hook, node_that_asks(hook, ask_away="admit") as node:
         hook.reply = wrong
         with pytest.raises(RequestRefused, match="has sent an invalid answer"):
             await join(node, "alice")
 
 
-async def test_an_application_that_hangs_holds_nobody_up_but_who_wants_to_join() -> None:
+async def test_hanging_join_hook_delays_only_joining_clients() -> None:
     async with application() as hook, node_that_asks(hook) as node, joined_client(node, "olivia") as olivia:
         hook.status = -1
         joining = asyncio.create_task(join(node, "alice"))
@@ -69,7 +69,7 @@ async def test_an_application_that_hangs_holds_nobody_up_but_who_wants_to_join()
 
 
 @pytest.mark.parametrize("away", ["refuse", "admit"])
-async def test_the_operator_says_what_holds_while_it_is_away(away: str) -> None:
+async def test_setting_admits_or_refuses_joins_while_the_hook_is_unavailable(away: str) -> None:
     async with application() as hook, node_that_asks(hook, ask_away=away) as node:
         hook.status = 503
         if away == "admit":
@@ -79,7 +79,7 @@ async def test_the_operator_says_what_holds_while_it_is_away(away: str) -> None:
                 await join(node, "alice")
 
 
-async def test_a_cluster_asks_once_and_not_again_where_the_room_goes_on(tmp_path: Path) -> None:
+async def test_join_hook_is_not_called_again_after_a_takeover(tmp_path: Path) -> None:
     async with application() as hook:
         flags = ("--set", f"auth.ask={hook.url}", "--set", f"auth.ask_key={KEY_ID}")
         with process_cluster(tmp_path, "ab", *flags) as cluster:
@@ -108,7 +108,7 @@ async def test_a_cluster_asks_once_and_not_again_where_the_room_goes_on(tmp_path
                 assert other.process.poll() is None
 
 
-async def test_a_reload_begins_and_ends_to_ask() -> None:
+async def test_reload_enables_and_disables_the_join_hook() -> None:
     async with application() as hook:
         asking = node_settings(auth={"ask": hook.url, "ask_key": KEY_ID}, media={"embedded": False})
         async with running_node(source=lambda: asking, media={"embedded": False}) as node:

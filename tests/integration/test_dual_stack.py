@@ -1,4 +1,4 @@
-"""`::` is every interface of both families, for each port that a node opens."""
+"""Binding `::` listens on all IPv4 and IPv6 interfaces, for each port of a node."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this ma
 LOOPBACKS = ("127.0.0.1", "[::1]")
 
 
-async def test_clients_and_scrapers_come_by_both_families() -> None:
+async def test_gateway_and_side_port_accept_ipv4_and_ipv6() -> None:
     async with running_node(gateway={"host": "::"}, http={"host": "::"}, media={"embedded": False}) as node:
         gateway, http = node.node.gateway_address[1], node.node.http_address[1]
         for host in LOOPBACKS:
@@ -37,7 +37,7 @@ async def test_clients_and_scrapers_come_by_both_families() -> None:
                 await asyncio.sleep(0)
 
 
-async def test_workers_share_such_a_port() -> None:
+async def test_workers_share_a_dual_stack_port() -> None:
     with ExitStack() as stack:
         port = reserve_port(stack, "gateway", "::", 0)
         for _ in range(2):
@@ -48,7 +48,7 @@ async def test_workers_share_such_a_port() -> None:
                 client.connect((host, port))
 
 
-def test_a_node_on_every_interface_finds_others_by_ipv4() -> None:
+def test_dual_stack_node_joins_ipv4_members() -> None:
     keys = [KeyManager(), KeyManager()]
     wide, four = (ClusterDriver(each, allowed_keys=[each.public_key for each in keys]) for each in keys)
     try:
@@ -67,7 +67,7 @@ def test_a_node_on_every_interface_finds_others_by_ipv4() -> None:
         four.close()
 
 
-async def test_datagrams_come_and_go_by_both_families() -> None:
+async def test_dual_stack_socket_exchanges_ipv4_and_ipv6_datagrams() -> None:
     wide, four = await UdpTransport.open("wide", "::"), await UdpTransport.open("four")
     wide.add_peer("four", four.address)
     four.add_peer("wide", ("127.0.0.1", wide.address[1]))
@@ -81,7 +81,7 @@ async def test_datagrams_come_and_go_by_both_families() -> None:
 
 
 @pytest.mark.parametrize("everywhere", ["0.0.0.0", "::"])
-async def test_peers_get_replies_from_the_address_that_they_know(everywhere: str) -> None:
+async def test_replies_come_from_the_address_that_the_peer_sent_to(everywhere: str) -> None:
     wide, peer = await UdpTransport.open("wide", everywhere), await UdpTransport.open("peer")
     wide.add_peer("peer", peer.address)
     peer.add_peer("wide", ("127.0.0.9", wide.address[1]))  # the kernel would reply from 127.0.0.1
@@ -94,7 +94,7 @@ async def test_peers_get_replies_from_the_address_that_they_know(everywhere: str
     await peer.close()
 
 
-def test_media_on_every_interface_is_on_each_address() -> None:
+def test_wildcard_media_address_expands_to_all_host_addresses() -> None:
     with gather_on(["::"]):
         both = _host_addresses(True, True)
     with gather_on([]):

@@ -30,7 +30,7 @@ from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
-async def test_a_killed_owner_costs_no_picture(tmp_path: Path) -> None:
+async def test_killed_owner_causes_no_video_loss(tmp_path: Path) -> None:
     async with (
         room_on_loopback(tmp_path) as (cluster, owner, (one, other)),
         joined_client(one, "alice") as alice,
@@ -95,7 +95,7 @@ async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: 
         assert await asyncio.to_thread(media_node_of, owner) != one.name
 
 
-async def test_a_killed_home_costs_no_picture_where_another_node_carries_the_media(tmp_path: Path) -> None:
+async def test_killed_home_node_causes_no_video_loss_with_a_remote_media_node(tmp_path: Path) -> None:
     async with (
         room_on_loopback(tmp_path) as (_, owner, (one, other)),
         select_media_node(one),
@@ -112,7 +112,7 @@ async def test_a_killed_home_costs_no_picture_where_another_node_carries_the_med
 
 
 @without_ice_timeout
-async def test_nodes_without_an_engine_use_media_servers_which_stand_in_for_each_other(tmp_path: Path) -> None:
+async def test_signaling_only_nodes_fail_over_between_media_nodes(tmp_path: Path) -> None:
     async with call_over_media_servers(tmp_path) as (cluster, owner, sink):
         first = await asyncio.to_thread(media_node_of, owner)
         assert owner.name in "ab"
@@ -122,7 +122,7 @@ async def test_nodes_without_an_engine_use_media_servers_which_stand_in_for_each
         assert {first, await asyncio.to_thread(media_node_of, owner)} == {*"xy"}
 
 
-async def test_all_workers_have_the_engine_of_the_first_and_its_next_process(tmp_path: Path) -> None:
+async def test_workers_share_the_engine_of_the_first_worker_also_after_its_restart(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2", *NATIVE) as node:
         first, second = node.where["workers"]
         async with AsyncExitStack() as stack:

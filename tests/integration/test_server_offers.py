@@ -1,4 +1,4 @@
-"""A client that lets the media node offer what it receives, over its WebSocket."""
+"""A client that receives media by answering offers of the media node over its WebSocket."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture
 
 
-async def test_a_client_receives_what_the_node_offers() -> None:
+async def test_client_receives_media_by_answering_a_server_offer() -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (_, (alice, bob)):
         pc = peer_connection(addresses=LOOPBACK)
         await answer_offer(bob, pc)

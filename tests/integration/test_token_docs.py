@@ -37,7 +37,7 @@ def runs(command: list[str], program: str) -> bool:
     [(language, program) for language in COMMANDS for program in code_blocks("docs/tokens.md", language)],
     ids=lambda each: each[:10],
 )
-def test_an_example_mints_a_token_that_lets_alice_in(language: str, program: str) -> None:
+def test_documented_example_creates_a_valid_token(language: str, program: str) -> None:
     command = COMMANDS[language]
     if not runs(command, 'require "jwt"' if language == "ruby" else ""):
         pytest.skip(f"{command[0]} is not installed")

@@ -1,4 +1,4 @@
-"""What is wrong with a node: each trouble is made on purpose, and every operator hears of it, the one who is asleep included."""
+"""Health issues of a node: each is provoked, and appears in the admin API, the doctor, metrics, alerts and the log."""
 
 from __future__ import annotations
 
@@ -366,7 +366,7 @@ SCENES: dict[str, Callable[[Path], Scene]] = {kind: globals()[kind] for kind in 
 
 @needs_promtool
 @pytest.mark.parametrize("kind", SCENES)
-async def test_a_trouble_is_reported_diagnosed_counted_alerted_and_logged(
+async def test_health_issue_is_reported_diagnosed_counted_alerted_and_logged(
     kind: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with watched() as well:
@@ -391,7 +391,7 @@ async def test_a_trouble_is_reported_diagnosed_counted_alerted_and_logged(
 
 
 @needs_promtool
-async def test_tokens_that_are_too_long_to_be_read_count_as_refused(tmp_path: Path) -> None:
+async def test_oversized_tokens_count_as_refused_tokens(tmp_path: Path) -> None:
     async with watched() as well:
         before = (await well.ask("/metrics")).text
     async with long_tokens(tmp_path) as node:
@@ -399,7 +399,7 @@ async def test_tokens_that_are_too_long_to_be_read_count_as_refused(tmp_path: Pa
         assert ALERTS["tokens"] in firing_alerts(tmp_path, before, (await node.ask("/metrics")).text)
 
 
-def test_each_kind_of_trouble_has_an_alert() -> None:
+def test_each_kind_of_health_issue_has_an_alert() -> None:
     assert ALERTS.keys() == ISSUE_RULES.keys()
     assert set(ALERTS.values()) <= set(re.findall(r"alert: (\w+)", RULES.read_text()))
     rows = re.findall(r"^\| `(\w+)` \|.*\| `(Palaver\w+)`.*\|$", DOCS.read_text("utf-8"), re.MULTILINE)
@@ -410,13 +410,13 @@ def test_each_kind_of_trouble_has_an_alert() -> None:
     assert int(days) * 86_400 == WARNING_SECONDS
 
 
-async def test_a_node_that_is_well_needs_no_attention(tmp_path: Path) -> None:
+async def test_healthy_node_reports_no_issues(tmp_path: Path) -> None:
     async with watched() as node:
         assert await attention(node) == {}
         assert (await node.ask("/readyz")).text == "ok\n"
 
 
-async def test_a_trouble_is_told_with_its_cure_and_since_when_it_is_there() -> None:
+async def test_health_issue_has_a_remedy_and_a_stable_start_time() -> None:
     async with watched() as node:
         node.node.begin_drain(0)
         first = await attention(node)
@@ -426,7 +426,7 @@ async def test_a_trouble_is_told_with_its_cure_and_since_when_it_is_there() -> N
         assert await attention(node) == {}
 
 
-async def test_a_certificate_that_ends_soon_is_told_at_the_start_after_a_reload_and_daily(
+async def test_expiring_certificate_is_logged_at_startup_after_a_reload_and_daily(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     def warnings() -> int:
@@ -443,7 +443,7 @@ async def test_a_certificate_that_ends_soon_is_told_at_the_start_after_a_reload_
         assert warnings() == 3
 
 
-async def test_a_node_that_finds_no_other_says_so_in_the_same_words_everywhere(tmp_path: Path) -> None:
+async def test_isolated_node_reports_the_same_issue_in_readiness_and_admin_api(tmp_path: Path) -> None:
     async with alone(tmp_path) as node:
         message = (await attention(node))["alone"]["message"]
         assert (await node.ask("/readyz")).text == f"ok: {message.partition(': ')[0]}\n"

@@ -1,4 +1,4 @@
-"""docs/deploying.md names no release of a program as tried that the tests do not have."""
+"""The versions that docs/deploying.md lists as tested match the installed programs."""
 
 from __future__ import annotations
 
@@ -23,12 +23,14 @@ ASKED = {
 }
 
 
-def test_the_table_has_each_program() -> None:
+def test_table_of_tested_versions_lists_each_program() -> None:
     assert [name for name, *_ in ROWS] == [*ASKED]
 
 
 @pytest.mark.parametrize(("name", "installed", "newest"), ROWS, ids=[name for name, *_ in ROWS])
-def test_what_is_there_is_no_older(name: str, installed: str, newest: str, programs: str) -> None:
+def test_installed_program_is_not_older_than_its_documented_version(
+    name: str, installed: str, newest: str, programs: str
+) -> None:
     program, flag = ASKED[name]
     where = shutil.which(program)
     if where is None:

@@ -1,4 +1,4 @@
-"""Media of the Python client over lost sockets, sessions and connections: what it sends and gets goes on."""
+"""Media of the Python client recover from lost sockets, sessions and peer connections."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from palaver.client import RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 
 
-async def test_what_is_closed_while_media_are_made_anew_stays_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_publication_closed_during_media_recovery_stays_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera, voice = await alice.publish(TestPicture()), await alice.publish(TestTone())
         await wait_for_producer(bob, voice.id)
@@ -44,7 +44,7 @@ async def test_what_is_closed_while_media_are_made_anew_stays_closed(monkeypatch
         )
 
 
-async def test_media_goes_on_after_a_lost_socket() -> None:
+async def test_media_continue_after_a_lost_socket() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         sink = await subscribe_and_wait(bob, camera)
@@ -56,7 +56,7 @@ async def test_media_goes_on_after_a_lost_socket() -> None:
         await sink.wait_for_frames()
 
 
-async def test_everything_is_made_anew_after_a_lost_session() -> None:
+async def test_publications_are_restored_after_a_lost_session() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await subscribe_and_wait(bob, camera)
@@ -67,7 +67,7 @@ async def test_everything_is_made_anew_after_a_lost_session() -> None:
         await subscribe_and_wait(bob, camera)
 
 
-async def test_what_a_lost_session_has_missed_can_be_subscribed_as_soon_as_it_is_told() -> None:
+async def test_producer_missed_by_a_lost_session_can_be_subscribed_from_its_event() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera, voice = await alice.publish(TestPicture()), await alice.publish(TestTone())
         await wait_for_producer(bob, voice.id)
@@ -84,7 +84,7 @@ async def test_what_a_lost_session_has_missed_can_be_subscribed_as_soon_as_it_is
         await Sink((await subscribing[0]).track).wait_for_frames()
 
 
-async def test_a_connection_that_breaks_is_made_anew_at_either_end() -> None:
+async def test_broken_send_or_receive_transport_is_recreated() -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await wait_for_producer(bob, camera.id)
@@ -102,7 +102,7 @@ async def test_a_connection_that_breaks_is_made_anew_at_either_end() -> None:
         assert not subscription.closed
 
 
-async def test_what_breaks_is_made_anew_once_and_may_be_paused_meanwhile(
+async def test_broken_transport_is_recreated_once_and_allows_a_pause_meanwhile(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
@@ -131,7 +131,7 @@ async def test_what_breaks_is_made_anew_once_and_may_be_paused_meanwhile(
         assert "recv.1" in bob.media.states
 
 
-async def test_what_is_published_and_subscribed_while_a_connection_breaks_flows_over_the_next(
+async def test_publish_and_subscribe_during_a_transport_failure_use_the_next_transport(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
@@ -152,7 +152,7 @@ async def test_what_is_published_and_subscribed_while_a_connection_breaks_flows_
         await subscribe_and_wait(bob, voice)
 
 
-async def test_an_offer_under_way_does_not_take_the_place_of_the_next_connection() -> None:
+async def test_pending_offer_does_not_replace_the_next_transport() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         sink = await subscribe_and_wait(bob, camera)
@@ -174,7 +174,7 @@ async def test_a_track_may_be_published_just_when_the_connection_ends() -> None:
         await subscribe_and_wait(bob, voice)
 
 
-async def test_what_cannot_be_taken_up_again_at_once_is_tried_once_more(
+async def test_failed_media_recovery_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):

@@ -1,4 +1,4 @@
-"""Nodes that let nobody into their rooms, or have none that span nodes, among those that do."""
+"""Joins in a cluster with a partitioned node, a stalled owner or a member without links."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings
 
 
-async def test_a_node_that_is_cut_off_and_may_decide_nothing_sends_newcomers_elsewhere(tmp_path: Path) -> None:
+async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc", "--set", "rooms.partition=refuse") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         alone, *others = cluster.nodes.values()
@@ -64,7 +64,7 @@ async def test_a_join_that_waited_at_a_stalled_owner_is_refused_after_a_ban(tmp_
                 assert reply["error"]["data"]["reason"] == "banned"
 
 
-async def test_a_member_without_links_disturbs_nobody(tmp_path: Path) -> None:
+async def test_member_without_links_does_not_disturb_rooms_across_nodes(tmp_path: Path) -> None:
     """Such is a node of a release in which rooms did not span nodes."""
     with process_cluster(tmp_path, "a") as cluster:
         seeds = (cluster.nodes["a"].gossip,)

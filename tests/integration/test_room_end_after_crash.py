@@ -1,4 +1,4 @@
-"""What a crash has left behind, when its node comes back to a cluster that went on."""
+"""Room events of a crashed node that returns after another node has ended its room."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def told(node: SignalingNode) -> list[dict[str, Any]]:
     return [msgspec.json.decode(body) for _, body in rows]
 
 
-async def test_a_room_that_ended_at_another_node_does_not_end_again(tmp_path: Path) -> None:
+async def test_restarted_node_does_not_finish_a_room_that_ended_at_another_node(tmp_path: Path) -> None:
     before, after = tmp_path / "before", tmp_path / "after"
     async with asyncio.timeout(60), member(before) as first:
         assert first.node.cluster is not None
