@@ -54,29 +54,29 @@ def envelope(codec: Codec, data: bytes) -> Envelope:
 
 
 @pytest.mark.parametrize("method", REQUESTS)
-def test_read_the_envelope(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
+def test_decode_request_envelope(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
     data = message(codec, method)
     benchmark(lambda: codec.requests(data))
     assert envelope(codec, data).method == method
 
 
 @pytest.mark.parametrize("method", REQUESTS)
-def test_read_the_params(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
+def test_decode_request_params(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
     raw, kind = envelope(codec, message(codec, method)).params, METHODS[method].params
     assert isinstance(benchmark(lambda: codec.decode_params(raw, kind)), kind)
 
 
-def test_write_a_reply(benchmark: BenchmarkFixture, codec: Codec) -> None:
+def test_encode_reply(benchmark: BenchmarkFixture, codec: Codec) -> None:
     result = Empty()
     assert benchmark(lambda: codec.reply(7, result))
 
 
 @pytest.mark.parametrize("event", EVENTS)
-def test_write_the_body_of_an_event(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
+def test_encode_event_body(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
     assert benchmark(lambda: codec.body(EVENTS[event]))
 
 
 @pytest.mark.parametrize("event", EVENTS)
-def test_put_the_head_before_a_body(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
+def test_prepend_event_header_to_body(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
     method, body = EVENTS[event].method, codec.body(EVENTS[event])
     assert benchmark(lambda: codec.event(method, 1, 41, 40, body))

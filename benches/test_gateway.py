@@ -101,7 +101,7 @@ def offer(pair: Pair, generation: int) -> bytes:
     return request("sdpOffer", transport="p", direction="p2p", to=pair.peers[1], sdp=SDP, generation=generation)
 
 
-def test_an_sdp_of_2_kb_through_gateway_and_plane(benchmark: BenchmarkFixture) -> None:
+def test_relay_a_2_kb_sdp_through_gateway_and_signaling(benchmark: BenchmarkFixture) -> None:
     pair, generation = pair_of_clients(), 0
 
     def setup() -> tuple[tuple[bytes], dict[str, Any]]:
@@ -116,7 +116,7 @@ def test_an_sdp_of_2_kb_through_gateway_and_plane(benchmark: BenchmarkFixture) -
 
 
 @pytest.mark.parametrize("count", [1, 10])
-def test_candidates_through_gateway_and_plane(benchmark: BenchmarkFixture, count: int) -> None:
+def test_relay_candidates_through_gateway_and_signaling(benchmark: BenchmarkFixture, count: int) -> None:
     """Measure `count` candidates that arrive in one read and leave in one write."""
     pair = pair_of_clients()
     pair.read(0, offer(pair, 1))

@@ -25,7 +25,7 @@ SMALL = BenchSize(
 
 
 @pytest.mark.parametrize("part", ["receivers", "audience", "cores", "meeting", "growth", "narrow"])
-async def test_a_part_has_its_rows(part: str) -> None:
+async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])
     assert not bench.skipped

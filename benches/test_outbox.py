@@ -16,7 +16,7 @@ def outboxes(count: int) -> list[Outbox]:
 
 
 @pytest.mark.parametrize("size", [200, 2048])
-def test_queue_and_take_one(benchmark: BenchmarkFixture, size: int) -> None:
+def test_queue_and_take_one_frame(benchmark: BenchmarkFixture, size: int) -> None:
     [outbox] = outboxes(1)
     message = bytes(size)
 
@@ -39,7 +39,7 @@ def test_queue_ten_candidates_and_take_them_together(benchmark: BenchmarkFixture
     assert len(benchmark(through)) == sum(map(len, messages)) + 10 * 4
 
 
-def test_queue_one_event_for_a_thousand(benchmark: BenchmarkFixture) -> None:
+def test_queue_one_event_for_a_thousand_clients(benchmark: BenchmarkFixture) -> None:
     """Measure an event of 2 KB that is framed once and shared by all queues."""
     audience = outboxes(1000)
     message = bytes(2048)

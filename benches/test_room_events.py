@@ -16,7 +16,7 @@ def state(room: BenchRoom) -> RoomState:
     return room.stage.plane.sessions.rooms["room"]
 
 
-def test_note_an_event(benchmark: BenchmarkFixture) -> None:
+def test_append_an_event_to_the_room_log(benchmark: BenchmarkFixture) -> None:
     room = state(BenchRoom(2))
 
     def note() -> None:
@@ -29,7 +29,7 @@ def test_note_an_event(benchmark: BenchmarkFixture) -> None:
 
 
 @pytest.mark.parametrize("size", [10, 100, 1000])
-def test_tell_all(benchmark: BenchmarkFixture, size: int) -> None:
+def test_broadcast_an_event_to_all_participants(benchmark: BenchmarkFixture, size: int) -> None:
     room = BenchRoom(size)
     told = state(room)
 
@@ -42,7 +42,7 @@ def test_tell_all(benchmark: BenchmarkFixture, size: int) -> None:
     assert room.sinks[0].sent > before
 
 
-def test_tell_one_of_a_thousand(benchmark: BenchmarkFixture) -> None:
+def test_send_an_event_to_one_of_a_thousand_participants(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1000)
     told, peer = state(room), room.peers[500]
 

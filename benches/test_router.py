@@ -18,20 +18,20 @@ def request(room: BenchRoom, method: str, params: bytes) -> Message:
     return Message(caller, JSON, method, 7, room.stage.now, len(params), raw=Raw(params))
 
 
-def test_admit(benchmark: BenchmarkFixture) -> None:
+def test_admit_a_heartbeat(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1)
     message = request(room, "heartbeat", b'{"t":1}')
     benchmark(lambda: room.stage.plane.admission.validate(message))
 
 
-def test_admit_what_is_relayed(benchmark: BenchmarkFixture) -> None:
+def test_admit_a_relayed_message(benchmark: BenchmarkFixture) -> None:
     """Measure the admission of a relayed message, with the rate limit for its bytes."""
     room = BenchRoom(1)
     message = request(room, "iceCandidate", b'{"transport":"p","generation":1}')
     benchmark(lambda: room.stage.plane.admission.validate(message))
 
 
-def test_route(benchmark: BenchmarkFixture) -> None:
+def test_route_a_request_to_an_empty_handler(benchmark: BenchmarkFixture) -> None:
     """Measure a request from its envelope to a handler that does nothing: admission, decoding of params, and search."""
     room = BenchRoom(1)
     plane = room.stage.plane

@@ -95,7 +95,7 @@ def test_leave_a_room_of_10(benchmark: BenchmarkFixture) -> None:
 
 
 @pytest.mark.parametrize("size", [10, 100, 1000])
-def test_tell_a_room(benchmark: BenchmarkFixture, size: int) -> None:
+def test_broadcast_a_producer_pause_to_a_room(benchmark: BenchmarkFixture, size: int) -> None:
     """Measure one pauseProducer with the notifications to all others."""
     room = BenchRoom(size)
     room.call(room.sinks[0], "createProducer", id="mic", transport="t", kind="audio", source="microphone")

@@ -1,4 +1,4 @@
-"""The direction of imports, and what a newcomer may rely on."""
+"""Import layering, and the accuracy of docs/architecture.md."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from pathlib import Path
 ROOT = Path(__file__).parent.parent
 
 
-def test_arrows_point_one_way() -> None:
+def test_import_linter_contracts_hold() -> None:
     """Holds the contracts of .importlinter."""
     command = Path(sys.executable).with_name("lint-imports")
     run = subprocess.run([command, "--no-cache"], cwd=ROOT, capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-def test_faces_define_nothing() -> None:
+def test_package_init_files_only_reexport() -> None:
     """An `__init__.py` re-exports only (style 16)."""
     for face in (ROOT / "python/palaver").rglob("__init__.py"):
         defining = [line for line in face.read_text().splitlines() if line.startswith(("def ", "class ", "async def "))]
@@ -35,7 +35,7 @@ def test_the_native_core_is_usable_alone() -> None:
     assert run.returncode == 0, run.stderr
 
 
-def test_the_map_is_whole_and_true() -> None:
+def test_the_architecture_page_lists_every_package_and_only_existing_files() -> None:
     """docs/architecture.md has a row for each package and crate, and each file that it and the pages beside it name is there."""
     package = ROOT / "python/palaver"
     text = (ROOT / "docs/architecture.md").read_text("utf-8")

@@ -1,4 +1,4 @@
-"""docs/load-testing.md says what follows from figures that other pages have, and its presets are the people that it speaks of."""
+"""The capacity table and the presets of docs/load-testing.md match the benchmark figures and the documented load."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def numbers(table: str) -> list[float]:
     return [float(each.replace(",", "")) for each in re.findall(r"(?<=\| )[\d.,]+", table)]
 
 
-def test_the_table_follows_from_the_figures_of_today() -> None:
+def test_the_capacity_table_matches_the_current_benchmark_figures() -> None:
     """To mend: `make docs`. A measurement that comes out a little differently is no reason."""
     page = (DOCS / "load-testing.md").read_text()
     shown = numbers(page.split("<!-- table -->\n")[1].split("\n<!-- /table -->")[0])
@@ -28,7 +28,7 @@ def test_the_table_follows_from_the_figures_of_today() -> None:
 
 
 @pytest.mark.parametrize(("name", "people"), [("people-1k", 1_000), ("people-15k", 15_000)])
-def test_a_preset_has_so_many_people_who_do_what_the_page_says(name: str, people: int) -> None:
+def test_load_presets_match_the_documented_user_behaviour(name: str, people: int) -> None:
     beats, joins, offers, candidates = load_preset(name).stage
     assert isinstance(beats, HeartbeatStage) and isinstance(joins, JoinsStage)
     assert isinstance(offers, RelayStage) and isinstance(candidates, TrickleStage)

@@ -1,4 +1,4 @@
-"""What the documentation calls by name is there: commands and their flags, settings, variables, targets of make.
+"""The commands, flags, settings, variables and Make targets that the documentation names exist.
 
 Other tests run the programs of the documentation (harness/manual.py).
 """
@@ -67,7 +67,7 @@ def unknown(command: Any, words: list[str]) -> list[str]:
 
 
 @EVERY_PAGE
-def test_every_command_and_flag_exists(page: Path, palaver: Any) -> None:
+def test_every_documented_command_and_flag_exists(page: Path, palaver: Any) -> None:
     wrong = []
     for line in code(page):
         line = re.sub(r"\$\((?!palaver)[^)]*\)", "…", line)  # the output of another command
@@ -90,7 +90,7 @@ def test_every_command_that_messages_and_comments_name_exists(palaver: Any) -> N
 
 
 @EVERY_PAGE
-def test_programs_import_only_names_that_later_releases_keep(page: Path) -> None:
+def test_documented_programs_import_only_stable_names(page: Path) -> None:
     """docs/building-on.md lists them."""
     imported = re.findall(r"^ *from palaver\.([\w.]+) import (.+)$", page.read_text("utf-8"), re.MULTILINE)
     others = [
@@ -103,7 +103,7 @@ def test_programs_import_only_names_that_later_releases_keep(page: Path) -> None
 
 
 @EVERY_PAGE
-def test_every_setting_exists(page: Path) -> None:
+def test_every_documented_setting_exists(page: Path) -> None:
     text = "\n".join(code(page))
     named = set(re.findall(rf"(?<![\w./-])((?:{'|'.join(GROUPS)})\.[a-z_]+)(?![\w.(/…-])", text))
     named = {each for each in named if not each.endswith(("_", ".py", ".rs"))}
@@ -114,7 +114,7 @@ def test_every_setting_exists(page: Path) -> None:
 
 
 @EVERY_PAGE
-def test_every_piece_of_a_settings_file_fits(page: Path, tmp_path: Path) -> None:
+def test_every_documented_toml_snippet_is_valid_configuration(page: Path, tmp_path: Path) -> None:
     blocks = re.findall(
         r"^```toml\n(.*?)^```|((?:^(?: {4}[^\n]*)?\n)+)", page.read_text("utf-8"), re.DOTALL | re.MULTILINE
     )
@@ -127,7 +127,7 @@ def test_every_piece_of_a_settings_file_fits(page: Path, tmp_path: Path) -> None
 
 
 @EVERY_PAGE
-def test_every_target_of_make_exists(page: Path) -> None:
+def test_every_documented_make_target_exists(page: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     told = {name for line in code(page) for name in re.findall(r"^\s*make ([a-z][a-z-]*)", line)}
     assert told <= targets
@@ -146,7 +146,7 @@ def test_every_target_of_make_exists(page: Path) -> None:
         ("internals/rooms-across-nodes.md", "messages"),
     ],
 )
-def test_what_is_generated_is_of_today(page: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generated_documentation_is_up_to_date(page: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """To mend: `make docs`."""
     monkeypatch.syspath_prepend(ROOT / "docs")
     generate = importlib.import_module("generate")

@@ -21,7 +21,7 @@ run(load({path!r}, overrides=()), lambda node: os.kill(os.getpid(), signal.SIGTE
 
 
 @pytest.mark.parametrize("what", ["core", "help", "serve"])
-def test_what_needs_no_media_does_not_load_them(what: str, tmp_path: Path) -> None:
+def test_heavy_dependencies_are_not_imported_unless_needed(what: str, tmp_path: Path) -> None:
     more = f"[node]\nstate_dir = '{tmp_path}'\n[gateway]\nport = 0\n[http]\nport = 0\n"
     code = {
         "core": "import palaver, palaver.core",

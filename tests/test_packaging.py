@@ -1,4 +1,4 @@
-"""What pyproject.toml declares is what the source imports, and what `make setup` installs."""
+"""The dependencies in pyproject.toml, and the installer behind `make setup`."""
 
 from __future__ import annotations
 
@@ -47,20 +47,20 @@ def imported() -> set[str]:
     return {home.lower().replace("_", "-") for module in outside for home in homes[module]}
 
 
-def test_what_the_source_imports_is_declared_and_nothing_else() -> None:
+def test_declared_dependencies_match_the_imports_of_the_source() -> None:
     assert imported() == {name_of(each) for each in NEEDED}
 
 
 @pytest.mark.parametrize("requirement", [*NEEDED, *EXTRA])
-def test_no_dependency_moves_past_what_was_tried(requirement: str) -> None:
+def test_every_dependency_has_a_lower_and_an_upper_bound(requirement: str) -> None:
     assert re.search(r">=[\d.]+,<[\d.]+$", requirement)
 
 
-def test_the_tools_include_what_the_extras_have() -> None:
+def test_the_dev_extra_includes_the_optional_dependencies() -> None:
     assert set(EXTRA) <= set(EXTRAS["dev"])
 
 
-def test_pip_takes_the_tree_in_place_with_its_command_and_its_needs(tmp_path: Path) -> None:
+def test_the_editable_wheel_installs_entry_point_dependencies_and_source_path(tmp_path: Path) -> None:
     wheel = install.editable_wheel(tmp_path)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-index", "--target"]
     subprocess.run([*pip, tmp_path / "there", wheel], check=True)
@@ -78,7 +78,7 @@ def test_pip_takes_the_tree_in_place_with_its_command_and_its_needs(tmp_path: Pa
         ("   Compiling ring v0.17.14\n", None),
     ],
 )
-def test_cargo_is_followed_by_its_bar(line: str, told: str | None) -> None:
+def test_build_progress_is_parsed_from_cargo_output(line: str, told: str | None) -> None:
     assert install.cargo_activity(line) == told
 
 
@@ -91,11 +91,11 @@ def test_cargo_is_followed_by_its_bar(line: str, told: str | None) -> None:
         ("Successfully installed ifaddr-0.2.0\n", None),
     ],
 )
-def test_pip_is_followed_by_its_verbs(line: str, told: str | None) -> None:
+def test_install_progress_is_parsed_from_pip_output(line: str, told: str | None) -> None:
     assert install.pip_activity(line) == told
 
 
-def test_a_command_that_fails_shows_all_it_said_but_the_bar(tmp_path: Path) -> None:
+def test_a_failed_install_step_shows_its_output_without_the_progress_bar(tmp_path: Path) -> None:
     step = install.InstallationStep("native core", tmp_path / "core.log")
     says = "print('    Building [=> ] 1/2: ring\\rerror: no linker'); raise SystemExit(1)"
     with pytest.raises(install.CommandFailed) as failed:
@@ -105,7 +105,7 @@ def test_a_command_that_fails_shows_all_it_said_but_the_bar(tmp_path: Path) -> N
     assert step.doing == "1 of 2 parts, ring"
 
 
-def test_the_first_core_leaves_no_intermediate_files_and_the_next_keeps_them(
+def test_the_first_core_build_removes_intermediate_files_and_later_builds_keep_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A script stands for cargo, whose build takes minutes."""
@@ -128,7 +128,7 @@ def test_the_first_core_leaves_no_intermediate_files_and_the_next_keeps_them(
     assert (tmp_path / "target/release/lib_native.so").exists()
 
 
-def test_a_media_engine_older_than_its_source_goes_with_the_next_core(
+def test_a_media_engine_older_than_its_source_is_detected_as_outdated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(install, "ROOT", tmp_path)
@@ -157,7 +157,7 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_an_engine_that_is_built_behind_a_node_ends_with_it(clone: Path) -> None:
+def test_a_background_engine_build_stops_with_its_node(clone: Path) -> None:
     command = [sys.executable, clone / "tools/install.py", clone / ".venv", "--core", "engine", "--behind"]
     path = f"{clone}:{os.environ['PATH']}"
     told = clone / "cargo.pid"
@@ -175,7 +175,9 @@ def test_an_engine_that_is_built_behind_a_node_ends_with_it(clone: Path) -> None
             pass
 
 
-def test_an_environment_is_made_without_a_pip_beside_python(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_virtual_environment_is_created_with_a_python_that_lacks_pip(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A script stands for such a Python, as Debian has it."""
     python, told = tmp_path / "python", tmp_path / "told"
     python.write_text(f'#!/bin/sh\necho "$2" "$3" >> {told}\n[ "$2" = venv ]\n')

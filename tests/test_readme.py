@@ -20,13 +20,13 @@ README = (ROOT / "README.md").read_text()
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 
 
-def test_the_two_commands_stand_first() -> None:
+def test_the_readme_starts_with_make_run_and_make_test() -> None:
     head = README.split("\n## ")[0]
     assert "make run" in head
     assert "make test" in head
 
 
-def test_a_broadcast_arrives_as_shown() -> None:
+def test_the_native_core_example_prints_its_broadcast() -> None:
     (block,) = code_blocks("README.md", "python", "Import the native core")
     run = subprocess.run([sys.executable, "-c", block], capture_output=True, text=True, check=True)
     assert (run.stdout, run.stderr) == ("b'hello'\n", "")
@@ -50,7 +50,7 @@ def test_each_code_block_has_a_test() -> None:
     assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
 
 
-def test_the_headline_figures_are_those_of_the_page_of_benchmarks() -> None:
+def test_the_headline_figures_match_the_benchmarks_page() -> None:
     measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
     rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
     sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
@@ -76,7 +76,7 @@ def anchors(page: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_link_to_a_file_or_heading_leads_there(page: Path) -> None:
+def test_every_link_to_a_file_or_heading_resolves(page: Path) -> None:
     broken = []
     for link in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
         if re.match(r"[a-z]+:", link):

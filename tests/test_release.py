@@ -1,4 +1,4 @@
-"""A release has one version, wherever it stands."""
+"""All files that carry the release version agree."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_package_workspace_npm_chart_and_changelog_have_one_version() -> None:
     assert set(said.values()) == {said["pyproject.toml"]}
 
 
-def test_the_next_release_is_begun_in_all_places_at_once(tree: Path) -> None:
+def test_beginning_a_release_updates_the_version_in_all_files(tree: Path) -> None:
     before = release.versions(tree)[release.CHANGELOG]
     release.begin("10.20.30", tree)
     assert set(release.versions(tree).values()) == {"10.20.30"}
@@ -37,7 +37,7 @@ def test_the_next_release_is_begun_in_all_places_at_once(tree: Path) -> None:
 
 
 @pytest.mark.parametrize("place", ["Cargo.lock", "clients/js/package.json", "CHANGELOG.md"])
-def test_a_place_that_was_forgotten_is_named(tree: Path, place: str) -> None:
+def test_a_file_with_a_different_version_is_identified(tree: Path, place: str) -> None:
     right = release.versions(tree)[place]
     (tree / place).write_text((tree / place).read_text().replace(right, "0.0.9"))
     assert [name for name, said in release.versions(tree).items() if said != right] == [place]

@@ -1,4 +1,4 @@
-"""The documentation becomes a site in which every page is found, and every link leads somewhere."""
+"""The documentation site builds with all pages, valid links and a search index."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 ROOT = Path(__file__).parent.parent
 
 
-def test_the_site_has_all_pages_and_finds_them(tmp_path: Path) -> None:
+def test_the_site_builds_with_all_pages_valid_links_and_a_search_index(tmp_path: Path) -> None:
     build = [sys.executable, ROOT / "docs/site.py", tmp_path / "site"]
     done = subprocess.run(build, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr  # --strict: a link without a page is an error

@@ -1,7 +1,7 @@
-"""Whoever has nothing but the wheel can run a node: no checkout is near.
+"""A node runs from the wheel alone, without a checkout.
 
-PALAVER_PYTHON may name a Python that palaver is installed for: `make dist` names the one that has what it built. Else a wheel is
-made here.
+PALAVER_PYTHON may name a Python with palaver installed: `make dist` names the one with the wheel that it built.
+Otherwise the tests build a wheel.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ async def test_a_node_runs_from_the_wheel_alone(python: Path, tmp_path: Path) ->
 
 
 @pytest.mark.skipif("PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine")
-async def test_a_picture_goes_through_its_media_engine_without_aiortc(python: Path, tmp_path: Path) -> None:
+async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(python: Path, tmp_path: Path) -> None:
     code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
     said = subprocess.run([python, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=True)
     assert said.stdout.split() == ["palaver.media._engine", "False"]

@@ -52,7 +52,7 @@ TALK = """(async () => {
 """Sends audio to the media node, and waits for the data channel."""
 
 
-async def test_a_message_to_nobody_in_the_room_is_refused(meeting: Meeting) -> None:
+async def test_a_message_without_any_existing_recipient_is_rejected(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     ben = await meeting.bot("ben")
     anna = await meeting.client("anna")
@@ -76,7 +76,7 @@ async def test_a_refused_join_closes_the_client(meeting: Meeting) -> None:
     assert (await client.call("roomInfo", {}))["reason"] == "wrong_state"
 
 
-async def test_a_gateway_that_cannot_be_reached_is_a_lost_connection(meeting: Meeting) -> None:
+async def test_an_unreachable_gateway_raises_connection_lost(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page()
     client = await BrowserClient.load(page, node.url.replace("/v1", "/v2"))
@@ -84,7 +84,7 @@ async def test_a_gateway_that_cannot_be_reached_is_a_lost_connection(meeting: Me
     assert (error["name"], error["reason"], error["status"]) == ("ConnectionLost", "unreachable", 404)
 
 
-async def test_a_page_learns_that_another_server_than_a_gateway_answers(meeting: Meeting) -> None:
+async def test_the_join_error_explains_that_the_server_is_not_a_gateway(meeting: Meeting) -> None:
     """Browsers let no page read the answer of a proxy on another site."""
 
     async def index(request: web.Request) -> web.Response:
@@ -103,7 +103,7 @@ async def test_a_page_learns_that_another_server_than_a_gateway_answers(meeting:
         assert error["message"].startswith(message)
 
 
-async def test_the_mirror_follows_the_room(meeting: Meeting) -> None:
+async def test_the_client_state_mirrors_peers_and_producers_of_the_room(meeting: Meeting) -> None:
     anna, ben = await meeting.client("anna"), await meeting.client("ben", name="Ben")
     await anna.call("roomInfo", {})  # two sockets: only what came before its reply has been seen for sure
     assert await anna.evaluate("[...client.peers.values()].map((peer) => peer.name)") == ["Ben"]
@@ -119,13 +119,13 @@ async def test_the_mirror_follows_the_room(meeting: Meeting) -> None:
     assert await anna.evaluate("[client.peers.size, client.producers.size]") == [0, 0]
 
 
-async def test_leaving_is_a_quiet_end(meeting: Meeting) -> None:
+async def test_leave_closes_the_client_without_reconnecting(meeting: Meeting) -> None:
     client = await meeting.client("anna")
     await client.call_method("leave")
     assert await client.evaluate("client.log") == ["connecting", "joined", "closed closed"]
 
 
-async def test_a_request_made_while_the_socket_is_gone_is_answered_after_the_resume(meeting: Meeting) -> None:
+async def test_a_request_made_while_disconnected_is_answered_after_the_resume(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     client = await meeting.client("anna", wire=wire)
     peer = await client.evaluate("client.you.peer")
@@ -144,7 +144,7 @@ async def test_a_request_that_is_never_answered_times_out(meeting: Meeting) -> N
     assert (error["name"], error["reason"]) == ("PalaverError", "timeout")
 
 
-async def test_who_comes_back_to_a_snapshot_is_told_what_a_moderator_closed(meeting: Meeting) -> None:
+async def test_resume_with_a_snapshot_reports_producers_closed_by_a_moderator(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     node = await meeting.node(limits={"log_events": 1})
     ben = await meeting.bot("ben", role="moderator")
@@ -164,7 +164,7 @@ async def test_who_comes_back_to_a_snapshot_is_told_what_a_moderator_closed(meet
     assert [(one["id"], one["reason"]) for one in closed] == [("microphone", "missed")]
 
 
-async def test_a_tab_whose_timers_run_once_a_minute_keeps_its_seat(meeting: Meeting) -> None:
+async def test_a_tab_with_throttled_timers_keeps_its_session(meeting: Meeting) -> None:
     """As those of hidden tabs do."""
     page = await meeting.page()
     await page.clock.install()
@@ -175,7 +175,7 @@ async def test_a_tab_whose_timers_run_once_a_minute_keeps_its_seat(meeting: Meet
     assert await client.evaluate("client.log") == ["connecting", "joined"]
 
 
-async def test_an_answer_that_waits_behind_a_late_timer_is_in_time(meeting: Meeting) -> None:
+async def test_a_deadline_whose_timer_fires_late_gets_a_grace_period(meeting: Meeting) -> None:
     page = await meeting.page()
     await page.clock.install()
     started = """async () => {
@@ -209,7 +209,7 @@ TAKEN = """async (candidates) => {
 }"""
 
 
-async def test_candidates_of_every_form_are_taken(meeting: Meeting) -> None:
+async def test_chromium_accepts_ice_candidates_of_every_form(meeting: Meeting) -> None:
     page = await meeting.page()
     description, refused = await page.evaluate(TAKEN, [*FORMS, *ENDS])
     assert refused == []
@@ -230,7 +230,7 @@ RELAYED = """async (client) => {
 
 
 @needs_coturn
-async def test_a_connection_that_is_made_late_in_a_long_call_is_relayed(meeting: Meeting, tmp_path: Path) -> None:
+async def test_turn_relaying_works_after_the_initial_credentials_expire(meeting: Meeting, tmp_path: Path) -> None:
     address = await meeting.enter_context(coturn(tmp_path))
     await meeting.node(gateway={"ping_ms": 200}, media=relay_settings(address, 2.0))
     client = await meeting.client("anna")
@@ -239,7 +239,7 @@ async def test_a_connection_that_is_made_late_in_a_long_call_is_relayed(meeting:
     assert await client.evaluate(f"({RELAYED})(client)") == "relay"
 
 
-async def test_both_clients_ask_for_new_credentials_at_the_same_times(meeting: Meeting) -> None:
+async def test_javascript_and_python_clients_renew_turn_credentials_at_the_same_times(meeting: Meeting) -> None:
     lasting: dict[str, Any] = {"urls": ["stun:a.example"]}
     sets = [[lasting], [lasting, {"urls": ["turn:a.example"], "username": "160:anna"}], [], [{"username": "190:7:b"}]]
     seen = [(now // 50, float(now)) for now in range(0, 200, 3)]
@@ -255,7 +255,7 @@ async def test_both_clients_ask_for_new_credentials_at_the_same_times(meeting: M
     assert await page.evaluate(script, [sets, seen]) == answers
 
 
-async def test_pages_of_a_node_that_dies_go_on_at_another_past_one_that_is_silent(
+async def test_the_client_fails_over_to_another_node_and_skips_an_unresponsive_one(
     meeting: Meeting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     others: list[str] = []
@@ -299,7 +299,7 @@ async def test_the_example_of_the_docs_works_as_printed(meeting: Meeting, shown:
     await page.wait_for_function(showing, timeout=DEADLINE * 1000)
 
 
-async def test_a_browser_refuses_what_the_settings_refuse(meeting: Meeting) -> None:
+async def test_chromium_rejects_the_same_ice_server_urls_as_the_settings(meeting: Meeting) -> None:
     page = (await meeting.open("about:blank")).page
     refused = await page.evaluate(
         """(urls) => urls.filter((url) => {

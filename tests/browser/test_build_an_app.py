@@ -1,4 +1,4 @@
-"""docs/build-an-app.md as somebody follows it: its commands, its files, and two people who use what comes out."""
+"""The tutorial docs/build-an-app.md: its commands, its files, and two participants who use the resulting app."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def build(calls: Calls, code: str) -> None:
     run("bash", "-ec", vite, cwd=calls.folder / "app")
 
 
-async def test_two_people_see_and_write_to_each_other_without_a_framework(meeting: Meeting, calls: Calls) -> None:
+async def test_the_app_without_a_framework_carries_video_and_chat(meeting: Meeting, calls: Calls) -> None:
     run("bash", "-ec", *shown("Without a framework", "sh"), cwd=calls.folder)
     calls.write("page/index.html", *shown("Without a framework", "html"))
     calls.write("page/app.js", *shown("Without a framework", "js"))
@@ -123,14 +123,14 @@ async def test_two_people_with_the_same_name_stay_in_the_call(meeting: Meeting, 
         assert read_token(await token.text(), keys)["sub"] == own
 
 
-async def test_the_component_of_react_is_a_whole_call(meeting: Meeting, calls: Calls) -> None:
+async def test_the_react_component_provides_a_complete_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("In React", "jsx"))
     anna, ben = await join_as_two_people(meeting, f"{calls.url}/react/")
     await anna.get_by_role("button", name="Leave").click()
     await expect(ben.locator("palaver-tile", has_text="anna")).to_have_count(0)
 
 
-async def test_a_waiting_room_lets_in_who_is_admitted(meeting: Meeting, calls: Calls) -> None:
+async def test_the_waiting_room_example_admits_a_guest(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("A waiting room", "jsx"))
     links = "\n".join(shown("A waiting room", "sh")).replace("http://localhost:8000", calls.url)
     palaver = f"export PATH={Path(sys.executable).parent}:$PATH PALAVER_STATE_DIR=state"
@@ -150,7 +150,7 @@ async def test_a_waiting_room_lets_in_who_is_admitted(meeting: Meeting, calls: C
     await expect(host.get_by_text("is waiting")).to_have_count(0)
 
 
-async def test_a_look_of_your_own_has_names_and_shows_who_is_muted(
+async def test_the_custom_layout_example_shows_names_and_mute_state(
     meeting: Meeting, calls: Calls, tmp_path: Path
 ) -> None:
     (code,) = shown("A look of your own", "jsx")
@@ -186,9 +186,7 @@ createRoot(document.getElementById("root")).render(<Call />);
 """
 
 
-async def test_a_newer_token_for_the_same_person_leaves_the_call_in_react_as_it_is(
-    meeting: Meeting, calls: Calls
-) -> None:
+async def test_a_renewed_token_keeps_the_session_of_the_react_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, RENEWED)
     page = (await meeting.open(f"{calls.url}/react/")).page
     renew, token, peer = (page.get_by_role("button", name="Renew"), page.locator("#token"), page.locator("#peer"))
@@ -203,7 +201,7 @@ async def test_a_newer_token_for_the_same_person_leaves_the_call_in_react_as_it_
     await expect(peer).to_have_text(identity)
 
 
-async def test_one_element_is_a_call_with_names_and_buttons(meeting: Meeting, calls: Calls) -> None:
+async def test_the_embedded_call_element_shows_names_and_working_buttons(meeting: Meeting, calls: Calls) -> None:
     calls.write("page/call.html", *shown("An embedded call", "html"))
     anna, ben = await join_as_two_people(meeting, f"{calls.url}/call.html")
     theirs = ben.locator("palaver-tile", has_text="anna")

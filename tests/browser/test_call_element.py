@@ -1,4 +1,4 @@
-"""`<palaver-call>` as visitors use it: from the preview over the door to the call, its chat and its waiting guests."""
+"""The `<palaver-call>` element: preview, admission, call, chat and waiting guests."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ CANVAS = """() => document.createElement("canvas").getContext("2d").canvas.captu
 OFF = {"microphone": "off", "camera": "off"}
 
 
-async def test_nobody_is_asked_for_devices_before_they_press_a_button(meeting: Meeting) -> None:
+async def test_device_permission_is_requested_only_after_a_click_or_for_a_preview(meeting: Meeting) -> None:
     node = await meeting.node()
     token = node.token("anna", room=ROOM)
     page = await meeting.page_with_element([COUNTED], token=token)
@@ -69,7 +69,7 @@ async def test_nobody_is_asked_for_devices_before_they_press_a_button(meeting: M
     await expect(page.locator("[part=mirror] video")).to_be_visible()
 
 
-async def test_the_call_begins_with_what_the_preview_has_open(meeting: Meeting) -> None:
+async def test_the_call_starts_with_the_devices_of_the_preview(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element([COUNTED], token=node.token("anna", room=ROOM), preview="")
     microphones = page.get_by_role("combobox", name="Microphone")
@@ -106,7 +106,7 @@ async def test_a_microphone_that_is_chosen_while_the_preview_opens_is_used(meeti
     assert await page.evaluate(f"{microphone}.getSettings().deviceId") == other
 
 
-async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(meeting: Meeting) -> None:
+async def test_the_chosen_camera_and_speaker_persist_across_toggling_and_reload(meeting: Meeting) -> None:
     node = await meeting.node()
     attributes = {"url": node.url, "token": node.token("anna", room=ROOM), "auto": "", "microphone": "off"}
     async with (
@@ -149,7 +149,7 @@ async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(m
             await asyncio.wait_for(page.evaluate(SENT_CAMERA, device), DEADLINE)
 
 
-async def test_a_keyboard_is_enough(meeting: Meeting) -> None:
+async def test_the_call_element_is_operable_by_keyboard(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM), **OFF)
     await page.get_by_role("button", name="Join").focus()
@@ -164,7 +164,7 @@ async def test_a_keyboard_is_enough(meeting: Meeting) -> None:
     await expect(page.get_by_role("button", name="Join")).to_be_focused()
 
 
-async def test_buttons_disappear_with_the_grant_to_publish(meeting: Meeting) -> None:
+async def test_publish_buttons_disappear_when_the_grant_is_revoked(meeting: Meeting) -> None:
     node = await meeting.node(http={"admin_token": ADMIN_TOKEN})
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM), auto="", **OFF)
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
@@ -203,7 +203,7 @@ async def test_the_chat_has_its_history_and_counts_unread_messages(meeting: Meet
     await expect(quiet.get_by_role("button", name="Chat")).to_be_hidden()
 
 
-async def test_a_moderator_sees_who_still_knocks_and_admits_a_guest_with_a_newer_token(meeting: Meeting) -> None:
+async def test_a_moderator_sees_pending_knocks_and_admits_a_guest_with_a_renewed_token(meeting: Meeting) -> None:
     node = await meeting.node()
     moderator = node.token("maud", room=ROOM, role="moderator")
     maud = await meeting.page()
@@ -232,7 +232,7 @@ async def test_a_moderator_sees_who_still_knocks_and_admits_a_guest_with_a_newer
     assert await ben.locator("palaver-call").evaluate("(call) => call.client.you.role") == "presenter"
 
 
-async def test_a_guest_who_is_early_reads_when_the_call_opens_and_joins_by_itself(meeting: Meeting) -> None:
+async def test_an_early_guest_sees_the_opening_time_and_joins_automatically(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
@@ -265,7 +265,7 @@ async def refuse(request: web.Request) -> web.Response:
     raise web.HTTPForbidden
 
 
-async def test_a_token_url_that_gives_no_token_is_named_with_the_cause(meeting: Meeting) -> None:
+async def test_a_failing_token_url_is_reported_with_its_cause(meeting: Meeting) -> None:
     node = await meeting.node()
 
     async def old(request: web.Request) -> web.Response:
@@ -305,7 +305,7 @@ async def fits(page: Page) -> bool:
 
 
 @pytest.mark.parametrize("width", [300, 390])
-async def test_a_narrow_place_shows_everything(meeting: Meeting, width: int) -> None:
+async def test_all_controls_fit_into_a_narrow_viewport(meeting: Meeting, width: int) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM, role="moderator"), **OFF)
     await page.set_viewport_size({"width": width, "height": 640})

@@ -27,7 +27,7 @@ from palaver.rooms.observer import RoomChangeEvent
 # --- the stream
 
 
-async def test_a_reader_hears_what_happens_and_misses_nothing_when_it_comes_back() -> None:
+async def test_the_event_stream_delivers_events_and_replays_missed_ones_after_reconnect() -> None:
     async with node_of_an_operator() as node:
         async with event_stream(node) as reader:
             await reader.wait_until_started()
@@ -43,7 +43,7 @@ async def test_a_reader_hears_what_happens_and_misses_nothing_when_it_comes_back
             assert {each.data["room"]["name"] for each in await choosy.read_events(6)} == {"attic"}
 
 
-async def test_a_reader_who_comes_too_late_is_told_that_it_has_missed_some() -> None:
+async def test_the_event_stream_reports_missed_events_that_are_no_longer_buffered() -> None:
     async with node_of_an_operator(webhooks={"queue_events": 10}) as node:
         async with event_stream(node) as reader:
             await reader.wait_until_started()
@@ -61,7 +61,7 @@ async def test_a_reader_who_comes_too_late_is_told_that_it_has_missed_some() -> 
             assert (await other.read_events())[0].event == "missed"
 
 
-async def test_a_silent_stream_has_a_heartbeat_and_ends_whole_when_the_node_stops(
+async def test_an_idle_event_stream_sends_heartbeats_and_ends_cleanly_on_shutdown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(event_feed, "HEARTBEAT_SECONDS", 0.0)
@@ -76,7 +76,9 @@ async def test_a_silent_stream_has_a_heartbeat_and_ends_whole_when_the_node_stop
         await closing
 
 
-async def test_who_may_not_read_is_refused_before_the_stream_begins(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_event_stream_rejects_unauthorized_malformed_and_excess_requests(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(web, "MAX_READERS", 1)
     async with node_of_an_operator() as node, event_stream(node) as reader:
         await reader.wait_until_started()
@@ -89,7 +91,7 @@ async def test_who_may_not_read_is_refused_before_the_stream_begins(monkeypatch:
             assert (await node.ask(f"/v1/events/stream{query}", headers=headers)).status == status
 
 
-async def test_a_reader_that_takes_nothing_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stalled_event_stream_reader_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(web, "WRITE_TIMEOUT_SECONDS", 0.2)
     async with node_of_an_operator() as node:
         reader, writer = await asyncio.open_connection(*node.node.http_address, limit=1024)
@@ -106,7 +108,7 @@ async def test_a_reader_that_takes_nothing_is_cut_off(monkeypatch: pytest.Monkey
         writer.transport.abort()
 
 
-async def test_the_log_of_a_room_comes_in_pages() -> None:
+async def test_the_event_log_of_a_room_is_paginated() -> None:
     async with node_of_an_operator() as node, joined_client(node, "alice", "a/b") as alice:
         await alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
 
@@ -132,7 +134,7 @@ async def choose(page: Page, action: str, answer: str) -> None:
     await expect(page.get_by_role("dialog")).to_be_hidden()
 
 
-async def test_the_page_is_there_where_the_api_is_and_may_reach_nothing_else() -> None:
+async def test_the_console_is_served_only_with_the_admin_api_and_has_a_strict_csp() -> None:
     async with (
         node_of_an_operator() as node,
         running_node(demo=True, media={"embedded": False}) as without,
@@ -148,7 +150,7 @@ async def test_the_page_is_there_where_the_api_is_and_may_reach_nothing_else() -
             assert answer.status == 404
 
 
-async def test_an_operator_watches_a_room_and_acts_in_it(browser: Browser) -> None:
+async def test_an_operator_monitors_and_moderates_a_room_and_drains_a_node(browser: Browser) -> None:
     async with node_of_an_operator() as node, console(browser, node) as page:
         people = page.locator("#people-rows tr")
         async with joined_client(node, "alice", "garden", name="Alice") as alice:
@@ -194,7 +196,7 @@ async def test_an_operator_watches_a_room_and_acts_in_it(browser: Browser) -> No
         assert node.node.draining
 
 
-async def test_an_operator_has_a_room_recorded(browser: Browser, tmp_path: Path) -> None:
+async def test_an_operator_starts_and_stops_a_recording(browser: Browser, tmp_path: Path) -> None:
     parts = {"recording": {"folder": str(tmp_path)}, "media": {"engine": "native", "port": 0}}
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}, **parts) as node,
@@ -224,7 +226,7 @@ async def test_an_operator_sees_agents_and_their_workers(browser: Browser) -> No
             await expect(page.locator("#people-rows")).to_contain_text("runs 1 agent, 49 more possible")
 
 
-async def test_a_room_that_is_prepared_can_be_seen_and_locked_before_anybody_is_in_it(browser: Browser) -> None:
+async def test_an_empty_prepared_room_can_be_viewed_locked_and_closed(browser: Browser) -> None:
     async with node_of_an_operator() as node:
         node.node.plane.administration.prepared.prepare(PrepareRoom("plenum", ends_at=2e9))
         async with console(browser, node) as page:
@@ -238,7 +240,7 @@ async def test_a_room_that_is_prepared_can_be_seen_and_locked_before_anybody_is_
             await expect(row).to_have_count(0)
 
 
-async def test_what_needs_attention_stands_on_top_and_who_was_refused_below(browser: Browser) -> None:
+async def test_the_console_shows_health_issues_and_rejected_joins(browser: Browser) -> None:
     async with three_nodes() as nodes:
         here, there = nodes.running["a"], nodes.running["c"]
         for _ in range(2):
@@ -257,7 +259,7 @@ async def test_what_needs_attention_stands_on_top_and_who_was_refused_below(brow
             await expect(page.locator("#attention")).to_be_hidden()
 
 
-async def test_what_is_wrong_at_several_nodes_is_one_thing_to_do(browser: Browser) -> None:
+async def test_the_same_health_issue_at_several_nodes_is_listed_once(browser: Browser) -> None:
     script = """async (status) => {
       const { showHealthIssues } = await import("./console-nodes.js");
       const full = { kind: "disk", message: "the disk is full: make room" };
@@ -274,7 +276,7 @@ async def test_what_is_wrong_at_several_nodes_is_one_thing_to_do(browser: Browse
         assert [cut, same, silent[:2]] == [["c cannot be reached", "a", "Look"], full, ["does not answer", "c"]]
 
 
-async def test_a_room_that_goes_on_at_another_node_has_each_event_once(browser: Browser) -> None:
+async def test_the_timeline_has_no_duplicate_events_after_a_room_moves_to_another_node(browser: Browser) -> None:
     """Each node numbers its events by itself."""
     script = """async () => {
       const { Timeline } = await import("./console-timeline.js");
@@ -297,7 +299,7 @@ async def test_a_room_that_goes_on_at_another_node_has_each_event_once(browser: 
         await page.close()
 
 
-async def test_a_wrong_token_opens_nothing_and_is_not_kept(browser: Browser) -> None:
+async def test_a_wrong_admin_token_is_rejected_and_not_stored(browser: Browser) -> None:
     async with node_of_an_operator() as node:
         page = await browser.new_page()
         await page.goto(f"{node.http}/console")
@@ -308,7 +310,7 @@ async def test_a_wrong_token_opens_nothing_and_is_not_kept(browser: Browser) -> 
         await page.close()
 
 
-async def test_what_people_call_themselves_stays_text(browser: Browser) -> None:
+async def test_html_in_participant_names_is_shown_as_text(browser: Browser) -> None:
     """On a small screen, where long words must not push anything out."""
     trick = "<img src=x onerror=alert(1)>" + "w" * 100
     async with (

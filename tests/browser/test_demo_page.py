@@ -41,14 +41,14 @@ NO_EXTRAS = """{
 """All that a call can do without."""
 
 
-async def test_a_third_joins_later_and_everybody_sees_everybody(meeting: Meeting) -> None:
+async def test_three_participants_joining_in_turn_all_see_each_other(meeting: Meeting) -> None:
     people: list[Participant] = []
     for name in ("anna", "ben", "cleo"):
         people.append(await meeting.join(name, scripts=[SILENT]))
         await wait_for_mutual_video(*people)
 
 
-async def test_closing_the_window_leaves_at_once(meeting: Meeting) -> None:
+async def test_closing_the_window_leaves_the_room_immediately(meeting: Meeting) -> None:
     await meeting.node(rooms={"grace_ms": 600_000})
     anna = await meeting.join("anna")
     ben = await meeting.join("ben")
@@ -57,7 +57,7 @@ async def test_closing_the_window_leaves_at_once(meeting: Meeting) -> None:
     await anna.wait_until_connected(1)
 
 
-async def test_closing_the_window_during_a_join_leaves_no_seat(meeting: Meeting) -> None:
+async def test_closing_the_window_during_a_join_leaves_no_session(meeting: Meeting) -> None:
     await meeting.node(rooms={"grace_ms": 600_000})
     anna = await meeting.join("anna")
     deaf = 'Object.defineProperty(WebSocket.prototype, "onmessage", { set() {} });'
@@ -74,7 +74,7 @@ async def test_one_click_joins_when_the_link_has_a_token(meeting: Meeting) -> No
     await anna.wait_until_connected(1)
 
 
-async def test_a_pasted_join_link_is_as_good_as_a_token(meeting: Meeting) -> None:
+async def test_a_pasted_join_link_is_accepted_in_the_token_field(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.open(f"{node.http}/", "anna")
     await anna.page.fill("#token", join_url(node, "anna", auto=False))
@@ -94,7 +94,7 @@ async def test_a_name_with_html_is_shown_as_text(meeting: Meeting) -> None:
 
 
 @MODES
-async def test_without_a_camera_one_can_still_watch(meeting: Meeting, mode: str) -> None:
+async def test_a_participant_without_devices_still_receives_media(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[NO_DEVICES])
     ben = await meeting.join("ben", mode)
     await anna.wait_until_connected(2)
@@ -105,7 +105,7 @@ async def test_without_a_camera_one_can_still_watch(meeting: Meeting, mode: str)
 
 
 @MODES
-async def test_a_guest_whose_browser_refuses_every_extra_is_seen_and_heard(
+async def test_a_guest_whose_browser_rejects_optional_features_is_seen_and_heard(
     meeting: Meeting, mode: Literal["node", "p2p"]
 ) -> None:
     olga = await meeting.bot("olga", role="owner")
@@ -125,7 +125,7 @@ async def test_a_guest_whose_browser_refuses_every_extra_is_seen_and_heard(
 
 
 @pytest.mark.parametrize("claims", [{"role": "observer"}, {"canPublish": False}])
-async def test_who_may_only_watch_is_not_asked_for_a_camera(meeting: Meeting, claims: dict[str, Any]) -> None:
+async def test_a_view_only_participant_is_not_asked_for_a_camera(meeting: Meeting, claims: dict[str, Any]) -> None:
     anna = await meeting.join("anna", scripts=[NO_DEVICES], **claims)
     await expect(anna.page.locator("#notice")).to_contain_text("You are here to watch")
     ben = await meeting.join("ben")
@@ -134,7 +134,7 @@ async def test_who_may_only_watch_is_not_asked_for_a_camera(meeting: Meeting, cl
 
 
 @MODES
-async def test_what_the_token_does_not_allow_is_not_sent_and_the_rest_is(meeting: Meeting, mode: str) -> None:
+async def test_only_sources_that_the_token_allows_are_published(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, canPublishSources=["camera"])
     ben = await meeting.join("ben", mode)
     await anna.wait_until_connected(2)
@@ -168,7 +168,7 @@ async def test_a_second_join_link_works_in_the_same_browser(meeting: Meeting) ->
     assert ben.problems == []
 
 
-async def test_the_address_shows_the_way_and_gives_no_seat_away(meeting: Meeting) -> None:
+async def test_the_address_bar_keeps_room_and_mode_but_not_the_token(meeting: Meeting) -> None:
     way = f"#room={ROOM}"
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p", auto=False)
@@ -189,7 +189,7 @@ async def test_the_address_shows_the_way_and_gives_no_seat_away(meeting: Meeting
     await expect(anna.page.locator("#summary")).to_have_text("Join garden as ben.")
 
 
-async def test_where_nothing_can_be_kept_a_reload_finds_the_link_in_the_address(meeting: Meeting) -> None:
+async def test_the_token_stays_in_the_url_if_session_storage_is_unavailable(meeting: Meeting) -> None:
     locked = (
         "Object.defineProperty(window, 'sessionStorage', { get() { throw new DOMException('', 'SecurityError'); } })"
     )
@@ -228,7 +228,7 @@ async def test_two_pages_see_and_hear_each_other(pair: Pair) -> None:
     assert ben.problems == []
 
 
-async def test_a_muted_camera_shows_at_the_other_side_and_stops_its_frames(pair: Pair) -> None:
+async def test_a_muted_camera_is_shown_as_off_to_others_and_stops_its_frames(pair: Pair) -> None:
     _, anna, ben = pair
     await anna.click("camera")
     await ben.wait_for_tile("anna", camera="off", microphone="on")
@@ -238,7 +238,7 @@ async def test_a_muted_camera_shows_at_the_other_side_and_stops_its_frames(pair:
     await ben.wait_for_video("anna")
 
 
-async def test_a_muted_microphone_shows_at_the_other_side(pair: Pair) -> None:
+async def test_a_muted_microphone_is_shown_as_off_to_others(pair: Pair) -> None:
     _, anna, ben = pair
     await anna.click("microphone")
     await ben.wait_for_tile("anna", camera="on", microphone="off")
@@ -249,7 +249,7 @@ async def test_a_muted_microphone_shows_at_the_other_side(pair: Pair) -> None:
     await expect(ben.tile("anna").locator(".badge")).to_be_hidden()
 
 
-async def test_leaving_removes_the_tile_and_one_can_join_again(pair: Pair) -> None:
+async def test_leaving_removes_the_tile_and_allows_rejoining(pair: Pair) -> None:
     _, anna, ben = pair
     await ben.click("leave")
     await expect(ben.page.locator("#problem")).to_have_text("You left the room.")
@@ -258,7 +258,7 @@ async def test_leaving_removes_the_tile_and_one_can_join_again(pair: Pair) -> No
     await wait_for_mutual_video(anna, ben)
 
 
-async def test_a_camera_that_a_moderator_ends_can_be_turned_on_again(pair: Pair) -> None:
+async def test_a_camera_closed_by_a_moderator_can_be_turned_on_again(pair: Pair) -> None:
     meeting, anna, ben = pair
     moderator = await meeting.client("mo", page=ben.page, role="moderator")
     peer = await ben.tile("anna").get_attribute("data-peer")

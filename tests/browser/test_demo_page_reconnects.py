@@ -30,7 +30,7 @@ FAILING = """{
 
 
 @MODES
-async def test_a_failed_media_path_is_made_anew(meeting: Meeting, mode: str) -> None:
+async def test_a_failed_peer_connection_is_renegotiated(meeting: Meeting, mode: str) -> None:
     wire = WebSocketProxy()
     anna = await meeting.join("anna", mode)
     ben = await meeting.join("ben", mode, scripts=[FAILING], wire=wire)
@@ -43,7 +43,7 @@ async def test_a_failed_media_path_is_made_anew(meeting: Meeting, mode: str) -> 
 
 
 @MODES
-async def test_a_lost_socket_is_resumed_and_the_pictures_go_on(meeting: Meeting, mode: str) -> None:
+async def test_the_session_resumes_and_video_continues_after_a_lost_socket(meeting: Meeting, mode: str) -> None:
     wire = WebSocketProxy()
     anna, ben = await meeting.two_participants(mode, wire=wire)
     peer = await ben.tile("anna").get_attribute("data-peer")
@@ -56,7 +56,7 @@ async def test_a_lost_socket_is_resumed_and_the_pictures_go_on(meeting: Meeting,
     await wait_for_mutual_video(anna, ben)
 
 
-async def test_what_happened_while_away_is_seen_after_the_resume(meeting: Meeting) -> None:
+async def test_room_changes_during_a_disconnect_are_shown_after_the_resume(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     anna, ben = await meeting.two_participants(wire=wire, scripts=[SILENT])
     await wire.cut()
@@ -68,7 +68,7 @@ async def test_what_happened_while_away_is_seen_after_the_resume(meeting: Meetin
     await anna.wait_for_video("cleo")
 
 
-async def test_a_media_node_that_is_busy_is_asked_again(meeting: Meeting) -> None:
+async def test_an_offer_is_retried_when_the_media_node_is_busy(meeting: Meeting) -> None:
     node = await meeting.node()
     ben = await meeting.join("ben")
     await ben.wait_until_connected(1)
@@ -90,7 +90,7 @@ async def test_a_media_node_that_is_busy_is_asked_again(meeting: Meeting) -> Non
 
 
 @MODES
-async def test_after_a_restart_of_the_server_everybody_is_back(meeting: Meeting, mode: str) -> None:
+async def test_participants_rejoin_after_a_server_restart(meeting: Meeting, mode: str) -> None:
     async with running_node(demo=True) as node:
         anna, ben = [await meeting.open(join_url(node, each, mode), each) for each in ("anna", "ben")]
         await wait_for_mutual_video(anna, ben)

@@ -1,4 +1,4 @@
-"""`palaver dev --lan`: somebody on the network opens the link, and is in."""
+"""`palaver dev --lan`: participants on the local network join by the printed links."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ def welcome(tmp_path: Path) -> Iterator[dict[str, Any]]:
         yield said
 
 
-async def test_by_the_link_and_by_the_short_one_of_the_code(meeting: Meeting, welcome: dict[str, Any]) -> None:
+async def test_lan_participants_join_by_the_full_link_and_by_the_short_link(
+    meeting: Meeting, welcome: dict[str, Any]
+) -> None:
     alice, bob = welcome["participants"]
     page = welcome["http"]
     assert page.startswith(f"https://{NETWORK}:")

@@ -1,4 +1,4 @@
-"""Where Firefox is another browser than Chromium."""
+"""Behaviour in which Firefox differs from Chromium."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ SEES = """async (other) => {
 }"""
 
 
-async def test_the_settings_warn_of_the_ports_that_it_blocks(browser: Firefox) -> None:
+async def test_the_blocked_ports_of_the_settings_match_those_of_firefox(browser: Firefox) -> None:
     urls = {port: f"stun:a.example:{port}" for port in range(1, 11_000)}
     blocked = [urls.pop(port) for port in BLOCKED_PORTS]
     page = await browser.open("about:blank")
@@ -82,7 +82,7 @@ RESIZE = """async () => {
 }"""
 
 
-async def test_the_first_click_plays_everybody_where_autoplay_is_blocked(tmp_path: Path) -> None:
+async def test_the_first_click_starts_playback_if_autoplay_is_blocked(tmp_path: Path) -> None:
     blocked = {"media.autoplay.default": 1, "media.autoplay.blocking_policy": 0}
     media = {"engine": "native", "port": 0, "addresses": ()}
     async with firefox(tmp_path, blocked) as browser, running_node(demo=True, media=media) as node:

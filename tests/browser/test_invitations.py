@@ -1,4 +1,4 @@
-"""Somebody presses "Invite", and whoever has the link is in the call, with nothing but a name to give."""
+"""Invitation links: a host presses "Invite", and guests join with only a name."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_two_phones_with_one_link_are_two_guests_at_two_nodes(meeting: Mee
         assert anna.problems == ben.problems == olga.problems == []
 
 
-async def test_a_guest_who_has_to_knock_waits_and_one_with_a_link_taken_back_reads_so(meeting: Meeting) -> None:
+async def test_a_knocking_guest_waits_and_a_revoked_invitation_shows_an_error_message(meeting: Meeting) -> None:
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
     address = await invited(olga, knocking=True)
@@ -87,7 +87,7 @@ async def test_a_guest_who_has_to_knock_waits_and_one_with_a_link_taken_back_rea
     await anna.wait_until_connected(2)
 
 
-async def test_an_app_joins_by_the_code_alone(meeting: Meeting) -> None:
+async def test_a_client_joins_with_only_the_invitation_code(meeting: Meeting) -> None:
     node = await meeting.node()
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
@@ -100,7 +100,7 @@ async def test_an_app_joins_by_the_code_alone(meeting: Meeting) -> None:
     await olga.wait_until_connected(3)
 
 
-async def test_a_guest_stays_the_same_after_a_reload_and_another_tab_is_another_guest(meeting: Meeting) -> None:
+async def test_a_guest_keeps_the_identity_after_a_reload_and_another_tab_is_a_new_guest(meeting: Meeting) -> None:
     node = await meeting.node()
     olga = await meeting.bot("olga", role="owner")
     single = (await olga.call("createInvitation", uses=1))["code"]
@@ -118,7 +118,7 @@ async def test_a_guest_stays_the_same_after_a_reload_and_another_tab_is_another_
     assert await app.evaluate("client.you.identity") == identity
 
 
-async def test_a_client_that_may_wait_enters_once_it_is_admitted_and_once_the_room_opens(meeting: Meeting) -> None:
+async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admits(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600, lock=LockRoom("knock")))
@@ -135,7 +135,7 @@ async def test_a_client_that_may_wait_enters_once_it_is_admitted_and_once_the_ro
     assert [peer.identity for peer in olga.room.peers.values()] == ["anna"]
 
 
-async def test_a_guest_with_an_invitation_gives_a_name_knocks_and_is_let_in(meeting: Meeting) -> None:
+async def test_an_invited_guest_enters_a_name_knocks_and_is_admitted(meeting: Meeting) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", knock=True)
     page = await meeting.page_with_element(token=invitation["code"], microphone="off", camera="off")

@@ -18,7 +18,9 @@ pytestmark = pytest.mark.parametrize("has_two_connections", [False, True], ids=[
 
 
 @pytest.mark.parametrize("feature", SCENARIOS)
-async def test_a_page_made_for_livekit_works(browser: Browser, feature: str, has_two_connections: bool) -> None:
+async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
+    browser: Browser, feature: str, has_two_connections: bool
+) -> None:
     async with running_node(doors={"livekit": True}) as node:
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 

@@ -20,7 +20,7 @@ HEARS_ONESELF = """async () => {
 }"""
 
 
-async def test_one_looks_at_oneself_chooses_and_goes_in_with_that(meeting: Meeting) -> None:
+async def test_device_choices_of_the_lobby_preview_apply_to_the_call(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p", auto=False)
     page = anna.page
     await expect(page.locator("#lobby-camera")).to_have_attribute("aria-pressed", "true")
@@ -42,7 +42,7 @@ async def test_one_looks_at_oneself_chooses_and_goes_in_with_that(meeting: Meeti
     assert anna.problems == []
 
 
-async def test_whoever_may_not_use_a_camera_is_told_what_to_do_and_comes_in_without(meeting: Meeting) -> None:
+async def test_a_denied_camera_shows_instructions_and_allows_joining_without_video(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p", scripts=[NO_CAMERA], auto=False)
     await expect(anna.page.locator("#lobby-problem")).to_contain_text("allow it there and try again")
     await anna.click("join")
@@ -62,7 +62,7 @@ async def test_join_uses_the_connection_of_the_lobby_and_asks_for_video_and_sect
     assert wire.opened == 1
 
 
-async def test_who_knocks_comes_in_when_somebody_opens(meeting: Meeting) -> None:
+async def test_a_knocking_guest_joins_when_a_moderator_admits_or_unlocks(meeting: Meeting) -> None:
     maud = await meeting.join("maud", "p2p", role="moderator")
     await maud.wait_until_connected(1)
     await maud.click("people-button")

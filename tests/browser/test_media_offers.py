@@ -1,4 +1,4 @@
-"""A page of somebody's own, whose offers have more in them than the media node can use."""
+"""SDP offers of custom pages: unusable sections, simulcast, SVC, codecs and ICE restarts."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ async def send_three_sizes(sender: BrowserClient, receiver: BrowserClient) -> No
     await receiver.evaluate(WATCH.replace("PRODUCER", "camera"))
 
 
-async def test_what_the_node_can_use_of_an_offer_flows_and_lines_are_used_again(meeting: Meeting) -> None:
+async def test_usable_sections_of_an_offer_carry_media_and_stopped_sections_are_reused(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "aiortc")
     # One codec and no retransmission: Chromium then pads the stream itself.
     await anna.evaluate("""{
@@ -128,7 +128,7 @@ async def test_what_the_node_can_use_of_an_offer_flows_and_lines_are_used_again(
     await moves(ben)
 
 
-async def test_the_largest_of_several_encodings_is_seen_and_stays_so(meeting: Meeting) -> None:
+async def test_aiortc_forwards_the_largest_simulcast_encoding_across_renegotiation(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "aiortc")
     await send_three_sizes(anna, ben)
     for _ in range(2):
@@ -137,7 +137,7 @@ async def test_the_largest_of_several_encodings_is_seen_and_stays_so(meeting: Me
         await anna.evaluate("client.negotiate('send')")
 
 
-async def test_a_camera_that_is_turned_on_later_is_sent_in_all_sizes(meeting: Meeting) -> None:
+async def test_a_camera_added_by_renegotiation_sends_all_simulcast_layers(meeting: Meeting) -> None:
     anna, _ = await two_connections(meeting, "native")
     await anna.evaluate("{ client.pc.addTransceiver('audio', { direction: 'sendonly' }); }")
     assert await anna.evaluate("client.negotiate('send')") == [True]
@@ -147,7 +147,7 @@ async def test_a_camera_that_is_turned_on_later_is_sent_in_all_sizes(meeting: Me
         await anna.evaluate(ALL_ARE_SENT)
 
 
-async def test_ice_is_restarted_while_pictures_flow(meeting: Meeting) -> None:
+async def test_video_continues_across_an_ice_restart(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "native")
     await send_three_sizes(anna, ben)
     for one, direction in (anna, "send"), (ben, "recv"):
@@ -160,7 +160,7 @@ async def test_ice_is_restarted_while_pictures_flow(meeting: Meeting) -> None:
         await moves(ben)
 
 
-async def test_sound_with_copies_of_itself_is_passed_on(meeting: Meeting) -> None:
+async def test_red_audio_is_forwarded(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "native")
     await anna.evaluate("""(async () => {
         const [track] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();
@@ -197,7 +197,7 @@ SCALABILITY = """(async () => [...(await client.pc.getStats()).values()].find(
 
 
 @pytest.mark.parametrize("codec", ["VP9", "AV1"])
-async def test_video_in_a_codec_that_the_publisher_chose_is_seen(meeting: Meeting, codec: str) -> None:
+async def test_video_is_decoded_in_the_codec_that_the_publisher_chose(meeting: Meeting, codec: str) -> None:
     anna, ben = await two_connections(meeting, "native")
     assert await anna.evaluate(PUBLISH_ALONE.replace("CODEC", codec)) == [True]
     await produce(anna, "camera", "camera")

@@ -1,4 +1,4 @@
-"""Three people meet on the page: all that a meeting has, and a network that goes away and comes back."""
+"""A complete meeting of three participants on the page, with a network outage and recovery."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LIVENESS = {"gateway": {"ping_ms": 2000}, "rooms": {"grace_ms": 15_000}}
 """Who is away for 20 s has lost the seat: the node waits for 2.5 pings, and then for the grace period."""
 
 
-async def test_three_people_meet_and_one_of_them_loses_the_network(meeting: Meeting) -> None:
+async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one(meeting: Meeting) -> None:
     await meeting.node(**LIVENESS)
     maud = await meeting.join("maud", "p2p", role="moderator")
     anna = await meeting.join("anna", "p2p")
@@ -55,7 +55,7 @@ async def test_three_people_meet_and_one_of_them_loses_the_network(meeting: Meet
     assert (maud.problems, anna.problems) == ([], [])
 
 
-async def test_whoever_comes_first_has_chosen_the_kind_of_call(meeting: Meeting) -> None:
+async def test_the_first_participant_determines_the_call_mode(meeting: Meeting) -> None:
     """Also where the links say something else, and where the room is lost and made anew."""
     wire = WebSocketProxy()
     async with running_node(demo=True) as node:

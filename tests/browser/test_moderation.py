@@ -52,7 +52,7 @@ async def test_a_moderator_mutes_asks_promotes_and_removes(meeting: Meeting) -> 
     assert (olga.problems, ben.problems) == ([], [])
 
 
-async def test_a_link_without_a_token_says_what_it_lacks(meeting: Meeting) -> None:
+async def test_a_link_without_a_token_asks_for_one_and_validates_the_input(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p")
     await anna.wait_until_connected(1)
@@ -67,7 +67,7 @@ async def test_a_link_without_a_token_says_what_it_lacks(meeting: Meeting) -> No
     await ben.wait_until_connected(2)
 
 
-async def test_ones_own_state_says_what_the_others_get(meeting: Meeting) -> None:
+async def test_local_mute_state_reflects_moderator_mutes(meeting: Meeting) -> None:
     """Also while a moderator keeps it from them."""
     take = """import("/palaver-call.js").then(async ({ Call }) => {
         const call = client.sending = new Call(client);

@@ -1,4 +1,4 @@
-"""A meeting through the native media engine: over its one port, with pictures that fit each receiver's tile and line."""
+"""A meeting through the single port of the native media engine, with layers that fit each tile size and bandwidth."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
     };"""
 
 
-async def test_a_call_goes_through_tcp_alone(meeting: Meeting) -> None:
+async def test_a_call_works_over_tcp_when_udp_is_blocked(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[WITHOUT_UDP])
     await anna.wait_for_audio("ben")
@@ -85,7 +85,7 @@ async def gets(person: Participant, identity: str, width: int) -> None:
         await person.page.evaluate(_IS_WIDE, [identity, width])
 
 
-async def test_a_picture_is_as_large_as_its_tile_and_stays_decodable(meeting: Meeting) -> None:
+async def test_the_received_layer_follows_the_tile_size_and_stays_decodable(meeting: Meeting) -> None:
     """`make bench-media` counts the freezes at changes of layer."""
     await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT], camera=OWN_CAMERA)
@@ -99,7 +99,7 @@ async def test_a_picture_is_as_large_as_its_tile_and_stays_decodable(meeting: Me
     assert (anna.problems, ben.problems) == ([], [])
 
 
-async def test_pictures_go_on_in_a_window_above_the_others(meeting: Meeting) -> None:
+async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[SILENT])
     async with anna.page.context.expect_page() as opened:
@@ -121,7 +121,7 @@ async def test_a_late_joiner_sees_a_still_screen_sharply(browser: Browser, meeti
         await wait_until_sharp(cleo, "anna")
 
 
-async def test_a_narrow_line_brings_small_pictures_until_it_is_wide_again(meeting: Meeting) -> None:
+async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node)))
     anna = await meeting.join("anna", scripts=[SILENT], camera=OWN_CAMERA)
@@ -155,7 +155,7 @@ async def test_audio_is_restored_at_5_percent_loss(meeting: Meeting) -> None:
     await wait_for_restored_audio(ben, losses=12)
 
 
-async def test_a_guest_whose_network_blocks_media_is_told_so_and_may_write(meeting: Meeting) -> None:
+async def test_a_guest_whose_network_blocks_media_sees_a_notice_and_can_chat(meeting: Meeting) -> None:
     hasty = "{ const wait = setTimeout; globalThis.setTimeout = (f, ms, ...more) => wait(f, ms > 10_000 ? 100 : ms, ...more); }"
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node), rate=0))

@@ -38,7 +38,7 @@ async def call(tmp_path: Path) -> AsyncIterator[ShapedCall]:
 
 
 @MODES
-async def test_media_come_back_after_a_change_of_network_before_a_connection_fails(call: ShapedCall, mode: str) -> None:
+async def test_media_recover_after_a_network_change_before_the_connection_fails(call: ShapedCall, mode: str) -> None:
     """Browsers give a dead connection up after 15 s. `make bench-networks` measures how soon media are really back."""
     ada = await call.join(SENDER, "ada", camera=SMALL_CAMERA, mode=mode, fps=10)
     ben = await call.join(VIEWER, "ben", camera=SMALL_CAMERA, mode=mode, fps=10)

@@ -1,4 +1,4 @@
-"""The meeting page over a distant line, and when some of its files do not arrive."""
+"""Loading of the meeting page over a high-latency link, and with files that fail to load."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/dem
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")
 @pytest.mark.parametrize("language", ["en", "de"])
-async def test_a_distant_guest_can_write_a_name_with_only_the_first_files(language: str, tmp_path: Path) -> None:
+async def test_the_name_field_is_editable_after_only_the_first_files_have_loaded(language: str, tmp_path: Path) -> None:
     """`make bench-networks` measures how long the guest waits."""
     needed = FIRST_FILES | {f"/demo-words-{language}.js"}  # a translation takes one more request
     with distant_browser(tmp_path) as distant:
@@ -48,7 +48,7 @@ async def invited(meeting: Meeting) -> tuple[str, Page]:
 
 
 @pytest.mark.parametrize("lost", ["demo-bundle.js", "demo-bundle.css", "config.json"])
-async def test_a_file_that_is_lost_once_is_loaded_again(meeting: Meeting, lost: str) -> None:
+async def test_a_file_that_fails_to_load_once_is_retried(meeting: Meeting, lost: str) -> None:
     address, page = await invited(meeting)
     await page.route(f"**/{lost}*", lose, times=1)
     await page.goto(address)
@@ -59,7 +59,7 @@ async def test_a_file_that_is_lost_once_is_loaded_again(meeting: Meeting, lost: 
 
 
 @pytest.mark.parametrize("lost", ["demo-bundle.js*", "*.js*"])
-async def test_a_page_without_its_script_says_so_and_reloads_the_invitation(meeting: Meeting, lost: str) -> None:
+async def test_a_missing_script_shows_an_error_and_reload_keeps_the_invitation(meeting: Meeting, lost: str) -> None:
     address, page = await invited(meeting)
     await page.route(f"**/{lost}", lose)
     await page.goto(address)
@@ -73,7 +73,7 @@ async def test_a_page_without_its_script_says_so_and_reloads_the_invitation(meet
     await expect(page).to_have_url(address)
 
 
-async def test_the_console_says_that_its_script_is_missing(meeting: Meeting) -> None:
+async def test_the_console_shows_an_error_if_its_script_is_missing(meeting: Meeting) -> None:
     node = await meeting.enter_context(node_of_an_operator())
     page = (await meeting.open("about:blank")).page
     await page.route("**/console-bundle.js*", lose)

@@ -1,4 +1,4 @@
-"""A call is recorded from the page, and everybody sees it, whoever comes later too."""
+"""Recording from the meeting page, with an indicator for all participants including late joiners."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ async def played(browser: Browser, file: Path) -> list[int]:
     return size
 
 
-async def test_an_owner_records_the_call_and_everybody_sees_it(browser: Browser, tmp_path: Path) -> None:
+async def test_an_owner_records_the_call_and_all_participants_see_the_indicator(
+    browser: Browser, tmp_path: Path
+) -> None:
     media = {"engine": "native", "port": 0}
     async with (
         running_node(demo=True, recording={"folder": str(tmp_path)}, media=media) as node,
@@ -59,7 +61,7 @@ async def test_an_owner_records_the_call_and_everybody_sees_it(browser: Browser,
         assert width / height == pytest.approx(16 / 9, rel=0.02)
 
 
-async def test_where_nothing_can_be_recorded_nobody_is_offered_it(meeting: Meeting) -> None:
+async def test_the_record_button_is_hidden_if_recording_is_unavailable(meeting: Meeting) -> None:
     await meeting.node(media={"embedded": False})
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
@@ -68,7 +70,7 @@ async def test_where_nothing_can_be_recorded_nobody_is_offered_it(meeting: Meeti
     await expect(olga.page.locator("#record")).to_be_hidden()
 
 
-async def test_of_several_sizes_the_largest_is_recorded(meeting: Meeting, tmp_path: Path) -> None:
+async def test_the_largest_simulcast_layer_is_recorded(meeting: Meeting, tmp_path: Path) -> None:
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.client("anna")
     await anna.evaluate(CONNECTION)

@@ -1,4 +1,4 @@
-"""What somebody may send and receive holds in a peer-to-peer call, too, whatever client they have written."""
+"""Grants are enforced in peer-to-peer calls, also against modified clients."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from harness.cheating_client import CheatingClient, cheating_client
 from harness.meeting_page import ROOM, Meeting
 
 
-async def test_nobody_sends_or_receives_more_than_they_may(browser: Browser, meeting: Meeting) -> None:
+async def test_a_modified_client_cannot_send_or_receive_beyond_its_grants(browser: Browser, meeting: Meeting) -> None:
     """Pat may do everything, eve nothing, and vic may watch. All three send, and take what comes."""
     node = await meeting.node()
 
@@ -37,7 +37,9 @@ async def test_nobody_sends_or_receives_more_than_they_may(browser: Browser, mee
     assert alice.problems == []
 
 
-async def test_nobody_is_shown_whom_a_moderator_has_muted(browser: Browser, meeting: Meeting) -> None:
+async def test_media_of_a_modified_client_that_ignores_a_moderator_mute_are_not_played(
+    browser: Browser, meeting: Meeting
+) -> None:
     """Eve's client neither heeds a mute nor announces what it sends."""
     node = await meeting.node()
     alice = await meeting.join("alice", "p2p")

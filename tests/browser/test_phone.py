@@ -74,7 +74,7 @@ async def test_no_button_of_a_call_is_cut_off(meeting: Meeting, language: str) -
     assert anna.problems == []
 
 
-async def test_an_element_offers_no_screen_where_the_browser_shares_none(meeting: Meeting) -> None:
+async def test_the_call_element_hides_screen_sharing_if_the_browser_lacks_it(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element([NO_SCREEN], room=ROOM, token=node.token("anna", room=ROOM))
     await page.get_by_role("button", name="Join").click()

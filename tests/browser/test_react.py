@@ -49,7 +49,7 @@ async def app(meeting: Meeting, bundle: str, path: str, wire: WebSocketProxy | N
     return (await meeting.open(f"{server}/{path}?{query}", wire=wire)).page
 
 
-async def test_the_devices_of_a_preview_go_into_a_call_of_ones_own(meeting: Meeting, bundle: str) -> None:
+async def test_preview_devices_carry_over_into_a_call_built_with_hooks(meeting: Meeting, bundle: str) -> None:
     node = await meeting.node()
     page = await app(meeting, bundle, "own", token=node.token("anna", room=ROOM))
     await expect(page.locator("palaver-preview video")).to_be_visible()
@@ -62,7 +62,7 @@ async def test_the_devices_of_a_preview_go_into_a_call_of_ones_own(meeting: Meet
     await expect(page.locator("palaver-tile[part~=camera]")).to_have_count(0)
 
 
-async def test_a_guest_with_an_invitation_for_one_knocks_enters_and_may_reload(meeting: Meeting, bundle: str) -> None:
+async def test_a_guest_with_a_single_use_invitation_knocks_joins_and_can_reload(meeting: Meeting, bundle: str) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", uses=1, knock=True)
     page = await app(meeting, bundle, "own", token=invitation["code"])
@@ -76,7 +76,7 @@ async def test_a_guest_with_an_invitation_for_one_knocks_enters_and_may_reload(m
     await expect(page.locator("palaver-tile")).to_have_count(2)
 
 
-async def test_a_guest_who_knocks_enters_with_a_newer_token(meeting: Meeting, bundle: str) -> None:
+async def test_a_knocking_guest_joins_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
     olga = await meeting.bot("olga", role="owner")
     await olga.call("lockRoom", mode="knock")
     node = await meeting.node()
@@ -88,7 +88,7 @@ async def test_a_guest_who_knocks_enters_with_a_newer_token(meeting: Meeting, bu
     await expect(page.get_by_role("status")).to_have_text("joined")  # a lock does not keep moderators out
 
 
-async def test_a_conference_goes_on_with_a_newer_token_for_the_same_person(meeting: Meeting, bundle: str) -> None:
+async def test_the_conference_component_keeps_its_session_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
     node = await meeting.node()
     token, newer = (node.token("anna", room=ROOM, ttl_seconds=seconds) for seconds in (600, 900))
     wire = WebSocketProxy()

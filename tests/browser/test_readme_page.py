@@ -14,7 +14,7 @@ from harness.readme import WITHOUT_BUILDS, commands, terminal
 MAKE_RUN = f"{commands()[0]} {WITHOUT_BUILDS}"
 
 
-async def test_two_guests_see_each_other_on_the_page_of_two_lines(meeting: Meeting, tmp_path: Path) -> None:
+async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeting: Meeting, tmp_path: Path) -> None:
     (html,) = code_blocks("README.md", "html")
     with terminal(tmp_path / "state") as node_terminal, terminal(tmp_path / "state", tmp_path) as server_terminal:
         node = node_terminal.start_dev_node(MAKE_RUN)

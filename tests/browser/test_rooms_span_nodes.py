@@ -1,4 +1,4 @@
-"""Two pages at two nodes in one call: it goes on when nodes are killed, and each page says what it notices."""
+"""A call between pages at different nodes continues when nodes are killed, and each page shows its connection state."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ async def says(person: Participant, *lines: str) -> set[str]:
     return said
 
 
-async def test_a_call_goes_on_when_nodes_are_killed_and_only_pages_of_a_killed_one_notice(
+async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect(
     meeting: Meeting, tmp_path: Path
 ) -> None:
     with process_cluster(tmp_path, "abc", *FLAGS) as cluster:

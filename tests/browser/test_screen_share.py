@@ -98,7 +98,7 @@ async def test_a_screen_is_seen_and_heard_beside_the_camera(meeting: Meeting) ->
     assert (anna.problems, ben.problems) == ([], [])
 
 
-async def test_the_other_one_is_large_and_a_screen_only_once_it_comes(meeting: Meeting) -> None:
+async def test_the_remote_tile_is_large_until_the_video_of_a_screen_share_arrives(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p")
     ben = await meeting.enter_context(joined_client(node, "ben", ROOM))
@@ -116,7 +116,7 @@ async def test_the_other_one_is_large_and_a_screen_only_once_it_comes(meeting: M
     assert anna.problems == []
 
 
-async def test_no_encoding_limits_the_frame_rate_of_a_shared_text(meeting: Meeting) -> None:
+async def test_no_screen_share_encoding_has_a_frame_rate_limit(meeting: Meeting) -> None:
     """Chromium applies the limit of one encoding to all of them. `make bench-networks` measures the frame rate."""
     await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT, KEPT, TYPING])
@@ -130,7 +130,7 @@ async def test_no_encoding_limits_the_frame_rate_of_a_shared_text(meeting: Meeti
 
 
 @MODES
-async def test_the_sound_of_a_screen_is_stereo(meeting: Meeting, mode: str) -> None:
+async def test_screen_share_audio_is_stereo(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[STEREO])
     ben = await meeting.join("ben", mode)
     await anna.wait_until_connected(2)
@@ -139,7 +139,7 @@ async def test_the_sound_of_a_screen_is_stereo(meeting: Meeting, mode: str) -> N
         await ben.page.evaluate(_HEARS_STEREO, "anna")
 
 
-async def test_from_peer_to_peer_sound_and_picture_share_a_stream(meeting: Meeting) -> None:
+async def test_peer_to_peer_audio_and_video_of_one_source_share_a_media_stream(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p", scripts=[KEPT])
     await anna.click("screen")
     await ben.wait_for_screen("anna")

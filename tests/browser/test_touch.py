@@ -65,7 +65,7 @@ async def phone(meeting: Meeting, address: str) -> Phone:
     return Phone(await page.context.new_cdp_session(page))
 
 
-async def test_the_first_tap_plays_everybody_and_then_the_message_goes(meeting: Meeting) -> None:
+async def test_the_first_tap_starts_playback_and_hides_the_autoplay_notice(meeting: Meeting) -> None:
     ben = await meeting.join("ben")
     await ben.wait_until_connected(1)
     node = await meeting.node()
@@ -77,7 +77,7 @@ async def test_the_first_tap_plays_everybody_and_then_the_message_goes(meeting: 
     await anna.until(f"!{MESSAGE}")
 
 
-async def test_the_first_tap_gives_the_tiles_of_an_element_their_sound(meeting: Meeting) -> None:
+async def test_the_first_tap_unmutes_the_tiles_of_the_call_element(meeting: Meeting) -> None:
     ben = await meeting.join("ben")
     await ben.wait_until_connected(1)
     node = await meeting.node()

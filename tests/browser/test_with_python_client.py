@@ -45,7 +45,7 @@ def width(frame: object) -> int:
     return frame.width
 
 
-async def test_the_page_sees_and_hears_what_the_python_client_publishes(meeting: Meeting) -> None:
+async def test_the_page_plays_audio_and_video_of_the_python_client(meeting: Meeting) -> None:
     bot = await meeting.bot("bot")
     await bot.publish(TestPicture())
     await bot.publish(TestTone())
@@ -95,7 +95,7 @@ async def test_the_python_client_gets_the_frames_of_the_page(meeting: Meeting) -
         assert width(await subscription.track.recv()) == 320
 
 
-async def test_the_page_calls_a_python_client_that_was_here_first(meeting: Meeting) -> None:
+async def test_the_page_calls_a_python_client_that_joined_first(meeting: Meeting) -> None:
     calls: list[PeerCall] = []
 
     def answer(call: PeerCall) -> list[TestPicture | TestTone]:
@@ -114,7 +114,7 @@ async def test_the_page_calls_a_python_client_that_was_here_first(meeting: Meeti
         assert width(await video.recv()) == 320
 
 
-async def test_a_python_client_that_comes_later_calls_the_page(meeting: Meeting) -> None:
+async def test_a_python_client_that_joins_later_calls_the_page(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p")
     await anna.wait_until_connected(1)
     bot = await meeting.bot("bot")

@@ -53,6 +53,6 @@ async def test_the_deployed_node_admits_a_token_of_the_exported_key(tmp_path: Pa
 
 def test_make_test_runs_only_the_tests_that_args_names(tmp_path: Path) -> None:
     with terminal(tmp_path) as shell:
-        output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_the_two_commands_stand_first")
+        output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_the_readme_starts_with_make_run_and_make_test")
     assert re.findall(r"\d+ passed", output) == ["1 passed"]
     assert "cargo" not in output

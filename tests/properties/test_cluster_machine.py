@@ -1,8 +1,8 @@
-"""Random histories of a call whose people are at several nodes, which are killed, started again and drained meanwhile.
+"""Random histories of a call across several nodes, which are killed, restarted and drained.
 
-Whose own node runs notices nothing but a pause, unless a machine was lost. Nobody may notice more than a lost socket: who comes
-back in time is resumed, with every event once and in order, and what holds in the property machine of one plane holds here after
-every step. While the network is cut it holds on each side for itself, and afterwards for all together.
+Clients of a running node notice only a delay, unless a machine was lost. At worst a client loses its socket: if it
+reconnects in time, it resumes and gets every event once and in order. The invariants of the single-node state machine
+hold after every step. During a partition they hold on each side, and afterwards for the whole cluster.
 """
 
 from __future__ import annotations
@@ -348,7 +348,7 @@ def history(seed: int, steps: int = STEPS) -> Counter[str]:
 
 
 @pytest.mark.parametrize("part", seeds(5, quick=1))
-def test_nobody_notices_more_than_a_lost_socket(part: int) -> None:
+def test_clients_resume_without_event_loss_in_random_cluster_histories(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 5):
         try:
@@ -362,6 +362,6 @@ def test_nobody_notices_more_than_a_lost_socket(part: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_replicas_in_slices_keep_the_same_promises(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_invariants_hold_with_sliced_replication(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     slice_every_room(monkeypatch)
     assert history(seed)["resumed"] > 0

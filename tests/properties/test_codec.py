@@ -1,4 +1,4 @@
-"""Laws of the codec: any bytes are accepted or refused with a documented error; what is written can be read."""
+"""Properties of the codec: arbitrary bytes are decoded or rejected with a documented error, and messages round-trip."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ values = st.recursive(
 
 @CODECS
 @given(message=st.binary(max_size=200))
-def test_any_bytes_are_requests_or_refused_with_a_reason(codec: Codec, message: bytes) -> None:
+def test_arbitrary_bytes_decode_to_requests_or_documented_errors(codec: Codec, message: bytes) -> None:
     requests, _ = codec.requests(message)
     assert requests
     for request in requests:
@@ -42,7 +42,7 @@ def test_any_bytes_are_requests_or_refused_with_a_reason(codec: Codec, message: 
 
 @CODECS
 @given(message=values)
-def test_any_value_is_a_request_or_refused(codec: Codec, message: Any) -> None:
+def test_arbitrary_values_decode_to_requests_or_encodable_errors(codec: Codec, message: Any) -> None:
     encoded = MODULES[codec.name].encode(message)
     requests, is_batch = codec.requests(encoded)
     assert is_batch == (isinstance(message, list) and 1 <= len(message) <= 32)
@@ -53,7 +53,7 @@ def test_any_value_is_a_request_or_refused(codec: Codec, message: Any) -> None:
 
 @CODECS
 @given(method=st.sampled_from(sorted(METHODS)), params=values)
-def test_any_params_fit_or_are_refused_with_a_path(codec: Codec, method: str, params: Any) -> None:
+def test_arbitrary_params_decode_or_are_rejected_with_a_path(codec: Codec, method: str, params: Any) -> None:
     kind = METHODS[method].params
     try:
         decoded = codec.decode_params(msgspec.Raw(MODULES[codec.name].encode(params)), kind)
@@ -81,7 +81,9 @@ def test_params_survive_a_round_trip(
 
 @CODECS
 @given(epoch=st.integers(1, 2**40), seq=st.integers(1, 2**50), prev=st.integers(0, 2**50), text=st.text(max_size=40))
-def test_an_event_reads_as_its_head_and_its_body(codec: Codec, epoch: int, seq: int, prev: int, text: str) -> None:
+def test_an_encoded_event_contains_its_sequence_header_and_its_body(
+    codec: Codec, epoch: int, seq: int, prev: int, text: str
+) -> None:
     event = PeerJoined("p", "i", "owner", text, {text: text})
     whole = MODULES[codec.name].decode(codec.event(event.method, epoch, seq, prev, codec.body(event)))
     head = {"epoch": epoch, "seq": seq, "prev": prev}
@@ -102,7 +104,7 @@ def nested(kind: str, depth: int) -> Any:
     kind=st.sampled_from(["list", "dict"]),
     where=st.sampled_from(["params", "envelope", "id", "batch"]),
 )
-def test_a_whole_message_nests_thirty_two_levels_and_no_deeper(codec: Codec, depth: int, kind: str, where: str) -> None:
+def test_message_nesting_is_limited_to_32_levels(codec: Codec, depth: int, kind: str, where: str) -> None:
     request: dict[str, Any] = {"jsonrpc": "2.0", "id": 7, "method": "heartbeat", "params": {"t": 1}}
     match where:
         case "params":
@@ -130,7 +132,7 @@ def test_a_whole_message_nests_thirty_two_levels_and_no_deeper(codec: Codec, dep
 
 @CODECS
 @given(value=values)
-def test_depth_is_measured_as_the_decoder_sees_it(codec: Codec, value: Any) -> None:
+def test_the_nesting_check_matches_the_depth_of_the_decoded_value(codec: Codec, value: Any) -> None:
     def depth(value: Any) -> int:
         inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else None
         return 0 if inner is None else 1 + max(map(depth, inner), default=0)
@@ -149,20 +151,20 @@ def test_brackets_in_strings_do_not_count_as_nesting() -> None:
         assert isinstance(read, Envelope)
 
 
-def test_a_map_with_keys_that_no_object_has_does_not_hide_its_depth() -> None:
+def test_deep_nesting_in_a_messagepack_map_key_is_rejected() -> None:
     hidden = b"\x81" + b"\x91" * 50 + b"\x01" + b"\xc0"
     head = b"\x83" + b"".join(map(msgspec.msgpack.encode, ("jsonrpc", "2.0", "method", "heartbeat", "more")))
     [read], _ = MSGPACK.requests(head + hidden)
     assert isinstance(read, UndecodableRequest)
 
 
-def test_receivers_in_step_share_one_body() -> None:
+def test_an_event_body_is_encoded_once_and_reused_in_the_frame() -> None:
     body = JSON.body(PeerSuspended("p"))
     assert JSON.event("peerSuspended", 1, 2, 1, body).endswith(body[1:] + b"}")
     assert JSON.body(TransportIce("a", "t", 1, ["c"])).startswith(b'{"from":"a"')
 
 
-def test_every_code_is_of_one_reason_and_in_its_range() -> None:
+def test_error_codes_are_unique_and_within_the_json_rpc_ranges() -> None:
     codes = [code for code, _, _ in REASONS.values()]
     assert len(set(codes)) == len(codes)
     assert all(code in (-32700, -32600, -32601, -32602) or -32099 <= code <= -32000 for code in codes)

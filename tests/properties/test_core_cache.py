@@ -7,7 +7,7 @@ from palaver.core import MessageCache
 
 
 @given(st.integers(1, 6), st.lists(st.binary(max_size=1)))
-def test_the_last_capacity_ids_are_known_and_no_other_is_invented(capacity: int, script: list[bytes]) -> None:
+def test_message_cache_remembers_recent_ids_without_false_positives(capacity: int, script: list[bytes]) -> None:
     cache = MessageCache(capacity)
     order: list[bytes] = []
     for msg_id in script:
@@ -22,6 +22,6 @@ def test_the_last_capacity_ids_are_known_and_no_other_is_invented(capacity: int,
 
 
 @given(st.lists(st.binary(max_size=2)))
-def test_tracking_many_is_tracking_each(script: list[bytes]) -> None:
+def test_track_many_equals_tracking_each_id(script: list[bytes]) -> None:
     one, other = MessageCache(5), MessageCache(5)
     assert one.track_many(script) == [other.track(msg_id) for msg_id in script]

@@ -1,4 +1,4 @@
-"""Encrypted packets: what is sealed is opened once, by the peer alone, and only unchanged."""
+"""Encrypted packets: only the addressed peer decrypts a packet, only once, and only if the packet is unmodified."""
 
 import pytest
 from hypothesis import given
@@ -17,7 +17,7 @@ def greeted() -> tuple[PairwiseLinks, PairwiseLinks]:
 
 
 @given(st.binary(max_size=2000), st.integers(0, 255))
-def test_what_is_sealed_is_opened(payload: bytes, kind: int) -> None:
+def test_encrypted_packets_round_trip(payload: bytes, kind: int) -> None:
     ada, ben = greeted()
     opened = ben.open(ada.seal(BEN.node_id, payload, type=kind))
     assert opened is not None
@@ -25,7 +25,7 @@ def test_what_is_sealed_is_opened(payload: bytes, kind: int) -> None:
 
 
 @given(st.binary(max_size=50), st.data())
-def test_no_changed_bit_is_opened(payload: bytes, data: st.DataObject) -> None:
+def test_a_packet_with_a_flipped_bit_is_rejected(payload: bytes, data: st.DataObject) -> None:
     ada, ben = greeted()
     packet = ada.seal(BEN.node_id, payload)
     bit = data.draw(st.integers(0, 8 * len(packet) - 1))
@@ -37,7 +37,7 @@ def test_no_changed_bit_is_opened(payload: bytes, data: st.DataObject) -> None:
 
 
 @given(st.lists(st.integers(0, 1500), min_size=1, max_size=60))
-def test_each_number_is_taken_once_within_the_window(order: list[int]) -> None:
+def test_each_packet_is_accepted_once_within_the_replay_window(order: list[int]) -> None:
     ada, ben = greeted()
     packets = [ada.seal(BEN.node_id, b"") for _ in range(1501)]
     taken: set[int] = set()
@@ -50,7 +50,7 @@ def test_each_number_is_taken_once_within_the_window(order: list[int]) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_any_bytes_are_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_as_packet_and_as_hello(data: bytes) -> None:
     _, ben = greeted()
     for take in (ben.open, ben.establish):
         with pytest.raises(CoreError):

@@ -67,7 +67,7 @@ class NaiveTable:
 
 
 @given(st.lists(st.tuples(steps, times)))
-def test_the_native_table_does_what_the_naive_one_does(script: list[tuple[tuple, float]]) -> None:
+def test_membership_table_matches_a_naive_model(script: list[tuple[tuple, float]]) -> None:
     native, naive = MembershipTable("self"), NaiveTable()
     for (verb, *given_), now in script:
         try:
@@ -98,7 +98,7 @@ def test_order_and_repetition_of_gossip_do_not_matter(gossip: list[Members], ran
 
 
 @given(views, views)
-def test_two_views_become_one_by_exchanging_snapshots(left: Members, right: Members) -> None:
+def test_two_views_converge_by_exchanging_snapshots(left: Members, right: Members) -> None:
     one, other = MembershipTable("a"), MembershipTable("b")
     one.merge(left, now=NOW)
     other.merge(right, now=NOW)
@@ -110,7 +110,7 @@ def test_two_views_become_one_by_exchanging_snapshots(left: Members, right: Memb
 
 
 @given(st.dictionaries(st.text(max_size=34) | st.binary(max_size=17), st.tuples(st.integers(), st.text(), st.floats())))
-def test_any_view_is_joined_or_refused_whole(incoming: dict) -> None:
+def test_a_failed_merge_leaves_the_table_unchanged(incoming: dict) -> None:
     table = MembershipTable("self")
     try:
         table.merge(incoming, now=NOW)

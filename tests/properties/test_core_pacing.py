@@ -1,4 +1,4 @@
-"""FailureDetector, GossipBackoff, GossipStrategy and RateLimit beside the plainest Python that says what they do."""
+"""FailureDetector, GossipBackoff, GossipStrategy and RateLimit, compared with naive Python models."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class NaiveDetector:
     st.sampled_from([0.25, 1.0, 3.0]),
     st.lists(st.tuples(st.sampled_from(["hear", "ask", "forget"]), names, ticks), max_size=40),
 )
-def test_a_silence_is_as_surprising_as_the_naive_model_says(
+def test_failure_detector_matches_a_naive_model(
     threshold: float, expected: float, steps: list[tuple[str, str, int]]
 ) -> None:
     detector = FailureDetector(threshold=threshold, expected_interval=expected)
@@ -109,7 +109,7 @@ class NaiveBackoff:
     st.lists(st.tuples(st.sampled_from(["send", "send", "fail", "answer", "forget"]), names, ticks), max_size=60),
     st.integers(0, 2**64 - 1),
 )
-def test_a_peer_is_sent_to_when_the_naive_model_would(
+def test_gossip_backoff_matches_a_naive_model(
     rate: float, burst: int, steps: list[tuple[str, str, int]], seed: int
 ) -> None:
     base, cap = 0.5, 4.0
@@ -138,7 +138,9 @@ def test_a_peer_is_sent_to_when_the_naive_model_would(
 
 
 @given(st.integers(0, 12), st.integers(0, 12), st.integers(2, 8), st.integers(0, 2**64 - 1))
-def test_all_peers_but_one_are_near_while_both_sides_have_enough(near: int, far: int, k: int, seed: int) -> None:
+def test_gossip_strategy_selects_one_remote_peer_if_both_groups_are_large_enough(
+    near: int, far: int, k: int, seed: int
+) -> None:
     here = NodeMetadata(region="eu", zone="eu-1")
     peers = [Node(f"near-{each}", metadata=here) for each in range(near)]
     peers += [Node(f"far-{each}", metadata=NodeMetadata(region="us", zone="us-1")) for each in range(far)]
@@ -156,7 +158,7 @@ accounts = st.tuples(st.sampled_from([1, 4, 64]), st.integers(1, 6))
     st.lists(accounts, min_size=1, max_size=3),
     st.lists(st.tuples(ticks, st.integers(1, 7), st.integers(1, 3)), max_size=40),
 )
-def test_a_rate_limit_charges_all_accounts_or_none_as_buckets_of_tokens_do(
+def test_rate_limit_charges_all_accounts_or_none_like_token_buckets(
     rates: list[tuple[int, int]], steps: list[tuple[int, int, int]]
 ) -> None:
     limit, naive = RateLimit(*rates), [NaiveBucket(*rate) for rate in rates]
@@ -173,7 +175,7 @@ def test_a_rate_limit_charges_all_accounts_or_none_as_buckets_of_tokens_do(
     assert limit.intervals == [1 / rate for rate, _ in rates]
 
 
-def test_a_rate_limit_says_what_is_wrong_and_charges_nothing() -> None:
+def test_rate_limit_rejects_invalid_arguments_without_charging() -> None:
     limit = RateLimit((1, 5), (1, 5))
     own = [0.0]
     with pytest.raises(IndexError):

@@ -1,4 +1,4 @@
-"""A node's view over crashes: the saved state and the log behind it give back what was acknowledged."""
+"""Crash recovery of the membership view: the snapshot and the log restore every acknowledged change."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -44,7 +44,7 @@ class Life:
 
 @settings(max_examples=50)
 @given(steps)
-def test_a_view_survives_any_script_of_crashes(script: list[Members | str]) -> None:
+def test_the_membership_view_survives_any_sequence_of_crashes(script: list[Members | str]) -> None:
     with TemporaryDirectory() as name:
         directory = Path(name)
         life, never_crashed = Life(directory), MembershipTable("self")
@@ -66,7 +66,7 @@ def test_a_view_survives_any_script_of_crashes(script: list[Members | str]) -> N
 
 @settings(max_examples=30)
 @given(st.lists(views, min_size=1, max_size=6), st.data())
-def test_a_log_cut_anywhere_gives_the_view_at_one_of_its_changes(script: list[Members], data: st.DataObject) -> None:
+def test_a_truncated_log_restores_an_earlier_membership_view(script: list[Members], data: st.DataObject) -> None:
     with TemporaryDirectory() as name:
         directory = Path(name)
         life = Life(directory)

@@ -1,4 +1,4 @@
-"""What a client sends a peer arrives once and in order, however its bytes are cut and whatever comes between."""
+"""Relayed messages arrive once and in order, for any chunking of the bytes and any interleaved requests."""
 
 from __future__ import annotations
 

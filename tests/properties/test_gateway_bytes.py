@@ -158,7 +158,7 @@ class Node:
 @settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 @on_uvloop
-async def test_any_bytes_after_the_upgrade_end_with_a_documented_code_and_the_node_still_serves(
+async def test_arbitrary_bytes_after_the_upgrade_close_with_a_documented_code_and_spare_the_node(
     data: st.DataObject,
 ) -> None:
     trusting = data.draw(st.booleans())
@@ -173,7 +173,7 @@ async def test_any_bytes_after_the_upgrade_end_with_a_documented_code_and_the_no
 @given(stream=talk, positions=cuts)
 @example(stream=frame(TEXT, b"close") + frame(TEXT, b"behind"), positions=[len(frame(TEXT, b"close"))])
 @on_uvloop
-async def test_a_stream_means_the_same_however_it_is_cut(stream: bytes, positions: list[int]) -> None:
+async def test_a_stream_yields_the_same_messages_in_any_chunking(stream: bytes, positions: list[int]) -> None:
     async with Node.serving() as node:
         in_pieces = await node.heard(stream, positions)
     async with Node.serving() as node:
@@ -187,7 +187,7 @@ async def test_a_stream_means_the_same_however_it_is_cut(stream: bytes, position
     strange=st.lists(streams, min_size=1, max_size=4),
 )
 @on_uvloop
-async def test_what_others_say_between_the_pieces_of_a_message_is_nothing_to_it(
+async def test_traffic_on_other_sockets_does_not_affect_a_partially_received_message(
     messages: list[bytes], sizes: list[int], strange: list[bytes]
 ) -> None:
     async with Node.serving() as node:
@@ -248,7 +248,7 @@ heads = st.builds(
         ),
     )
 )
-def test_any_bytes_as_a_request_are_upgraded_or_refused(raw: bytes) -> None:
+def test_arbitrary_http_requests_are_upgraded_or_rejected_alike_by_both_paths(raw: bytes) -> None:
     asked = raw.partition(b"\r\n\r\n")[0], "192.0.2.1", POLICY
     outcome = answer_request(*asked)
     assert outcome == answer_request_slow_path(*asked), "what the core reads is what a closer look finds"
@@ -261,7 +261,7 @@ def test_any_bytes_as_a_request_are_upgraded_or_refused(raw: bytes) -> None:
 
 
 @on_uvloop
-async def test_a_request_cut_anywhere_is_neither_upgraded_nor_harmful() -> None:
+async def test_a_truncated_upgrade_request_is_closed_and_the_node_keeps_serving() -> None:
     async with Node.serving() as node:
         for cut in range(1, len(request()), 7):
             reader, writer = await asyncio.open_connection(*node.gateway.address)
@@ -277,7 +277,7 @@ async def test_a_request_cut_anywhere_is_neither_upgraded_nor_harmful() -> None:
 
 
 @given(st.integers(0, 0xFFFF), st.text(max_size=200))
-def test_a_close_that_may_be_sent_reads_back(code: int, reason: str) -> None:
+def test_valid_close_frames_round_trip(code: int, reason: str) -> None:
     try:
         payload = close_payload(code, reason)
     except ValueError:
@@ -290,5 +290,5 @@ def test_a_close_that_may_be_sent_reads_back(code: int, reason: str) -> None:
 
 
 @given(st.binary(max_size=130))
-def test_any_close_payload_is_read_or_refused(payload: bytes) -> None:
+def test_any_close_payload_parses_to_a_code_in_the_valid_range(payload: bytes) -> None:
     assert parse_close(payload).code in range(1000, 5000)

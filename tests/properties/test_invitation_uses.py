@@ -1,4 +1,4 @@
-"""As many guests come in by an invitation as it is for: whoever asks, wherever and how often, whichever node is killed."""
+"""An invitation admits exactly its number of guests, across nodes, repeated joins and node failures."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STEPS = 40
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_no_history_lets_in_one_too_many_or_too_few(seed: int) -> None:
+def test_an_invitation_admits_exactly_its_number_of_uses_in_random_histories(seed: int) -> None:
     chance, cluster = random.Random(seed), Cluster(*NODES, seed=seed)
     host = cluster.enter_at("a", "olga", role="owner")
     uses = chance.randrange(1, GUESTS)

@@ -1,4 +1,4 @@
-"""Tokens are taken apart as the library takes them apart."""
+"""Token splitting, compared with the JWT library."""
 
 from __future__ import annotations
 
@@ -42,5 +42,5 @@ def by_the_library(token: bytes) -> TokenParts:
 @example(b"e30.e30.AB")
 @example(b"e30.e30.")
 @example(b"e30..AA")
-def test_a_token_has_the_parts_that_the_library_finds(token: bytes) -> None:
+def test_token_splitting_matches_the_jwt_library(token: bytes) -> None:
     assert outcome(parts_of, token) == outcome(by_the_library, token)

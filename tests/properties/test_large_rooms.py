@@ -198,7 +198,7 @@ class History:
 
 
 @pytest.mark.parametrize("seed", seeds(8, quick=2))
-def test_an_audience_misses_nothing_while_nodes_fail(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_audience_misses_no_message_while_nodes_fail(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(turns, "ITEMS_PER_STEP", 4)
     history = History(seed)
     for _ in range(STEPS):
@@ -206,7 +206,7 @@ def test_an_audience_misses_nothing_while_nodes_fail(seed: int, monkeypatch: pyt
     history.check()
 
 
-def test_a_killed_owner_leaves_its_waiting_batch_to_the_successor() -> None:
+def test_the_successor_delivers_the_pending_batch_of_a_killed_owner() -> None:
     history = History(0)
     for _ in range(4):
         history.chat()
@@ -233,7 +233,7 @@ def test_a_message_crosses_each_link_a_few_times_whatever_the_number_of_its_reci
     assert 3 <= sum(b"a message for everybody" in message for message in sent) <= 5
 
 
-def test_a_room_lists_everybody_while_its_successor_is_of_an_earlier_release() -> None:
+def test_a_room_lists_all_participants_while_its_successor_runs_an_earlier_release() -> None:
     cluster = HallCluster()
     clients = [cluster.enter_at("a", f"person-{number}") for number in range(3)]
     owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]

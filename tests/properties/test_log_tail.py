@@ -1,4 +1,4 @@
-"""EventLogTail beside a deque that says what it does."""
+"""EventLogTail, compared with a deque as its model."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ steps = st.one_of(
 
 
 @given(st.integers(0, 8), st.integers(0, 100), st.lists(steps, max_size=60), st.integers(0, 12))
-def test_it_keeps_what_a_deque_with_both_bounds_keeps(
+def test_event_log_tail_matches_a_deque_bounded_by_count_and_bytes(
     max_entries: int, max_bytes: int, script: list[tuple[str, int]], count: int
 ) -> None:
     tail, naive = EventLogTail(7, max_entries, max_bytes), deque[tuple[Any, int]]()
@@ -43,7 +43,7 @@ def test_it_keeps_what_a_deque_with_both_bounds_keeps(
         assert tail.newest(count) == [kept for kept, _ in naive][max(len(naive) - count, 0) :]
 
 
-def test_a_size_that_no_memory_holds_is_refused() -> None:
+def test_an_overflowing_entry_size_is_rejected() -> None:
     tail = EventLogTail(1, 2, 10)
     tail.keep("kept", 5)
     with pytest.raises(OverflowError):

@@ -1,4 +1,4 @@
-"""Outbox beside a list that says what it does, on real sockets."""
+"""Outbox on real sockets, compared with a list as its model."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ steps = st.one_of(
 
 
 @given(st.lists(steps, max_size=60))
-def test_a_reader_gets_what_was_queued_once_and_in_order(script: list[tuple[str, int, int]]) -> None:
+def test_queued_frames_are_received_once_and_in_order(script: list[tuple[str, int, int]]) -> None:
     wakes: list[int] = []
     shared = outboxes(lambda: wakes.append(len(wakes)))
     with ExitStack() as stack:
@@ -135,7 +135,7 @@ def test_a_transport_takes_whole_frames_in_bounded_pieces(frames: list[bytes]) -
     assert shared.bytes_out == sum(map(len, frames))
 
 
-def test_what_a_socket_does_not_take_is_left_to_the_transport() -> None:
+def test_bytes_that_a_full_socket_rejects_are_left_to_the_transport() -> None:
     shared: Outboxes[Picky] = Outboxes(nothing, 1 << 24, 1 << 24)
     piece = bytes(range(256)) * (1 << 14)
     with connected(shared) as (full, reader), connected(shared) as (gone, other):
@@ -156,7 +156,7 @@ def test_what_a_socket_does_not_take_is_left_to_the_transport() -> None:
 
 
 @pytest.mark.parametrize("ring", [True, False], ids=["with io_uring", "without"])
-def test_many_sockets_get_theirs_whatever_happens_to_some(ring: bool) -> None:
+def test_a_flush_serves_all_sockets_although_some_are_closed_or_full(ring: bool) -> None:
     """More than one system call serves. Every third reader has gone, every fifth has no room."""
     gc.collect()  # nodes of other tests have rings, too
     before = open_rings()
@@ -193,7 +193,7 @@ def test_many_sockets_get_theirs_whatever_happens_to_some(ring: bool) -> None:
     assert rings == ring
 
 
-def test_without_a_word_of_the_owner_a_long_queue_refuses() -> None:
+def test_a_full_outbox_rejects_frames_by_default() -> None:
     shared: Outboxes[Outbox] = Outboxes(nothing, 3, PIECE)
     outbox = Outbox(shared)
     assert outbox.send_frame(b"abc")
@@ -201,7 +201,7 @@ def test_without_a_word_of_the_owner_a_long_queue_refuses() -> None:
     assert outbox.take_frames() == b"abc"
 
 
-def test_an_owner_that_raises_queues_nothing() -> None:
+def test_an_exception_in_admit_frame_queues_nothing() -> None:
     class Raising(Picky):
         def admit_frame(self, size: int, droppable: bool) -> bool:
             raise RuntimeError("no")
@@ -214,7 +214,7 @@ def test_an_owner_that_raises_queues_nothing() -> None:
     assert (outbox.waiting_bytes, shared.messages_out, shared.flush()) == (0, 0, [])
 
 
-def test_where_waking_raises_the_next_frame_wakes_again() -> None:
+def test_the_next_frame_calls_wake_again_after_wake_raised() -> None:
     def wake() -> None:
         woken.append(None)
         if len(woken) == 1:
@@ -231,7 +231,7 @@ def test_where_waking_raises_the_next_frame_wakes_again() -> None:
         assert (read(reader), read(other)) == (b"13", b"2")
 
 
-def test_an_owner_may_write_and_close_while_it_is_asked() -> None:
+def test_admit_frame_may_reenter_the_outbox_to_write_and_close() -> None:
     class Closing(Picky):
         def admit_frame(self, size: int, droppable: bool) -> bool:
             self.drop_frames()
@@ -247,7 +247,7 @@ def test_an_owner_may_write_and_close_while_it_is_asked() -> None:
     assert shared.flush() == [(outbox, b"")]
 
 
-def test_a_ring_of_outboxes_and_their_wake_is_collected() -> None:
+def test_a_reference_cycle_through_the_wake_callback_is_garbage_collected() -> None:
     class Loop:
         def __init__(self) -> None:
             self.shared = outboxes(self.wake)

@@ -1,4 +1,4 @@
-"""What two may send each other directly, by their grants and roles, is what their descriptions say when they are told."""
+"""Relayed peer-to-peer SDP is narrowed to the grants and roles of both peers."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def description(wish: tuple[str | None, list[tuple[str, str | None]]], data: boo
     (True, True),
     (False, False),
 )
-def test_no_description_that_is_told_says_more_than_the_grants_of_both(
+def test_relayed_sdp_never_exceeds_the_grants_of_both_peers(
     hers: dict[str, Any], his: dict[str, Any], wished: Any, answered: Any, data: Any, binary: Any
 ) -> None:
     stage, given = Stage(), {"alice": hers, "bob": his}
@@ -186,7 +186,7 @@ happenings = st.one_of(
 @given(claims, claims, st.lists(happenings, max_size=12))
 @example({"role": "observer"}, {"role": "participant"}, [("offer", "alice", None), ("role", "alice", "participant")])
 @example({"role": "observer"}, {"role": "participant"}, [("offer", "bob", None), ("role", "alice", "participant")])
-def test_what_becomes_allowed_flows_without_a_new_offer_of_either(
+def test_newly_granted_media_flow_without_a_new_offer_from_either_peer(
     hers: dict[str, Any], his: dict[str, Any], script: list[tuple[str, str, Any]]
 ) -> None:
     stage = ReplicationCheckStage()

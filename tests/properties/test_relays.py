@@ -1,4 +1,4 @@
-"""The fast path of relays and heartbeats and the long way come to the same: replies, events, log, counters, what is charged."""
+"""The fast and the slow path of relays and heartbeats give the same replies, events, log, counters and charges."""
 
 from __future__ import annotations
 
@@ -127,7 +127,9 @@ AGAIN: Final = [("plain", 0, 1, "sdpOffer", 1, None, "")]
 @given(st.lists(steps, min_size=5, max_size=60), st.tuples(*[st.booleans()] * 3))
 @example(EARLY, (False, False, False))
 @example(AGAIN * 25 + [("wait", 0.5)] + AGAIN, (False, False, False))
-def test_both_ways_come_to_the_same(script: list[tuple[Any, ...]], binary: tuple[bool, ...]) -> None:
+def test_fast_path_and_slow_path_produce_the_same_state(
+    script: list[tuple[Any, ...]], binary: tuple[bool, ...]
+) -> None:
     short, long = RelayScenario(binary=binary), RelayScenario(fast=False, binary=binary)
     for step in script:
         short.apply_step(step)

@@ -1,4 +1,4 @@
-"""Text with halves of characters is mended in the same way by whoever sends it and by whoever receives it."""
+"""Sender and receiver replace lone surrogates in the same way."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ texts = st.lists(st.sampled_from(pieces)).map("".join)
 @given(text=texts)
 @example(text="\ud83d\ude00")
 @example(text="\\\ud83d\\ude00")
-def test_json_is_mended_as_the_text_in_it(text: str) -> None:
+def test_lone_surrogates_are_replaced_alike_in_json_and_in_text(text: str) -> None:
     sent = json.dumps({text: [text]}).encode()
     assert msgspec.json.decode(replace_lone_surrogates(sent, False)) == {
         replace_surrogates(text): [replace_surrogates(text)]
@@ -27,7 +27,7 @@ def test_json_is_mended_as_the_text_in_it(text: str) -> None:
 
 
 @given(text=texts)
-def test_a_client_sends_what_can_be_read(text: str) -> None:
+def test_the_client_codec_replaces_lone_surrogates_before_sending(text: str) -> None:
     for codec, library in ((Codec("json"), msgspec.json), (Codec("msgpack"), msgspec.msgpack)):
         sent = codec.request(1, "sendMessage", {"data": {text: [text, 1.5, None]}})
         assert replace_lone_surrogates(sent, codec.binary) is sent

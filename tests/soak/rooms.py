@@ -21,15 +21,15 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from properties import test_cluster_machine, test_nothing_missed, test_placement_histories
+from properties import test_cluster_machine, test_no_message_loss, test_placement_histories
 
 
 def broken(seed: int) -> tuple[int, str]:
     """Run all histories of a seed, and return the seed with the traceback of a failure, or with an empty text."""
     try:
         test_cluster_machine.history(seed)
-        test_nothing_missed.history(seed)
-        test_nothing_missed.regional_history(seed)
+        test_no_message_loss.history(seed)
+        test_no_message_loss.regional_history(seed)
         test_placement_histories.history(seed)
     except Exception:
         return seed, traceback.format_exc()

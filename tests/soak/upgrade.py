@@ -109,7 +109,7 @@ def banned(node: ClusterNode) -> set[str]:
     return {ban["identity"] for ban in node.get("/v1/bans")["bans"]}
 
 
-def test_nodes_are_replaced_one_by_one_while_people_are_in_calls(site: Site, earlier: Path) -> None:
+def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> None:
     cluster = site.cluster
     a, b, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
     poll_until(cluster.is_settled)
@@ -140,7 +140,7 @@ def test_nodes_are_replaced_one_by_one_while_people_are_in_calls(site: Site, ear
     assert site.said == []
 
 
-def test_each_command_answers_at_a_node_of_the_earlier_release(site: Site, earlier: Path) -> None:
+def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site, earlier: Path) -> None:
     node = site.invite("a", earlier)
     asked = ("--url", node.http, "--admin-token", ADMIN_TOKEN)
     process = site.call(node, "alice", earlier)
@@ -153,7 +153,7 @@ def test_each_command_answers_at_a_node_of_the_earlier_release(site: Site, earli
     process.terminate()
 
 
-async def test_pictures_come_back_by_themselves_as_nodes_are_replaced(site: Site, earlier: Path) -> None:
+async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
     try:
         file_of(FROM, "python/palaver/sharing/router.py")
     except subprocess.CalledProcessError:
@@ -170,7 +170,7 @@ async def test_pictures_come_back_by_themselves_as_nodes_are_replaced(site: Site
         assert site.said == []
 
 
-def test_a_node_may_go_back_to_the_release_before(site: Site, earlier: Path) -> None:
+def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, earlier: Path) -> None:
     a = site.invite("a", TODAY)
     site.invite("b", TODAY)
     poll_until(site.cluster.is_settled)

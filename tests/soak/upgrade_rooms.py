@@ -47,7 +47,9 @@ def open_room(cluster: ProcessCluster, owner: str, successor: str) -> str:
 @pytest.mark.parametrize(
     ("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", False), ("c", "a", False)]
 )
-async def test_nobody_misses_a_message(tmp_path: Path, owner: str, successor: str, has_audience: bool) -> None:
+async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
+    tmp_path: Path, owner: str, successor: str, has_audience: bool
+) -> None:
     earlier = earlier_python(RELEASE_0_2)
     with process_cluster(tmp_path) as cluster:
         for name in "ab":
@@ -121,7 +123,7 @@ def owner_names(cluster: ProcessCluster) -> dict[str, str]:
     return {room["id"]: room["node"]["name"] for room in rooms if room["id"] != "lobby"}
 
 
-async def test_240_rooms_outlive_one_of_two_zones(tmp_path: Path) -> None:
+async def test_240_rooms_survive_the_loss_of_one_of_two_zones(tmp_path: Path) -> None:
     """Release 0.2 ignores zones when it replicates its own rooms, so that node is in the zone that survives."""
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/west", "c": "eu/east", "d": "eu/east"}, earlier="d")
@@ -160,7 +162,7 @@ async def test_80_calls_stay_in_their_region_unless_the_earlier_release_ranks_fi
             await calls.check_received(1)
 
 
-async def test_600_joins_are_admitted_beside_a_node_with_20_places(tmp_path: Path) -> None:
+async def test_600_joins_are_admitted_although_one_node_allows_only_20_sessions(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         new = cluster.start("a", more=SETTINGS)
         small = cluster.start("b", "--set", "limits.sessions=20", more=SETTINGS)

@@ -11,7 +11,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.diagnostics import TraceEvent
 from palaver.protocol.methods.transport import IceCandidate
 from palaver.protocol.types import Candidate
-from properties.test_request import ENCODINGS
+from properties.test_request_decoding import ENCODINGS
 
 LINE = "candidate:1 1 udp 2130706431 192.0.2.1 54321 typ host"
 

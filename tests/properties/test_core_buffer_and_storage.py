@@ -1,4 +1,4 @@
-"""The founding classes beside the plainest Python that says what they do."""
+"""The broadcast buffer, the write-ahead log and stored incarnations, compared with naive Python models."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -50,7 +50,7 @@ buffer_steps = st.lists(
 
 
 @given(st.integers(1, 6), buffer_steps)
-def test_a_buffer_that_fills_packets(capacity: int, script: list) -> None:
+def test_broadcast_buffer_matches_a_naive_model(capacity: int, script: list) -> None:
     native, naive = BroadcastBuffer(capacity), NaiveBuffer(capacity)
     for step in script:
         if isinstance(step, int):
@@ -67,7 +67,7 @@ log_steps = st.lists(st.binary(max_size=40) | st.lists(st.binary(max_size=9)) | 
 
 @settings(max_examples=50)
 @given(log_steps)
-def test_a_log_is_a_list_that_survives(script: list) -> None:
+def test_write_ahead_log_matches_a_list_across_restarts(script: list) -> None:
     with TemporaryDirectory() as name:
         path, kept, following = Path(name) / "log", [], 1
         log = WriteAheadLog(path, policy="never")
@@ -97,7 +97,7 @@ lives = st.lists(st.tuples(st.floats(0, 1e4), st.lists(st.integers(0, 2**45)), s
 
 @settings(max_examples=50)
 @given(lives)
-def test_an_incarnation_never_comes_again_over_accusations_crashes_and_clocks(
+def test_incarnations_are_never_reused_across_accusations_crashes_and_clock_changes(
     script: list[tuple[float, list[int], bool]],
 ) -> None:
     """What a node says of itself, over its lives: each accusation is answered, durably covered before it is said."""

@@ -1,4 +1,4 @@
-"""Mistakes that systems like this one have made, put back one by one: the histories of test_cluster_machine must find each."""
+"""Mutation tests: known bugs of similar systems are injected one by one, and the cluster histories must detect each."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from palaver.sharing.replica.replica_store import ReplicaStore
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import RoomRouter
 from palaver.sharing.takeover import PartitionMerger
-from properties import test_nothing_missed as talks
+from properties import test_no_message_loss as talks
 from properties.test_cluster_machine import Moving, history
 from unit.sharing import test_partition_merge as reunions
 from unit.sharing import test_replicas as copies
@@ -158,12 +158,12 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
 
 
 @pytest.mark.parametrize("scenario", dict.fromkeys(scenario for _, scenario in MISTAKES.values()))
-def test_nothing_is_found_where_there_is_no_mistake(scenario: Callable[[], None]) -> None:
+def test_scenarios_pass_without_an_injected_bug(scenario: Callable[[], None]) -> None:
     scenario()
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_mistake_is_found(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_injected_bug_is_detected(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
     patches, scenario = MISTAKES[mistake]
     for place, instead in patches.items():
         monkeypatch.setattr(*place, instead)

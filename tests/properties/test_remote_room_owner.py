@@ -1,4 +1,4 @@
-"""The signaling's own tests of calls, with every client at another node than its room: it must not notice."""
+"""The signaling tests of calls, run with every client at a different node than the owner of its room."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CALLS = (
 
 
 @pytest.mark.slow  # repeats unit tests in a second pytest
-def test_clients_do_not_notice_that_their_room_is_at_another_node() -> None:
+def test_signaling_tests_pass_with_the_room_owner_at_another_node() -> None:
     plugin = ["-p", "harness.remote_owner_plugin", "-p", "no:cacheprovider"]
     files = [TESTS / f"unit/signaling/test_{each}.py" for each in CALLS]
     command = [sys.executable, "-m", "pytest", *plugin, *map(str, files)]

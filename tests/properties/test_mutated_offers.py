@@ -1,4 +1,4 @@
-"""Whatever an offer says, the media engine answers it, or names what is wrong with it."""
+"""The media engine answers any mutated SDP offer, or rejects it with a reason."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def answered(engine: Engine, text: str) -> bool:
         engine.end(number)
 
 
-def test_the_offer_that_is_changed_is_a_good_one(engine: Engine) -> None:
+def test_the_unmutated_base_offer_is_answered(engine: Engine) -> None:
     good = Offer.parse("\r\n".join([*WHOLE, ""]), CODECS, data=True)
     assert len(good.accepted) == 3
     assert answered(engine, NegotiatedSections().extend(good).description(good).text)
@@ -85,7 +85,7 @@ def test_the_offer_that_is_changed_is_a_good_one(engine: Engine) -> None:
 
 @given(changes)
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
-def test_an_offer_with_faults_is_answered_or_refused(engine: Engine, faults: list[tuple[str, int, int, str]]) -> None:
+def test_a_mutated_offer_is_answered_or_rejected(engine: Engine, faults: list[tuple[str, int, int, str]]) -> None:
     lines = WHOLE
     for fault in faults:
         lines = changed(lines, *fault) or ["v=0"]

@@ -1,4 +1,4 @@
-"""What is told of a room is all that happened in it: whoever replays the events has the room as it is."""
+"""The events of a room are complete: replaying them reproduces the state of the room."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class History:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_the_events_of_a_room_lead_to_what_it_is(seed: int) -> None:
+def test_replaying_the_events_of_a_room_reproduces_its_state(seed: int) -> None:
     history = History(seed)
     history.run()
     assert [each["seq"] for each in history.told] == [*range(1, len(history.told) + 1)]
@@ -94,7 +94,7 @@ def test_the_events_of_a_room_lead_to_what_it_is(seed: int) -> None:
             assert known[each["by"]["sid"]] == each["by"]["identity"]
 
 
-def test_nearly_all_that_may_happen_does() -> None:
+def test_random_histories_cover_at_least_15_event_types() -> None:
     seen: Counter[str] = Counter()
     for seed in range(60):
         history = History(seed)
@@ -103,7 +103,7 @@ def test_nearly_all_that_may_happen_does() -> None:
     assert len(seen) >= 15, seen
 
 
-def test_a_prepared_room_tells_how_it_was_prepared() -> None:
+def test_events_of_a_prepared_room_reproduce_its_settings() -> None:
     history = History(0)
     lock = LockRoom(mode="knock", admit=["ben"])
     asked = PrepareRoom(id="hall", attributes={"topic": "a hearing"}, max_peers=9, lock=lock)
@@ -113,7 +113,7 @@ def test_a_prepared_room_tells_how_it_was_prepared() -> None:
     ReplayedRoom(told).check(history.stage.plane.sessions.rooms["hall"], "olivia")
 
 
-def test_an_operator_is_named_as_one() -> None:
+def test_events_of_operator_actions_name_the_operator_as_actor() -> None:
     history = History(0)
     plane, room = history.stage.plane, history.stage.plane.sessions.rooms["room"]
     (olivia,) = room.participants.values()

@@ -1,6 +1,4 @@
-"""Whatever clients ask for, in whatever order, of nodes that come and go: each is answered, told of no event twice, too early or
-not at all, and nothing of it stays.
-"""
+"""Random client requests while nodes start and stop: each is answered, events arrive once and in order, and no state leaks."""
 
 from __future__ import annotations
 
@@ -159,7 +157,7 @@ def in_order(client: ClusterClient) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_all_is_answered_and_nothing_stays(seed: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_random_requests_are_all_answered_and_leak_no_state(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     history = History(seed)
     with no_reference_cycles():
         for _ in range(STEPS):

@@ -1,4 +1,4 @@
-"""The record of a room is whole, whichever of its nodes are killed or drained while a receiver takes it."""
+"""The events of a room stay complete for a receiver while the room's nodes are killed or drained."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class Moving:
 
 
 @pytest.mark.parametrize("seed", seeds(30, quick=8))
-def test_whatever_happens_to_its_nodes_the_events_lead_to_the_room(seed: int) -> None:
+def test_replayed_events_reproduce_the_room_after_node_kills_and_drains(seed: int) -> None:
     moving = Moving(seed)
     moving.run()
     told = {each["id"]: each for each in moving.cluster.taken}
@@ -108,7 +108,7 @@ def test_whatever_happens_to_its_nodes_the_events_lead_to_the_room(seed: int) ->
     ReplayedRoom(life).check(room, *PEOPLE)
 
 
-def test_owners_are_lost_with_what_they_had_to_tell() -> None:
+def test_random_histories_cover_handovers_and_owners_killed_with_pending_events() -> None:
     seen: Counter[str] = Counter()
     for seed in range(10):
         moving = Moving(seed)

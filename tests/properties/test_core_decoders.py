@@ -1,4 +1,4 @@
-"""Whatever bytes come from outside, they are taken or refused with a documented error."""
+"""Properties of the core's decoders: arbitrary bytes are accepted or rejected with a documented error."""
 
 import pytest
 from hypothesis import given
@@ -10,7 +10,7 @@ KEYS = KeyManager(bytes(32))
 
 
 @given(st.binary() | st.binary().map(lambda tail: b"PV\x01\x01\x00\x01" + bytes(2) + tail))
-def test_any_packet_that_nobody_signed_is_refused(data: bytes) -> None:
+def test_unsigned_bytes_are_rejected_as_gossip_packets(data: bytes) -> None:
     for read in (GossipEnvelope.decode, GossipMessage.decode):
         with pytest.raises(CoreError):
             read(data)
@@ -22,7 +22,7 @@ record = st.tuples(st.sampled_from([1, 2, 3, 0x81]), st.binary(max_size=130)).ma
 
 
 @given(st.binary() | st.lists(record).map(b"".join))
-def test_any_records_are_joined_or_refused_whole(data: bytes) -> None:
+def test_a_failed_merge_of_arbitrary_bytes_leaves_the_table_unchanged(data: bytes) -> None:
     table = MembershipTable("self")
     root = table.root
     try:
@@ -32,6 +32,6 @@ def test_any_records_are_joined_or_refused_whole(data: bytes) -> None:
 
 
 @given(st.integers(0, 255), st.binary(), st.text(st.characters(codec="utf-8"), max_size=20), st.integers(0, 2**64 - 1))
-def test_what_is_sealed_is_read_back(kind: int, payload: bytes, cluster: str, seq: int) -> None:
+def test_gossip_envelopes_round_trip(kind: int, payload: bytes, cluster: str, seq: int) -> None:
     sent = GossipEnvelope(kind, payload, KEYS, cluster=cluster, epoch=1, seq=seq)
     assert GossipEnvelope.decode(sent.encode(), cluster=cluster) == sent

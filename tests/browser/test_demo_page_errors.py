@@ -1,4 +1,4 @@
-"""What goes wrong on the demo page is told in words, in Chromium and against a real node."""
+"""Error messages of the demo page, in Chromium against a real node."""
 
 from __future__ import annotations
 
@@ -23,29 +23,29 @@ async def problem(person: Participant, text: str) -> None:
     await expect(person.page.locator("#join")).to_be_enabled()
 
 
-async def test_a_bad_token_is_told_in_words(meeting: Meeting) -> None:
+async def test_an_invalid_token_shows_an_error_message(meeting: Meeting) -> None:
     node = await meeting.node()
     token = node.token("anna", room=ROOM)
     forged = token[:-4] + ("AAAA" if not token.endswith("AAAA") else "BBBB")
     await problem(await meeting.open(join_link(node.http, forged, ROOM)), "Your join link is not valid.")
 
 
-async def test_an_expired_token_is_told_in_words(meeting: Meeting) -> None:
+async def test_an_expired_token_shows_an_error_message(meeting: Meeting) -> None:
     await problem(await meeting.join("anna", ttl_seconds=-3600), "Your join link has expired.")
 
 
-async def test_a_token_for_another_room_is_told_in_words(meeting: Meeting) -> None:
+async def test_a_token_for_another_room_shows_an_error_message(meeting: Meeting) -> None:
     await problem(await meeting.join("anna", room="attic"), "Your join link does not allow that.")
 
 
-async def test_a_full_room_is_told_in_words(meeting: Meeting) -> None:
+async def test_a_full_room_shows_an_error_message(meeting: Meeting) -> None:
     await meeting.node(limits={"room_participants": 1})
     anna = await meeting.join("anna")
     await anna.wait_until_connected(1)
     await problem(await meeting.join("ben"), "The room is full.")
 
 
-async def test_whoever_is_too_early_waits_until_the_room_opens(meeting: Meeting) -> None:
+async def test_an_early_participant_waits_until_the_room_opens(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
@@ -55,14 +55,14 @@ async def test_whoever_is_too_early_waits_until_the_room_opens(meeting: Meeting)
     await anna.wait_until_connected(1)
 
 
-async def test_an_application_refuses_in_its_own_words(meeting: Meeting) -> None:
+async def test_the_rejection_reason_of_the_admission_hook_is_shown_as_text(meeting: Meeting) -> None:
     hook = await meeting.enter_context(application())
     hook.reply = {"admit": False, "reason": "<b>Your</b> ticket is for tomorrow."}
     await meeting.node(auth={"ask": hook.url, "ask_key": KEY_ID})
     await problem(await meeting.join("anna"), "<b>Your</b> ticket is for tomorrow.")
 
 
-async def test_joining_elsewhere_closes_the_first_window_for_good(meeting: Meeting) -> None:
+async def test_joining_from_a_second_window_disconnects_the_first(meeting: Meeting) -> None:
     first = await meeting.join("anna")
     await first.wait_until_connected(1)
     second = await meeting.join("anna")
@@ -78,7 +78,9 @@ async def test_joining_elsewhere_closes_the_first_window_for_good(meeting: Meeti
         (4506, "The room was closed."),
     ],
 )
-async def test_a_final_close_is_told_in_words_and_not_retried(meeting: Meeting, code: int, text: str) -> None:
+async def test_a_final_close_code_shows_an_error_message_and_is_not_retried(
+    meeting: Meeting, code: int, text: str
+) -> None:
     wire = WebSocketProxy()
     anna = await meeting.join("anna", wire=wire)
     await anna.wait_until_connected(1)
@@ -96,14 +98,14 @@ def asking(url: str) -> str:
     }}"""
 
 
-async def test_a_server_that_does_not_take_the_page_is_told_in_words(meeting: Meeting) -> None:
+async def test_a_rejected_origin_shows_an_error_message(meeting: Meeting) -> None:
     other = await meeting.enter_context(running_node(gateway={"origins": ()}))
     await meeting.node(gateway={"alternatives": (other.url,)})  # so that the page may ask it
     anna = await meeting.join("anna", scripts=[asking(other.url)])
     await problem(anna, "The server is running, but does not let this page in.")
 
 
-async def test_a_server_that_is_away_is_tried_until_it_is_back(meeting: Meeting) -> None:
+async def test_an_unreachable_server_is_retried_until_it_returns(meeting: Meeting) -> None:
     async with running_node() as other:
         again = other.settings
     await meeting.node(gateway={"alternatives": (other.url,)})
@@ -113,13 +115,15 @@ async def test_a_server_that_is_away_is_tried_until_it_is_back(meeting: Meeting)
     await anna.wait_until_connected(1)
 
 
-async def test_a_locked_room_is_told_in_words(meeting: Meeting) -> None:
+async def test_a_locked_room_shows_an_error_message(meeting: Meeting) -> None:
     moderator = await meeting.client("mo", role="moderator")
     await moderator.call("lockRoom", {"mode": "closed"})
     await problem(await meeting.join("anna"), "The room is locked.")
 
 
-async def test_a_frame_is_for_the_pages_that_are_named_and_says_what_it_lacks(browser: Browser) -> None:
+async def test_only_allowed_origins_embed_the_page_and_missing_iframe_permissions_are_explained(
+    browser: Browser,
+) -> None:
     frame = ""
 
     async def page(_: web.Request) -> web.Response:

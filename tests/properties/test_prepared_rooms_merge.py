@@ -1,4 +1,4 @@
-"""Whatever nodes have prepared, and in whatever order they hear of it, all of them know the same in the end."""
+"""The records of prepared rooms converge at all nodes, in any order of delivery."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What moderators have decided on two sides of a partition: whoever either keeps out, mutes or demotes is so afterwards."""
+"""Merge of moderation state after a partition: the locks, mutes and demotions of both sides stay in effect."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def mutes(draw: st.DrawFn) -> ModeratorMutes:
 
 
 @given(mutes(), mutes())
-def test_who_is_muted_on_either_side_is_muted(ours: ModeratorMutes, theirs: ModeratorMutes) -> None:
+def test_merged_mutes_are_the_union_of_both_partitions(ours: ModeratorMutes, theirs: ModeratorMutes) -> None:
     before = msgspec.msgpack.decode(msgspec.msgpack.encode(ours), type=ModeratorMutes)
     ours.merge(theirs)
     for who in (*PEOPLE, "somebody who comes later"):
@@ -45,7 +45,9 @@ def admits(lock: RoomLock | None, who: str) -> bool:
 
 
 @given(locks, locks)
-def test_who_is_kept_out_by_either_lock_is_kept_out(ours: RoomLock | None, theirs: RoomLock | None) -> None:
+def test_a_merged_lock_admits_only_identities_that_both_locks_admit(
+    ours: RoomLock | None, theirs: RoomLock | None
+) -> None:
     lock = merge_locks(ours, theirs)
     for who in (*PEOPLE, "somebody else"):
         assert admits(lock, who) == (admits(ours, who) and admits(theirs, who))
@@ -54,7 +56,9 @@ def test_who_is_kept_out_by_either_lock_is_kept_out(ours: RoomLock | None, their
 
 
 @given(*[st.dictionaries(st.just("bob"), st.tuples(st.sampled_from(get_args(Role)), st.floats(1, 9)))] * 2)
-def test_the_lower_role_holds(ours: dict[str, tuple[Role, float]], theirs: dict[str, tuple[Role, float]]) -> None:
+def test_merged_demotions_keep_the_lower_role(
+    ours: dict[str, tuple[Role, float]], theirs: dict[str, tuple[Role, float]]
+) -> None:
     claims = Claims("bob", 100.0, "key", Grants(), "owner", decided_at=0.0)
     roles = [RoleDemotions({**each}).role_of(claims) for each in (ours, theirs)]
     both = RoleDemotions({**ours})

@@ -1,4 +1,4 @@
-"""RelayReplicationQueue: a copy that gets relays as they come, and all else when it is looked at, has what the log has."""
+"""RelayReplicationQueue: a replica that gets relays immediately and other events later matches the owner's log."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ steps = st.tuples(st.sampled_from(["frame", "frame", "frame", "entry", "turn"]),
 
 
 @given(st.lists(steps, max_size=50))
-def test_a_copy_has_what_the_log_has(script: list[tuple[str, bool]]) -> None:
+def test_the_replica_log_matches_the_owner_log(script: list[tuple[str, bool]]) -> None:
     pieces: list[bytes] = []
     copies: dict[str, Copy] = {}
     link = ClientTrafficLink("a", pieces.append, None, copies)
@@ -73,7 +73,7 @@ def test_a_copy_has_what_the_log_has(script: list[tuple[str, bool]]) -> None:
                 assert each.copy.log.newest(99) == each.log.newest(99)
 
 
-def test_a_relay_is_reported_only_where_the_copy_does_not_get_it_at_once() -> None:
+def test_a_relay_marks_the_room_changed_only_if_it_is_not_replicated_immediately() -> None:
     room = Copied("room", RelayReplicationQueue(ClientTrafficLink("a", print, None, {})))
     room.log.keep_frame(b"relay", "bob")
     assert room.changed == []
@@ -84,7 +84,7 @@ def test_a_relay_is_reported_only_where_the_copy_does_not_get_it_at_once() -> No
     assert room.log.copied is None
 
 
-def test_copies_take_relays_of_their_owner_alone_and_notice_a_gap() -> None:
+def test_replicas_accept_relays_only_from_their_owner_and_detect_gaps() -> None:
     pieces: list[bytes] = []
     relays = RelayReplicationQueue(ClientTrafficLink("b", pieces.append, None, {}))
     room = Copied("room", relays)

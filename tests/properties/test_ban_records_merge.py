@@ -1,4 +1,4 @@
-"""Whatever nodes have ruled, and in whatever order they hear of it, all of them hold the same in the end."""
+"""Ban records converge at all nodes, in any order of delivery."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_merging_is_commutative_associative_and_idempotent(told: list[BanRecord]
 
 
 @given(untils=st.lists(ends, min_size=1, max_size=6), data=st.data())
-def test_bans_of_several_nodes_join_as_those_of_one(untils: list[float | None], data: Any) -> None:
+def test_bans_from_several_nodes_merge_like_bans_from_one_node(untils: list[float | None], data: Any) -> None:
     bans = [
         BanRecord(f"b{number}", "ban", "bob", NOW - 10 + number, str(number), "room", until)
         for number, until in enumerate(untils)
@@ -72,7 +72,7 @@ hours = st.floats(-1e5, 1e5)
 
 
 @given(until=st.floats(NOW, 2e9), clocks=st.lists(hours, max_size=5))
-def test_a_ruling_is_the_same_by_every_clock(until: float, clocks: list[float]) -> None:
+def test_the_version_of_a_ban_is_independent_of_clock_shifts(until: float, clocks: list[float]) -> None:
     told = ruling = BanRecord("b", "ban", "bob", NOW, "operator", until=until)
     for ahead in clocks:
         told = told.shift_clock(ahead)

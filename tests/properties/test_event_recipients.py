@@ -1,4 +1,4 @@
-"""An event reaches exactly those whom it is for, whichever way is quicker: by name, by what they receive, or all at once."""
+"""An event reaches exactly the sessions that may see it, on each delivery path: by name, by subscription or by broadcast."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def is_told_late(entry: LogEntry, participant: Participant) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_those_are_told_for_whom_an_event_is_visible(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_event_reaches_exactly_the_sessions_that_may_see_it(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     met = Counter[str]()
     broadcast = EventDispatcher._broadcast
 

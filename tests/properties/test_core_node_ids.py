@@ -1,4 +1,4 @@
-"""A node id is any text: whatever is given comes back as the same text, from every class."""
+"""Node ids as text: round trips through the native classes, and the interning of long ids."""
 
 import subprocess
 import sys
@@ -32,14 +32,14 @@ KEYS = KeyManager(bytes(32))
 
 
 @given(names)
-def test_a_name_comes_back_as_it_was_given(name: str) -> None:
+def test_a_node_id_round_trips_as_text(name: str) -> None:
     assert Node(name).node_id == name
     assert MembershipTable(name).self_node_id == name
     assert not (name.isascii() and name.isalnum()) or name in repr(Node(name))
 
 
 @given(st.lists(names, unique=True, max_size=8))
-def test_names_come_back_from_every_view(given: list[str]) -> None:
+def test_node_ids_round_trip_through_tables_and_failure_detectors(given: list[str]) -> None:
     view: Members = dict.fromkeys(given, (1, "dead", 0.0))
     table = MembershipTable("me")
     others = view.keys() - {"me"}
@@ -59,7 +59,7 @@ def test_names_come_back_from_every_view(given: list[str]) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "a\n", "\x7f", "a" * 129, "\ud800"])
-def test_other_texts_are_no_names(name: str) -> None:
+def test_invalid_node_ids_are_rejected(name: str) -> None:
     with pytest.raises(ArgumentError, match="nothing was changed"):
         Node(name)
 
@@ -70,7 +70,7 @@ def test_a_long_name_is_never_the_id_of_a_key() -> None:
     assert text not in table
 
 
-def test_asking_remembers_nothing_and_another_process_sees_the_hash() -> None:
+def test_another_process_sees_the_hash_of_a_long_node_id_even_after_a_lookup() -> None:
     name = "signaling-node-eu-west-1"
     table = MembershipTable("me")
     table.merge({name: (3, "alive", 0.0)}, now=1.0)
@@ -94,7 +94,7 @@ def is_remembered(name: str) -> bool:
     return Node(sign_ban(KEYS, "", name)[32:48]).node_id == name
 
 
-def test_who_is_only_asked_about_or_not_taken_up_is_not_remembered() -> None:
+def test_long_node_ids_are_interned_only_when_stored() -> None:
     stranger, another = f"stranger {uuid4()}", f"another {uuid4()}"
     assert rendezvous("key", {stranger: 1}) == [stranger]
     table, detector = MembershipTable("me", max_members=1), FailureDetector(max_nodes=1)
@@ -113,7 +113,7 @@ def test_who_is_only_asked_about_or_not_taken_up_is_not_remembered() -> None:
     assert is_remembered(stranger)
 
 
-def test_the_memory_of_names_is_bounded() -> None:
+def test_the_number_of_interned_long_node_ids_is_bounded() -> None:
     program = """if True:
         from palaver.core import CapacityError, Node
         try:

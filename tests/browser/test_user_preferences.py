@@ -1,4 +1,4 @@
-"""What people choose for themselves during a call: devices, keys and sounds, a language, and a window above all others."""
+"""User preferences during a call: devices, keyboard shortcuts, sounds, language and picture-in-picture."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PULL_OUT = """(video) => {
 }"""
 
 
-async def test_another_device_takes_the_place_of_one_without_a_new_offer(meeting: Meeting) -> None:
+async def test_switching_devices_needs_no_renegotiation(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     anna, ben = await meeting.two_participants("p2p", wire=wire)
     await anna.wait_for_audio("ben")
@@ -40,7 +40,7 @@ COUNTED = """{
 }"""
 
 
-async def test_keys_are_for_devices_and_sounds_for_people(meeting: Meeting) -> None:
+async def test_keyboard_shortcuts_toggle_devices_and_notification_sounds_can_be_disabled(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p", scripts=[COUNTED])
     keyboard, microphone = anna.page.keyboard, anna.page.locator("#microphone")
@@ -72,7 +72,7 @@ async def test_keys_are_for_devices_and_sounds_for_people(meeting: Meeting) -> N
 AUSTRIAN = 'Object.defineProperty(navigator, "languages", { get: () => ["eo", "de-AT", "en"] });'
 
 
-async def test_the_browser_has_a_language_and_the_settings_another(meeting: Meeting) -> None:
+async def test_the_language_follows_the_browser_and_can_be_changed_in_the_settings(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p", scripts=[AUSTRIAN], auto=False)
     html, join, choice = (anna.page.locator(each) for each in ("html", "#join", ".way-in [name=language]"))
     await expect(html).to_have_attribute("lang", "de")
@@ -92,7 +92,7 @@ async def test_the_browser_has_a_language_and_the_settings_another(meeting: Meet
     assert anna.problems == []
 
 
-async def test_the_tiles_go_into_a_window_of_their_own_and_come_back(meeting: Meeting) -> None:
+async def test_tiles_move_to_a_picture_in_picture_window_and_back(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")
     async with anna.page.context.expect_page() as opened:
         await anna.click("apart")

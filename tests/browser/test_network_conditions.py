@@ -1,6 +1,7 @@
-"""A call in Chromium while the viewer's line changes: more delay, then loss, then too little bandwidth, then none of these.
+"""A call in Chromium while the viewer's link changes: more delay, then loss, then low bandwidth, then recovery.
 
-`make bench-networks` measures how well viewers see and hear meanwhile, and rust/sfu/tests/lines.rs has many more lines.
+`make bench-networks` measures the video and audio quality, and rust/sfu/tests/lines.rs covers many more link
+conditions.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from harness.shaped_call import (
 pytestmark = pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement()))
 
 
-async def test_a_call_adapts_to_a_line_that_changes(tmp_path: Path) -> None:
+async def test_a_call_adapts_to_changing_delay_loss_and_bandwidth(tmp_path: Path) -> None:
     async with shaped_call(tmp_path) as call:
         _, viewer = await call.begin()
         camera = video("ada")

@@ -1,4 +1,4 @@
-"""The pass in which a good request is decoded whole agrees with the closer look, whatever comes."""
+"""Single-pass decoding of a request agrees with the slow path for any input."""
 
 from __future__ import annotations
 
@@ -64,7 +64,9 @@ def offer(**changes: Any) -> dict[str, Any]:
 @example(request=offer())
 @example(request=offer(sdp="v=0\r\n\r\n"))
 @example(request=offer(to="e\u0301"))
-def test_both_ways_read_the_same(codec: Codec, encode: Callable[[Any], bytes], request: dict[str, Any]) -> None:
+def test_single_pass_decoding_matches_the_slow_path(
+    codec: Codec, encode: Callable[[Any], bytes], request: dict[str, Any]
+) -> None:
     message = encode(request)
     whole = codec.request(message)
     if whole is None:
@@ -79,7 +81,7 @@ def test_both_ways_read_the_same(codec: Codec, encode: Callable[[Any], bytes], r
 
 
 @ENCODINGS
-def test_a_good_request_is_read_in_one_pass(codec: Codec, encode: Callable[[Any], bytes]) -> None:
+def test_a_valid_request_is_decoded_in_one_pass(codec: Codec, encode: Callable[[Any], bytes]) -> None:
     whole = codec.request(encode(offer()))
     assert whole is not None
     assert whole.params.sdp == GOOD_SDP
@@ -93,7 +95,7 @@ def test_a_good_request_is_read_in_one_pass(codec: Codec, encode: Callable[[Any]
 
 
 @ENCODINGS
-def test_what_breaks_a_rule_is_left_to_the_closer_look(codec: Codec, encode: Callable[[Any], bytes]) -> None:
+def test_invalid_and_batched_requests_are_left_to_the_slow_path(codec: Codec, encode: Callable[[Any], bytes]) -> None:
     deep: list[Any] = []
     for _ in range(32):
         deep = [deep]

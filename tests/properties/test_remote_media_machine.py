@@ -1,6 +1,6 @@
-"""Random histories of a meeting whose room and media are at any of the nodes, which are killed, frozen, drained and cut off.
+"""Random histories of a meeting whose room and media are at any nodes, which are killed, frozen, drained and partitioned.
 
-Whatever happens, everybody sees everybody again within seconds, and nothing is left of those who went.
+After every fault, all participants receive each other's video within seconds, and departed participants leave no state.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class History:
 
 
 @pytest.mark.parametrize("part", seeds(4, quick=1))
-def test_everybody_sees_everybody_again(part: int) -> None:
+def test_video_recovers_for_all_participants_after_random_node_faults(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 4):
         history = History(seed, KINDS[seed % len(KINDS)])

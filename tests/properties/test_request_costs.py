@@ -1,6 +1,6 @@
-"""No request costs more than what it goes through: ten times as much of everything takes ten times the steps, and is charged.
+"""The cost of a request grows at most linearly with the items that it processes, and is charged to the rate limit.
 
-What is asked for stands in `harness.crowd`. A method, or a list in its params, that is new fails until it is there.
+The requests are listed in `harness.crowd`. A new method, or a new list in its params, fails until it is added there.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ REQUESTS = CrowdedRoom(1).requests()
 
 
 @pytest.mark.parametrize("request_", REQUESTS)
-def test_ten_times_as_much_takes_ten_times_the_steps_and_is_charged(request_: str) -> None:
+def test_request_cost_grows_at_most_linearly_and_is_charged_to_the_rate_limit(request_: str) -> None:
     few, paid_for_few = CrowdedRoom(FEW).measure_request(request_)
     many, paid_for_many = CrowdedRoom(MANY).measure_request(request_)
     assert many <= 10 * few, "it grows faster than what it goes through"
     assert many - few <= SMALL + STEPS_PER_REQUEST * (paid_for_many - paid_for_few), "it is not charged"
 
 
-def test_every_method_is_tried_and_every_list_at_its_length() -> None:
+def test_cost_cases_cover_every_method_and_every_list_at_its_maximum_length() -> None:
     crowd = CrowdedRoom(1)
     crowd.people *= MANY
     crowd.size = MANY

@@ -1,7 +1,7 @@
-"""Faults of one node or the network cost no message and no seat, repeat no message, and leave each room at a single node.
+"""Node and network faults lose no message or session, duplicate no message, and leave each room with one owner.
 
-A node stands still for as long as a live migration or a snapshot of its machine takes, is killed, or is cut off in one or both
-directions, while people at all nodes talk. `make soak-rooms` runs thousands of these histories.
+A node stalls for as long as a live migration or a snapshot of its machine takes, is killed, or is partitioned in one or
+both directions, while clients at all nodes send messages. `make soak-rooms` runs thousands of these histories.
 """
 
 from __future__ import annotations
@@ -132,12 +132,12 @@ def whoever_is_at_home_keeps_the_socket(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_people_of_a_home_that_stands_still_keep_their_sockets(seed: int) -> None:
+def test_clients_of_a_stalled_home_node_keep_their_sockets(seed: int) -> None:
     whoever_is_at_home_keeps_the_socket(seed)
 
 
 @pytest.mark.parametrize(("seconds", "seed"), [(5.0, 1), (60.0, 0), (60.0, 1)])
-def test_an_owner_that_wakes_up_repeats_no_message(seconds: float, seed: int) -> None:
+def test_an_owner_that_recovers_from_a_stall_duplicates_no_message(seconds: float, seed: int) -> None:
     """Clients and other nodes sent their requests again to the next owner. The first ones still wait in its sockets."""
     world = NumberedSenders(seed, "abc")
     world.run(1.0)
@@ -167,17 +167,17 @@ def test_a_heartbeat_during_a_takeover_acknowledges_no_missed_message(seed: int)
         for seed in range(3 * often)
     ],
 )
-def test_nobody_misses_a_message_or_loses_a_seat(fault: Fault, seed: int) -> None:
+def test_node_and_network_faults_lose_no_message_or_session(fault: Fault, seed: int) -> None:
     """Each fault, and any other one after it."""
     history(seed, fault, random.Random(seed).choice([*FAULTS]))
 
 
 @pytest.mark.parametrize("seed", seeds(12, quick=3))
-def test_the_failure_of_a_zone_costs_no_message_and_no_seat(seed: int) -> None:
+def test_a_zone_failure_loses_no_message_or_session(seed: int) -> None:
     regional_history(seed)
 
 
 @pytest.mark.parametrize("seed", [20232, 20244])
-def test_two_nodes_that_give_a_room_up_to_each_other_lose_nothing(seed: int) -> None:
+def test_two_nodes_that_yield_a_room_to_each_other_lose_no_message(seed: int) -> None:
     """A fault that is just as long as a link may be silent: owner and successor both have the room, and hear it together."""
     history(seed)

@@ -1,4 +1,4 @@
-"""Calls that are closed, made anew or published to twice: nothing waits for ever, and nothing is left behind."""
+"""Calls that are closed, recreated or published to twice: no operation hangs and no connection leaks."""
 
 from __future__ import annotations
 
@@ -170,7 +170,9 @@ CASES = {
 }
 
 
-async def test_a_call_that_is_over_is_over(meeting: Meeting, subtests: pytest.Subtests) -> None:
+async def test_closed_calls_leave_no_pending_operation_or_open_connection(
+    meeting: Meeting, subtests: pytest.Subtests
+) -> None:
     node = await meeting.node(limits={"producers_per_peer": 70})
     page = await meeting.page(scripts=[COUNTED])
     await page.evaluate(TWO, [node.url, *(node.token(who, room=ROOM) for who in ("anna", "ben"))])

@@ -1,4 +1,4 @@
-"""People write to each other on the demo page, and raise a hand."""
+"""Chat, speaker highlighting, raised hands and reactions on the demo page."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from playwright.async_api import expect
 from harness.meeting_page import Meeting
 
 
-async def test_what_is_written_reaches_everybody_and_those_who_come_later(meeting: Meeting) -> None:
+async def test_chat_messages_reach_all_participants_and_late_joiners(meeting: Meeting) -> None:
     text = "<b>hello</b> & goodbye: see https://example.org/?a=1&b."
     anna, ben = await meeting.two_participants("p2p")
     await anna.click("chat-button")
@@ -32,7 +32,7 @@ async def test_what_is_written_reaches_everybody_and_those_who_come_later(meetin
     assert (anna.problems, ben.problems, cleo.problems) == ([], [], [])
 
 
-async def test_who_speaks_stands_out(meeting: Meeting) -> None:
+async def test_the_tile_of_an_active_speaker_is_highlighted(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")
     await ben.wait_for_tile("anna", speaks="")
     await anna.click("microphone")
@@ -40,7 +40,7 @@ async def test_who_speaks_stands_out(meeting: Meeting) -> None:
     await ben.wait_for_tile("ben", speaks="")
 
 
-async def test_no_sound_is_too_short_to_be_heard(meeting: Meeting) -> None:
+async def test_the_audio_level_watcher_detects_short_beeps(meeting: Meeting) -> None:
     """Made-up microphones beep for 20 ms, twice a second: a multiple of the time between two looks at the level."""
     script = """async () => {
         const { watchLevel } = await import("/palaver-audio-level.js");
@@ -60,7 +60,7 @@ async def test_no_sound_is_too_short_to_be_heard(meeting: Meeting) -> None:
     assert all(await page.evaluate(script))
 
 
-async def test_a_raised_hand_and_a_reaction_are_seen(meeting: Meeting) -> None:
+async def test_a_raised_hand_and_a_reaction_are_shown_to_others(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")
     await anna.click("react")
     await anna.page.get_by_role("button", name="👏").click()

@@ -1,4 +1,4 @@
-"""Names and messages with marks that turn text around: the page's own words beside them stay as they are."""
+"""Bidirectional control characters in names and messages do not reverse the surrounding text of a page."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def runs(place: Locator, words: str) -> None:
     assert await place.evaluate(_RUNS, words), await place.text_content()
 
 
-async def test_the_console_reads_from_the_left(browser: Browser) -> None:
+async def test_bidi_marks_in_names_do_not_reverse_the_text_of_the_console(browser: Browser) -> None:
     async with AsyncExitStack() as stack:
         node = await stack.enter_async_context(node_of_an_operator())
         for number, name in enumerate(NAMES):
@@ -56,7 +56,7 @@ async def test_the_console_reads_from_the_left(browser: Browser) -> None:
             await expect(others).to_have_count(len(NAMES) - number)
 
 
-async def test_the_meeting_page_reads_from_the_left(meeting: Meeting) -> None:
+async def test_bidi_marks_in_names_do_not_reverse_the_text_of_the_meeting_page(meeting: Meeting) -> None:
     node = await meeting.node()
     maud = await meeting.join("maud", "p2p", role="moderator")
     await maud.wait_until_connected(1)
