@@ -11,22 +11,19 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from aiortc import MediaStreamTrack
 
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
+from palaver.client.media_context import LocalTracks, SignalingClient
 from palaver.client.peer_calls import PeerCalls
 from palaver.client.publication import Publication
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
-from palaver.rtc import FanOut, MediaTimeline, SenderTrack
-
-if TYPE_CHECKING:
-    from palaver.client.client import Client
+from palaver.rtc import MediaTimeline, SenderTrack
 
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""
@@ -40,58 +37,10 @@ DEFAULT_SOURCES = {"audio": "microphone", "video": "camera"}
 _log = logging.getLogger(__name__)
 
 
-class LocalTracks:
-    """Fan-out from each local track to its RTP senders ("outlets"). `on_end` is called with a track that ends or fails."""
-
-    def __init__(
-        self, timeline: MediaTimeline, on_end: Callable[[MediaStreamTrack], None] = lambda track: None
-    ) -> None:
-        self._timeline = timeline
-        self._on_end = on_end
-        self._frames_of_stopped = {"audio": 0, "video": 0}
-        self._fanouts: dict[MediaStreamTrack, FanOut] = {}
-
-    @property
-    def frames(self) -> dict[str, int]:
-        """Total number of frames read from all local tracks, by kind (audio, video)."""
-        totals = dict(self._frames_of_stopped)
-        for fanout in self._fanouts.values():
-            totals[fanout.kind] += fanout.frames
-        return totals
-
-    def plug(self, track: MediaStreamTrack, outlet: SenderTrack) -> FanOut:
-        """Forward a track's frames to `outlet`, the track of an RTP sender. The first outlet starts the reading."""
-        if track not in self._fanouts:
-            on_end = partial(self._on_end, track)
-            self._fanouts[track] = FanOut(track, self._timeline, keeps_last=True, repeats_last=True, on_end=on_end)
-        fanout = self._fanouts[track]
-        fanout.forward_to(fanout.downtracks | {outlet})
-        return fanout
-
-    def unplug(self, track: MediaStreamTrack, outlet: SenderTrack) -> None:
-        """Stop forwarding a track to one sender. The track is still read, so a paused camera keeps running."""
-        if (fanout := self._fanouts.get(track)) is not None:
-            fanout.forward_to(fanout.downtracks - {outlet})
-
-    def forget(self, track: MediaStreamTrack, outlet: SenderTrack | None) -> None:
-        """Stop forwarding a track to `outlet`, and stop reading the track if no other sender uses it. The track stays open."""
-        if outlet is not None:
-            self.unplug(track, outlet)
-        if track in self._fanouts and not self._fanouts[track].downtracks:
-            fanout = self._fanouts.pop(track)
-            fanout.stop()
-            self._frames_of_stopped[fanout.kind] += fanout.frames
-
-    def close(self) -> None:
-        for fanout in self._fanouts.values():
-            fanout.stop()
-        self._fanouts.clear()
-
-
 class MediaController:
     """A client's peer connections to the media node, with its publications, subscriptions and peer-to-peer calls."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: SignalingClient) -> None:
         self.client = client
         self.timeline = MediaTimeline()
         self.local_tracks = LocalTracks(

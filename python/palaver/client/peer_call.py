@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver
 from msgspec import Struct
 
 from palaver.client.errors import MediaEnded
+from palaver.client.media_context import MediaContext
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
 from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
-
-if TYPE_CHECKING:
-    from palaver.client.media import MediaController
-
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
 """Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
@@ -59,7 +56,7 @@ class _PermissionGatedTrack(SenderTrack):
 class PeerCall:
     """Peer-to-peer call with one participant. Remote tracks appear in `tracks`, and `on_track` is called with each new one."""
 
-    def __init__(self, media: MediaController, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
+    def __init__(self, media: MediaContext, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
         self.tracks: list[MediaStreamTrack] = []
         """Remote tracks, which end (MediaStreamError) when the call does."""

@@ -9,16 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING
 
 from aiortc import MediaStreamTrack
 
 from palaver.client.errors import MediaEnded, RequestRefused
 from palaver.client.events import Event
+from palaver.client.media_context import MediaContext
 from palaver.client.peer_call import PeerCall
-
-if TYPE_CHECKING:
-    from palaver.client.media import MediaController
 
 TRANSPORT = "p2p"
 """Transport id that both sides use for peer-to-peer calls. Two peers and a transport id identify a connection."""
@@ -33,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerCalls:
-    def __init__(self, media: MediaController) -> None:
+    def __init__(self, media: MediaContext) -> None:
         self.open: dict[str, PeerCall] = {}
         """Open calls by peer id."""
         self._media = media

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from aiortc import MediaStreamTrack
 
 from palaver.client.errors import MediaEnded
+from palaver.client.media_context import MediaContext
 from palaver.rtc import FanOut, SenderTrack
 
-if TYPE_CHECKING:
-    from palaver.client.media import MediaController
+
+class PublicationOwner(MediaContext, Protocol):
+    """Part of `MediaController` that a publication uses."""
+
+    async def unpublish(self, publication: Publication) -> None: ...
 
 
 class Publication:
@@ -20,7 +24,7 @@ class Publication:
     """
 
     def __init__(
-        self, media: MediaController, id: str, track: MediaStreamTrack, source: str, label: str | None, paused: bool
+        self, media: PublicationOwner, id: str, track: MediaStreamTrack, source: str, label: str | None, paused: bool
     ) -> None:
         self.id = id
         """Producer id in the room."""

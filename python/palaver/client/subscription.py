@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from aiortc import MediaStreamTrack
 
 from palaver.client.errors import MediaEnded
+from palaver.client.media_context import MediaContext
 from palaver.client.room import Producer
+from palaver.client.transport import NodeTransport
 from palaver.rtc import FanOut, SenderTrack
-
-if TYPE_CHECKING:
-    from palaver.client.media import MediaController
-    from palaver.client.transport import NodeTransport
 
 BACKLOG = {"audio": 100, "video": 30}
 """Maximum number of decoded frames buffered for a slow reader, at most two seconds. Beyond that, the oldest are dropped."""
@@ -21,10 +19,16 @@ ENCODED_BACKLOG = 1000
 """Maximum number of buffered packets if the client does not decode. Generous, because a dropped packet damages later frames."""
 
 
+class SubscriptionOwner(MediaContext, Protocol):
+    """Part of `MediaController` that a subscription uses."""
+
+    async def unsubscribe(self, subscription: Subscription) -> None: ...
+
+
 class Subscription:
     """Received track of one remote producer. `track` raises MediaStreamError after the subscription has ended."""
 
-    def __init__(self, media: MediaController, id: str, producer: Producer, paused: bool) -> None:
+    def __init__(self, media: SubscriptionOwner, id: str, producer: Producer, paused: bool) -> None:
         self.id = id
         """Consumer id."""
         self.producer = producer

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 from urllib.parse import urlsplit
 
 from aiortc import InvalidStateError, RTCPeerConnection, RTCRtpTransceiver
 
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
+from palaver.client.media_context import SignalingClient
 from palaver.rtc import (
     FanOut,
     IceServer,
@@ -24,14 +25,11 @@ from palaver.rtc import (
 )
 from palaver.sdp import Description, SdpError
 
-if TYPE_CHECKING:
-    from palaver.client.client import Client
-
 CHECK_SECONDS = 0.75
 """Minimum timeout of an ICE connectivity check, in seconds. Allows for one STUN retransmission, which is sent after 0.5 s."""
 
 
-def new_connection(client: Client) -> RTCPeerConnection:
+def new_connection(client: SignalingClient) -> RTCPeerConnection:
     """Create a peer connection with the room's ICE servers and the client's addresses.
 
     By default, all addresses of the host are used, and loopback if the node's URL is a loopback address.
@@ -41,7 +39,7 @@ def new_connection(client: Client) -> RTCPeerConnection:
     return peer_connection(servers, addresses, decode=client.decode)
 
 
-async def is_alive(client: Client, pc: RTCPeerConnection) -> bool:
+async def is_alive(client: SignalingClient, pc: RTCPeerConnection) -> bool:
     """Return whether a peer connection passes an ICE connectivity check, or is still connecting."""
     return await reaches_peer(pc, max(CHECK_SECONDS, 4 * (client.rtt_seconds or 0.0)))
 
@@ -59,7 +57,7 @@ class NodeTransport:
 
     def __init__(
         self,
-        client: Client,
+        client: SignalingClient,
         name: str,
         direction: Literal["send", "recv"],
         on_state: Callable[[str], None],
