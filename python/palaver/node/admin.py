@@ -27,7 +27,7 @@ from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 
 class NodeAdminService(NamedTuple):
@@ -51,7 +51,7 @@ class NodeAdminService(NamedTuple):
         return None if self.nodes is None else await self.nodes.ask_owner(room, request)
 
 
-def create_admin(node: NodeComponents) -> NodeAdminService:
+def create_admin(node: NodeParts) -> NodeAdminService:
     plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.webhooks
     sessions, administration = plane.sessions, plane.administration
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))

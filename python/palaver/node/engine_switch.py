@@ -6,13 +6,13 @@ import asyncio
 import importlib
 import logging
 import math
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
 from palaver.errors import StartError
 from palaver.protocol.errors import ProtocolError
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.media import EmbeddedMediaNode
 
 log = logging.getLogger(__name__)
 
@@ -37,13 +37,22 @@ class EngineBuild(Protocol):
         """Return the state of the build, or None once the engine exists."""
 
 
+class EngineHost(Protocol):
+    """Node whose media engine can be replaced."""
+
+    media: EmbeddedMediaNode | None
+
+    def replace_engine(self, engine: Literal["native"]) -> None:
+        """Start another engine as `media`, or raise StartError. The caller must close the previous engine."""
+
+
 class EngineSwitch:
     """Service that replaces aiortc by the native engine when a build has produced the engine. `run` must run in a task.
 
     Rooms handle the switch as the loss of their media node: the clients negotiate new connections and keep their sessions.
     """
 
-    def __init__(self, node: NodeComponents, build: EngineBuild | None) -> None:
+    def __init__(self, node: EngineHost, build: EngineBuild | None) -> None:
         self._node = node
         self._build = build
         self._start_error = ""

@@ -14,7 +14,7 @@ import msgspec
 from palaver.settings.tls import certificate_expiry
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 WARNING_SECONDS: Final = 14 * 86_400
 """Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before the expiry, so
@@ -30,7 +30,7 @@ class CredentialExpiry(NamedTuple):
     advice: str = RENEWAL_ADVICE
 
 
-def find_expiries(node: NodeComponents) -> Iterator[tuple[str, CredentialExpiry]]:
+def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
     """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
     settings = node.live.tree
     in_use = {"gateway.tls_certificate": node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}

@@ -14,7 +14,7 @@ from palaver.settings.addresses import redacted_source
 
 if TYPE_CHECKING:
     from palaver.core.events import Member
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 BUSY_SECONDS: Final = 0.1
 """Average delay of the event loop at which the processor core counts as overloaded, in seconds."""
@@ -32,7 +32,7 @@ RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
 """Name of each resource in a health issue, and the advice for a node that runs out of the resource."""
 
 
-def find_issues(node: NodeComponents) -> Iterator[HealthIssue]:
+def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield all health issues, first those that keep clients away."""
     yield from check_readiness(node)
     yield from check_load(node)
@@ -48,7 +48,7 @@ def find_issues(node: NodeComponents) -> Iterator[HealthIssue]:
     yield from check_tracing(node)
 
 
-def check_readiness(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
     if node.drain.fails_health_checks:
         advice = "stop the node, or end the drain (POST /v1/undrain)"
         yield HealthIssue("draining", "the node is draining", advice)
@@ -62,7 +62,7 @@ def check_readiness(node: NodeComponents) -> Iterator[HealthIssue]:
             yield HealthIssue("disk", problem, advice, subject)
 
 
-def check_load(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_load(node: NodeParts) -> Iterator[HealthIssue]:
     if node.lag.seconds > BUSY_SECONDS:
         advice = "add nodes, or workers (gateway.workers) if the machine has idle cores"
         yield HealthIssue("busy", "the node uses its processor core completely", advice)
@@ -71,7 +71,7 @@ def check_load(node: NodeComponents) -> Iterator[HealthIssue]:
         yield HealthIssue("full", f"the node is near the limit of its {name}", advice, may_wait=True)
 
 
-def check_settings(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_settings(node: NodeParts) -> Iterator[HealthIssue]:
     if node.reloader.problem:
         advice = f"correct the settings before the node has to restart ({node.reloader.problem})"
         yield HealthIssue("settings", "the settings cannot be reloaded", advice)
@@ -94,7 +94,7 @@ def check_settings(node: NodeComponents) -> Iterator[HealthIssue]:
         yield HealthIssue("tokens", "more tokens are refused than accepted", advice)
 
 
-def check_expiries(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
     now = time.time()
     for setting, expiry in find_expiries(node):
         if expiry.timestamp - now < WARNING_SECONDS:
@@ -103,7 +103,7 @@ def check_expiries(node: NodeComponents) -> Iterator[HealthIssue]:
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
     cluster, rooms = node.cluster, node.rooms
     if cluster is None or rooms is None:
         return
@@ -155,7 +155,7 @@ def _names(members: Iterable[Member]) -> str:
     return ", ".join(sorted(member.name or member.node_id for member in members))
 
 
-def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_media(node: NodeParts) -> Iterator[HealthIssue]:
     if node.media is None:
         return
     if node.engine_switch.is_pending:
@@ -166,7 +166,7 @@ def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
 
 
-def check_pipes(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_pipes(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield the pairs of media nodes between which a pipe of one of this node's rooms has failed recently."""
     streams = node.plane.streams
     for pair in streams.unreachable_pairs():
@@ -177,7 +177,7 @@ def check_pipes(node: NodeComponents) -> Iterator[HealthIssue]:
             yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
 
 
-def check_join_authorizer(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_join_authorizer(node: NodeParts) -> Iterator[HealthIssue]:
     authorizer = node.join_authorizer
     if reason := authorizer.failure:
         admits = node.live.auth.ask_away == "admit"
@@ -189,7 +189,7 @@ def check_join_authorizer(node: NodeComponents) -> Iterator[HealthIssue]:
         yield HealthIssue("joins", summary, advice, may_wait=admits)
 
 
-def check_event_delivery(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_event_delivery(node: NodeParts) -> Iterator[HealthIssue]:
     if node.webhooks is None:
         return
     if reason := node.webhooks.nats_waiting_reason:
@@ -204,19 +204,19 @@ def check_event_delivery(node: NodeComponents) -> Iterator[HealthIssue]:
             yield HealthIssue("webhooks", f"webhooks are waiting for {receiver}", advice, subject=receiver)
 
 
-def check_refusals(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_refusals(node: NodeParts) -> Iterator[HealthIssue]:
     for warning in node.gateway.table.refusal_log.recent_warnings():
         summary, _, advice = warning.partition(": ")
         yield HealthIssue("refusals", summary, advice, subject=advice)
 
 
-def check_recording(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
     if problem := node.recorders.storage_problem:
         advice = "free some disk space, or set recording.folder to another writable directory"
         yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
 
 
-def check_tracing(node: NodeComponents) -> Iterator[HealthIssue]:
+def check_tracing(node: NodeParts) -> Iterator[HealthIssue]:
     if node.spans is not None and node.spans.is_failing:
         advice = f"start the collector, or correct tracing.endpoint{node.spans.failure_note}"
         yield HealthIssue("tracing", "the OpenTelemetry collector does not accept spans", advice, may_wait=True)

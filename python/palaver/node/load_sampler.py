@@ -10,7 +10,7 @@ from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_sec
 from palaver.observe.load import Resource
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""
@@ -57,7 +57,7 @@ def used_shares(before: Totals, after: Totals, cores: int, max_bits_per_second: 
 class LoadSampler:
     """Source of a node's load. Must be created after the node has started, and be used only on the thread of its event loop."""
 
-    def __init__(self, node: NodeComponents, tick_seconds: float) -> None:
+    def __init__(self, node: NodeParts, tick_seconds: float) -> None:
         self._node = node
         self._tick_seconds = tick_seconds
         self._quotas = CpuQuotas()

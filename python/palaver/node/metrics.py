@@ -25,7 +25,7 @@ from palaver.version import VERSION, build
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 STATUSES: tuple[Status, ...] = ("alive", "suspect", "unreachable", "dead", "left", "banned")
 SIZE_HELP: Final = "Number of active members, alive or unreachable, including this node."
@@ -58,7 +58,7 @@ GOSSIP_COUNTER_HELP: Final = {
 }
 
 
-def metric_sources(node: NodeComponents) -> dict[str, MetricSource]:
+def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
     """Return the metric sources of all parts that the node has, by name."""
     cluster, rooms = node.cluster, node.rooms
     sources: dict[str, MetricSource] = {
@@ -343,7 +343,7 @@ def build_info() -> Metric:
     return Metric("build_info", "gauge", help, {labels: 1.0}, ("version", "build", "python"))
 
 
-def certificate_expiries(node: NodeComponents) -> Metric:
+def certificate_expiries(node: NodeParts) -> Metric:
     samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in find_expiries(node)}
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
     return Metric("certificate_end_timestamp_seconds", "gauge", help, samples, ("setting",))

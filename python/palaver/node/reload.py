@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from palaver.cluster import IdentityStore
 from palaver.errors import PalaverError, SettingsError
@@ -20,7 +20,12 @@ from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.gateway import ClientGateway
+    from palaver.http import KeySets, SidePortHttpServer
+    from palaver.node.health import HealthReport
+    from palaver.node.membership import Membership
+    from palaver.settings import LiveSettings
+    from palaver.signaling.plane import SignalingPlane
 
 log = logging.getLogger(__name__)
 
@@ -32,10 +37,22 @@ CHECK_SECONDS: Final = 20.0
 after a change."""
 
 
+class ReloadableParts(Protocol):
+    """Parts of a node that a reload affects."""
+
+    live: LiveSettings
+    plane: SignalingPlane
+    gateway: ClientGateway
+    side_port: SidePortHttpServer
+    key_sets: KeySets
+    cluster: Membership | None
+    health: HealthReport
+
+
 class SettingsReloader:
     """Service that applies changed settings to a running node. `run` must run in a task; `reload` can be called at any time."""
 
-    def __init__(self, node: NodeComponents, source: Callable[[], Settings] | None) -> None:
+    def __init__(self, node: ReloadableParts, source: Callable[[], Settings] | None) -> None:
         """`source` loads settings in a thread or raises SettingsError. The files of a `Source` are watched for changes."""
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""

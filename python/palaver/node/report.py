@@ -22,19 +22,19 @@ from palaver.signaling.media import ice_servers
 from palaver.version import VERSION
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import NodeComponents
+    from palaver.node.parts import NodeParts
 
 OPERATOR: Final = "palaver-operator"
 """User identity of the TURN credentials that the admin API's node report contains."""
 
 
-def node_vitals(node: NodeComponents) -> Vitals:
+def node_vitals(node: NodeParts) -> Vitals:
     """Return the figures that gossip spreads about this node."""
     load = round(1_000 * max(node.load.shares.values()))
     return Vitals(load, len(node.plane.sessions.sessions), node.drain.is_on)
 
 
-def node_report(node: NodeComponents) -> NodeSetupReport:
+def node_report(node: NodeParts) -> NodeSetupReport:
     """Return the report of a started node for `GET /v1/node`."""
     settings, gateway, cluster = node.live.tree, node.gateway, node.cluster
     member = cluster if isinstance(cluster, ClusterMember) and cluster.is_member else None
@@ -61,7 +61,7 @@ def _health_issues(health: HealthReport) -> list[HealthIssueView]:
     ]
 
 
-def _failing_services(node: NodeComponents) -> dict[str, str]:
+def _failing_services(node: NodeParts) -> dict[str, str]:
     """Return the reasons why external services fail, by the setting that names the service."""
     reasons = {
         "events.nats": node.webhooks and node.webhooks.nats_waiting_reason,
@@ -74,7 +74,7 @@ def _failing_services(node: NodeComponents) -> dict[str, str]:
     return {setting: reason for setting, reason in reasons.items() if reason}
 
 
-def node_view(node: NodeComponents) -> NodeView:
+def node_view(node: NodeParts) -> NodeView:
     """Return this node's row in the list of all nodes."""
     vitals = node_vitals(node)
     settings_remarks = [HealthIssueView("remark", remark) for remark in remarks(node.live.tree)]

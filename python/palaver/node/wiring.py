@@ -30,9 +30,10 @@ from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
-from palaver.node.membership import Membership, create_membership
+from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
 from palaver.node.page_config import page_config
+from palaver.node.parts import NodeParts
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
@@ -150,11 +151,8 @@ class MediaRequestTasks:
             log.error("a media request failed", exc_info=task.exception())
 
 
-class NodeComponents:
-    """Parts of a node that SignalingNode starts, runs and closes.
-
-    Code that concerns the whole node takes this object: admin API, reports, health checks, metrics and the reload.
-    """
+class NodeComponents(NodeParts):
+    """Parts of a node that SignalingNode starts, runs and closes. Modules that this one imports take `NodeParts` instead."""
 
     def __init__(
         self,
@@ -281,11 +279,11 @@ class NodeComponents:
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 
         # Other nodes, and operators.
-        self.cluster: Membership | None = None
+        self.cluster = None
         if settings.cluster.enabled:
             is_new = bool(worker and worker.invitation)
             self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new)
-        self.health: HealthReport = HealthReport(lambda: find_issues(self))
+        self.health = HealthReport(lambda: find_issues(self))
         self.admin: NodeAdminService = create_admin(self)
         self.side_port = SidePortHttpServer(
             settings=settings.http,

@@ -1,0 +1,44 @@
+"""Interface through which the admin API, reports, health checks and metrics read the parts of a node."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from palaver.doors import ProtocolAdapters
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.node.agents import AgentDispatcher
+from palaver.node.cluster_rooms import RoomRouterDriver
+from palaver.node.drain import NodeDrain
+from palaver.node.engine_switch import EngineSwitch
+from palaver.node.recorders import RecorderManager
+from palaver.node.reload import ReloadableParts, SettingsReloader
+from palaver.observe import BackgroundSpanExporter, LoopLag
+from palaver.observe.load import LoadMeter
+from palaver.webhooks import WebhookService
+from palaver.webhooks.join_authorizer import JoinAuthorizer
+
+if TYPE_CHECKING:
+    from palaver.media import EmbeddedMediaNode
+
+
+class NodeParts(ReloadableParts, Protocol):
+    """Parts of a node, for code that concerns the whole node. `wiring.NodeComponents` creates them.
+
+    A part is None if the node's settings disable the part.
+    """
+
+    name: str
+    lag: LoopLag
+    load: LoadMeter
+    ledger: SqliteBanStorage | MemoryBanStorage
+    spans: BackgroundSpanExporter | None
+    webhooks: WebhookService | None
+    join_authorizer: JoinAuthorizer
+    rooms: RoomRouterDriver | None
+    media: EmbeddedMediaNode | None
+    engine_switch: EngineSwitch
+    doors: ProtocolAdapters
+    drain: NodeDrain
+    recorders: RecorderManager
+    agents: AgentDispatcher
+    reloader: SettingsReloader
