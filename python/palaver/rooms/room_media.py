@@ -67,7 +67,7 @@ class RoomMedia:
 
     def commands_for(self, participant: Participant) -> RoutedSfu | None:
         """Return a participant's media node, or None if there is none or the node is not under control."""
-        return self._commands(participant.media_at)
+        return None if self.router is None else self.router.nodes.get(participant.media_at)
 
     def _commands(self, node: str) -> RoutedSfu | None:
         return None if self.router is None else self.router.nodes.get(node)
@@ -377,7 +377,8 @@ class RoomMedia:
             self.announce_wanted_layers(source)
         if (commands := self.commands_for(participant)) is not None:
             commands.close_consumer(room.id, consumer.media_id)
-            self._unroute(participant, consumer)
+            if not is_lost:  # a closed producer has no pipes left
+                self._unroute(participant, consumer)
 
     def _unroute(self, participant: Participant, consumer: Consumer) -> None:
         """Close the pipes that only this consumer needs."""
