@@ -64,6 +64,9 @@ async def test_h264_is_negotiated_in_a_profile_that_every_decoder_has(
         answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), direction, offer(video))).sdp
     answered = re.findall(r"a=fmtp:(\d+) packetization-mode=1;profile-level-id=(\w+)", answer)
     assert answered and all(types[type] == profile and profile in expected for type, profile in answered)
+    listed = re.findall(r"^m=video \S+ \S+ ([\d ]+)", answer, re.M)[0].split()
+    assert re.findall(r"a=rtpmap:(\d+) (\w+)", answer) == [(type, "H264") for type in listed]
+    assert {*re.findall(r"a=(?:fmtp|rtcp-fb):(\d+)", answer)} == {*listed} <= types.keys()
 
 
 async def test_the_answer_has_the_payload_types_of_the_offer() -> None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
 from palaver.sdp.offer import Offer, OfferedSection
 from palaver.sdp.simulcast import best_encoding
-from palaver.sdp.text import PLAIN_SESSION, ParsedMediaSection, ParsedSdp
+from palaver.sdp.text import PLAIN_SESSION, ParsedMediaSection, ParsedSdp, values
 
 _TRANSPORT_ATTRIBUTES = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
 
@@ -42,7 +42,9 @@ def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, Pa
 
 
 def _accepted_lines(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[str]:
-    formats = list(answer.formats)
+    unoffered = _unoffered_formats(section, answer)
+    formats = [type for type in answer.formats if type not in unoffered]
+    omitted = {f"a={name}:{type}" for type in unoffered for name in ("rtpmap", "fmtp", "rtcp-fb")}
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
         fallbacks = {format.payload_type for format in section.formats if format.is_fallback}
@@ -54,12 +56,37 @@ def _accepted_lines(section: OfferedSection, answer: ParsedMediaSection) -> Iter
     }
     for line in answer.lines:
         head = line.partition(" ")[0]
+        if head in omitted:
+            continue
         if fmtp_overrides.get(head):
             yield f"{head} {fmtp_overrides[head]}"
         elif head not in fmtp_overrides and (has_mid or not line.startswith("a=mid:")):
             yield line
     if "simulcast" not in answer.attributes:
         yield from (line for line in best_encoding(section.text) if line not in answer.lines)
+
+
+def _unoffered_formats(section: OfferedSection, answer: ParsedMediaSection) -> set[str]:
+    """Return the payload types in the engine's answer whose codecs the offer does not have there, and their RTX formats.
+
+    str0m uses one of several equivalent H.264 formats. If another one has the default payload type of a different codec, str0m
+    answers with that codec, too. The result is empty if no format would remain, because a section needs one.
+    """
+    offered = {format.payload_type: _codec_name(format.lines[0]) for format in section.formats}
+    unoffered = set()
+    for rtpmap in values(answer.attributes, "rtpmap"):
+        type, codec = rtpmap.partition(" ")[0], _codec_name(rtpmap)
+        if codec not in offered.values() or offered.get(type, codec) != codec:
+            unoffered.add(type)
+    for fmtp in values(answer.attributes, "fmtp"):
+        type, _, repaired_type = fmtp.partition(" apt=")
+        if repaired_type in unoffered:
+            unoffered.add(type)
+    return set() if unoffered.issuperset(answer.formats) else unoffered
+
+
+def _codec_name(rtpmap: str) -> str:
+    return rtpmap.partition(" ")[2].partition("/")[0].lower()
 
 
 def _rejected_lines(section: OfferedSection, transport: Iterable[str]) -> Iterator[str]:
