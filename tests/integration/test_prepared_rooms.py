@@ -83,6 +83,13 @@ def test_operators_see_prepared_rooms_that_are_not_open(tmp_path: Path) -> None:
         assert "lock" not in node.get("/v1/rooms/plenum")["prepared"]
         assert node.post("/v1/rooms/plenum/lock", {"message": "later"})["changed"]
         assert node.get("/v1/rooms/plenum")["lock"] == {"mode": "closed", "message": "later"}
+        ban = {"identity": "eve", "ban": {"scope": "room", "ttlS": 600}}
+        with pytest.raises(AssertionError, match="not been opened yet: ban the identity with POST /v1/bans"):
+            node.post("/v1/rooms/plenum/kick", ban)
+        assert node.post("/v1/bans", {"identity": "eve", "room": "plenum"})["ban"]["room"] == "plenum"
+        for operation, body in (("kick", {"identity": "eve"}), ("mute", {"target": {"allExcept": []}})):
+            with pytest.raises(AssertionError, match="not been opened yet: nobody is in it"):
+                node.post(f"/v1/rooms/plenum/{operation}", body)
         asked = ("--url", node.http, "--admin-token", ADMIN_TOKEN)
         assert [each["id"] for each in json.loads(palaver("rooms", *asked, "--json"))] == ["plenum"]
         assert "prepared" in palaver("rooms", *asked)

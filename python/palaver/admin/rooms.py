@@ -236,7 +236,8 @@ class RoomsApi:
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
     def kick(self, call: OperationCall) -> KickUserResult:
-        room = self._find_room(call)
+        advice = "" if call.body.ban is None else "ban the identity with POST /v1/bans"
+        room = self._administration.find_room(call.path["room"], advice)
         return self._administration.kick(room, call.body, moderator_of(call.caller, room))
 
     def mute(self, call: OperationCall) -> MuteResult:

@@ -113,14 +113,14 @@ class ModerationService:
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
 
-    def find_room(self, id: str) -> Room:
-        """Return an open room. Raise ProtocolError not_found."""
+    def find_room(self, id: str, advice: str = "") -> Room:
+        """Return an open room. Raise ProtocolError not_found, which includes `advice` if the room is only prepared."""
         room = self.sessions.find_room(id)
-        if room is None:
-            is_prepared = self.prepared.get(id) is not None
-            rule = "the room has not been opened yet: change its prepared settings with PATCH /v1/rooms/{room}"
-            raise ProtocolError("not_found", rule if is_prepared else "there is no such room")
-        return room
+        if room is not None:
+            return room
+        if self.prepared.get(id) is None:
+            raise ProtocolError("not_found", "there is no such room")
+        raise ProtocolError("not_found", f"the room has not been opened yet: {advice or 'nobody is in it'}")
 
     def set_lock(
         self, room: Room, lock: RoomLock | None, actor: Principal, if_version: int | None = None
