@@ -410,8 +410,39 @@ class MediaNegotiator:
         except (BadSdp, MediaUnavailable) as error:
             raise to_protocol_error(error) from None
 
-    def result(self, answer: SdpWithConsumerMids, generation: int, identity: str) -> SdpOfferResult:
-        return SdpOfferResult(answer.sdp, generation, self.streams.ice_servers(identity), answer.consumers)
+    def store_result(
+        self, participant: Participant, transport: WebRtcTransport, generation: int, answer: SdpWithConsumerMids
+    ) -> SdpOfferResult:
+        """Record a media node's answer or offer in the transport and the consumers, and return the result for the client."""
+        mids = {}
+        for consumer in participant.consumers.values():
+            if consumer.media_id in answer.consumers:
+                consumer.mid = mids[consumer.id] = answer.consumers[consumer.media_id]
+        result = SdpOfferResult(answer.sdp, generation, self.streams.ice_servers(participant.identity), mids)
+        transport.generation, transport.answer, transport.fingerprints = generation, result, None
+        transport.awaits_answer = False
+        return result
+
+
+async def retry_at_media_nodes(
+    choose_node: Callable[[], MediaNode],
+    attempt: Callable[[MediaNode], Awaitable[T | None]],
+    *,
+    is_current: Callable[[MediaNode], bool],
+) -> T:
+    """Run `attempt` at the chosen media node until it returns a result other than None.
+
+    A ProtocolError of `attempt` is raised only if the node `is_current`. The error of a node that was lost meanwhile leads to
+    another attempt.
+    """
+    while True:
+        media = choose_node()
+        try:
+            if (result := await attempt(media)) is not None:
+                return result
+        except ProtocolError:
+            if is_current(media):
+                raise
 
 
 def to_protocol_error(error: BadSdp | MediaUnavailable) -> ProtocolError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, Protocol
 
 from msgspec import Raw
@@ -38,11 +39,12 @@ from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
 from palaver.signaling.invitations import Invitations
-from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
+from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, retry_at_media_nodes
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
 from palaver.signaling.ports import (
     ClientForwarder,
@@ -130,28 +132,66 @@ class SessionHandler:
         open_room = self.sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
         if session.state == "joined":
-            if session.room_id != params.room:
-                raise ProtocolError("wrong_state", "leave your current room first")
-            self.auth.check_bans(claims, params.room)
-            self.auth.assign_claims(message.caller, claims)
-            return self._join_result(message)
+            return self._repeat_join(message, params, claims)
         if params.resume is not None:
-            _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
-            self.auth.check_bans(claims, params.room)
-            result = self._resume(message, claims, params.room, params.resume)
-            room, participant = message.room_and_participant
-            room.set_traits(participant, params.traits)
-            return result
+            return self._resume(message, params, claims, params.resume)
         earlier_session = self.sessions.find_disconnected(session.session_id, claims.identity, params.room)
         if earlier_session is not None and params.offer is None:
-            # The join had succeeded, but its reply was lost with the room's previous owner.
-            self.auth.check_bans(claims, params.room)
-            resume = Resume(earlier_session.ticket, earlier_session.joined_seq)
-            self._resume_session(message, claims, params.room, resume)
-            return self._join_result(message)
-        check_kind_unchanged(claims.attributes, params.attributes or {})
+            return self._recover_join(message, params, claims, earlier_session)
+        if params.attributes:
+            check_kind_unchanged(claims.attributes, params.attributes)
         if claims.job:
             return self._join_as_agent(message, params, claims)
+        return self._join_as_new_participant(message, params, claims, open_room, earlier_session)
+
+    def _repeat_join(self, message: Message, params: Join, claims: Claims) -> JoinResult:
+        """Return a snapshot to a caller that has already joined. Raise ProtocolError wrong_state for another room."""
+        if message.session.room_id != params.room:
+            raise ProtocolError("wrong_state", "leave your current room first")
+        self.auth.check_bans(claims, params.room)
+        self.auth.assign_claims(message.caller, claims)
+        return self._join_result(message)
+
+    def _resume(self, message: Message, params: Join, claims: Claims, resume: Resume) -> JoinResult:
+        """Resume the session of a ticket, and return the missed events or a snapshot."""
+        _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
+        self.auth.check_bans(claims, params.room)
+        missed = self._resume_session(message, claims, params.room, resume)
+        result = self._join_result(message)
+        result.resumed = True
+        room, participant = message.room_and_participant
+        if participant.data_client is not None:
+            result.you.last_packet = participant.data_client.last_sequence
+        if missed is None:
+            result.missed = "snapshot"
+            result.messages = room.messages.visible_to(participant)
+            message.work += len(room.log)
+        else:
+            result.missed, result.messages = [Raw(event) for event in missed], []
+            message.work += len(missed)
+        room.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
+        room.set_traits(participant, params.traits)
+        return result
+
+    def _recover_join(self, message: Message, params: Join, claims: Claims, session: SignalingSession) -> JoinResult:
+        """Return the result of a join that had succeeded, but whose reply was lost with the room's previous owner."""
+        self.auth.check_bans(claims, params.room)
+        self._resume_session(message, claims, params.room, Resume(session.ticket, session.joined_seq))
+        return self._join_result(message)
+
+    def _join_as_new_participant(
+        self,
+        message: Message,
+        params: Join,
+        claims: Claims,
+        open_room: Room | None,
+        earlier_session: SignalingSession | None,
+    ) -> JoinResult | Coroutine[Any, Any, JoinResult]:
+        """Add a participant. Return a coroutine if the join must wait for the application's authorization or for a media node.
+
+        The participant replaces `earlier_session`, which remains from a join with an offer whose reply was lost.
+        """
+        session = message.caller.session
         _refuse_agent_identity(open_room, claims)
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
@@ -422,27 +462,29 @@ class SessionHandler:
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
     ) -> JoinResult:
         """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or does not suit the room."""
-        while True:
-            media = self.streams.choose_node(request.room, message.caller.connection)
+
+        async def attempt(media: MediaNode) -> JoinResult | None:
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
                     answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
                 self._recheck_join(message, request, params)
-                if self.streams.may_serve(request.room, media):
-                    result = self._add_participant(message, request, params, media)
-                    break
+                if not self.streams.may_serve(request.room, media):
+                    media.close_transport(handle)
+                    return None
+                result = self._add_participant(message, request, params, media)
+            except (ProtocolError, RoomOwnedByOtherNode):
                 media.close_transport(handle)
-            except (ProtocolError, RoomOwnedByOtherNode) as error:
-                media.close_transport(handle)
-                if isinstance(error, RoomOwnedByOtherNode) or self.streams.is_connected(media):
-                    raise
-        room, participant = message.room_and_participant
-        transport = self.publishing.transport(room, participant, offer.transport)
-        transport.direction, transport.generation = offer.direction, offer.generation
-        transport.answer = self.negotiation.result(answer, offer.generation, participant.identity)
-        result.answer = JoinSdpAnswer(offer.transport, answer.sdp, offer.generation)
-        return result
+                raise
+            room, participant = message.room_and_participant
+            transport = self.publishing.transport(room, participant, offer.transport)
+            transport.direction = offer.direction
+            self.negotiation.store_result(participant, transport, offer.generation, answer)
+            result.answer = JoinSdpAnswer(offer.transport, answer.sdp, offer.generation)
+            return result
+
+        choose_node = partial(self.streams.choose_node, request.room, message.caller.connection)
+        return await retry_at_media_nodes(choose_node, attempt, is_current=self.streams.is_connected)
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
         """Resume the session of a ticket. Return the encoded missed events, or None if the client needs a snapshot."""
@@ -460,23 +502,6 @@ class SessionHandler:
         message.reply_precedes_events = True
         self.auth.assign_claims(message.caller, claims)
         return missed
-
-    def _resume(self, message: Message, claims: Claims, room: str, resume: Resume) -> JoinResult:
-        missed = self._resume_session(message, claims, room, resume)
-        result = self._join_result(message)
-        result.resumed = True
-        joined_room, participant = message.room_and_participant
-        if participant.data_client is not None:
-            result.you.last_packet = participant.data_client.last_sequence
-        if missed is None:
-            result.missed = "snapshot"
-            result.messages = joined_room.messages.visible_to(participant)
-            message.work += len(joined_room.log)
-        else:
-            result.missed, result.messages = [Raw(event) for event in missed], []
-            message.work += len(missed)
-        joined_room.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
-        return result
 
     def _join_result(self, message: Message) -> JoinResult:
         session = message.session

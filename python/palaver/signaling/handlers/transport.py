@@ -29,7 +29,14 @@ from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA
 from palaver.rooms.room import Room
 from palaver.settings import LiveSettings
-from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, declare_media, require_media
+from palaver.signaling.media import (
+    MediaNegotiator,
+    ProducerManager,
+    StreamRouter,
+    declare_media,
+    require_media,
+    retry_at_media_nodes,
+)
 from palaver.signaling.message import Message
 from palaver.signaling.ports import Direction, MediaNode, SdpWithConsumerMids, SfuTransportId
 from palaver.signaling.router import HandlerMethod
@@ -163,11 +170,11 @@ class TransportHandler:
                     room.media.close_transport(participant, transport)
                 raise
             _finish_offer(transport, generation)
-            return self._store_result(room, participant, transport, generation, responder, answer)
+            return self._complete_negotiation(room, participant, transport, generation, responder, answer)
 
         return work()
 
-    def _store_result(
+    def _complete_negotiation(
         self,
         room: Room,
         participant: Participant,
@@ -176,18 +183,12 @@ class TransportHandler:
         media: MediaNode,
         answer: SdpWithConsumerMids,
     ) -> SdpOfferResult:
-        """Record the result of a negotiation, and return it for the client."""
+        """Store the result of a negotiation, pass on the candidates that preceded it, and return the result for the client."""
         handle = SfuTransportId(media.node, room.id, participant.peer, transport.id)
         if participant.transports.get(transport.id) is not transport or participant.session.room is not room:
             media.close_transport(handle)
             raise ProtocolError("wrong_state", "the session has ended in the meantime")
-        result = self.negotiation.result(answer, generation, participant.identity)
-        result.consumers = {}
-        for consumer in participant.consumers.values():
-            if consumer.media_id in answer.consumers:
-                consumer.mid = result.consumers[consumer.id] = answer.consumers[consumer.media_id]
-        transport.generation, transport.answer, transport.fingerprints = generation, result, None
-        transport.awaits_answer = False
+        result = self.negotiation.store_result(participant, transport, generation, answer)
         for candidates, end in transport.early_candidates.take(generation):
             media.add_candidates(handle, _as_candidate_objects(candidates, end))
         return result
@@ -197,22 +198,21 @@ class TransportHandler:
     ) -> tuple[MediaNode, SdpWithConsumerMids]:
         """Send a request to the participant's media node. Repeat the request if the participant loses that node meanwhile."""
 
-        def has_lost(media: MediaNode) -> bool:
-            return participant.session.room is room and self.streams.nodes.get(participant.media_at) is not media
-
-        while True:
+        def choose_node() -> MediaNode:
             if participant.session.room is not room:
                 raise ProtocolError("wrong_state", "the session has ended in the meantime")
             media = self.streams.assign_node(room, participant)
             declare_media(room, participant, transport, media)
-            try:
-                answer = await self.negotiation.ask(request(media, room.media.handle(participant, transport)))
-            except ProtocolError:
-                if not has_lost(media):
-                    raise
-            else:
-                if not has_lost(media):
-                    return media, answer
+            return media
+
+        def is_current(media: MediaNode) -> bool:
+            return participant.session.room is not room or self.streams.nodes.get(participant.media_at) is media
+
+        async def attempt(media: MediaNode) -> tuple[MediaNode, SdpWithConsumerMids] | None:
+            answer = await self.negotiation.ask(request(media, room.media.handle(participant, transport)))
+            return (media, answer) if is_current(media) else None
+
+        return await retry_at_media_nodes(choose_node, attempt, is_current=is_current)
 
     def answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
         room, participant = message.room_and_participant
