@@ -231,6 +231,7 @@ class ModerationService:
             room.set_role(target, params.role, by=actor.peer)
             if target.session.claims is not None:
                 room.role_revocations.record(target.session.claims, params.role, self.wall())
+                room.mark_changed("")  # the record may change even if the role does not
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> KickUserResult:

@@ -344,6 +344,7 @@ class SessionHandler:
             self._authenticate_while_waiting(message, request.token_claims)
             if room is not None and room.knocks.should_announce(claims.identity, message.now):
                 name = claims.name if request.name is None else request.name
+                room.mark_changed("")
                 room.dispatcher.notify_moderators(events.PeerKnocking(claims.identity, name))
         raise _locked(lock)
 
