@@ -133,6 +133,12 @@ def test_every_documented_make_target_exists(page: Path) -> None:
     assert told <= targets
 
 
+@EVERY_PAGE
+def test_every_documented_test_file_exists(page: Path) -> None:
+    paths = re.findall(r"`(tests/[\w/]+\.py)`", page.read_text())
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
 @pytest.mark.parametrize(
     ("page", "name"),
     [
