@@ -293,7 +293,7 @@ def test_every_value_is_described_and_checked() -> None:
         {"maxUnavailable": "1"},
     ],
 )
-def test_wrong_values_are_refused(wrong: dict[str, Any]) -> None:
+def test_chart_schema_refuses_invalid_values(wrong: dict[str, Any]) -> None:
     import jsonschema
 
     values = yaml.safe_load((CHART / "values.yaml").read_text())

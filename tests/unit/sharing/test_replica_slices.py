@@ -144,7 +144,7 @@ def test_the_previous_successor_drops_its_replica_after_the_transfer(room: Large
 
 
 @pytest.mark.parametrize("lost", ["previous successor", "target"])
-def test_a_transfer_survives_the_loss_of_either_successor(room: LargeRoom, lost: str) -> None:
+def test_replica_transfer_survives_the_loss_of_the_old_or_the_new_successor(room: LargeRoom, lost: str) -> None:
     target = room.replace_successor()
     room.cluster.kill(target if lost == "target" else room.successor)
     room.cluster.start("d")
