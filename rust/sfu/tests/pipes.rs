@@ -94,13 +94,18 @@ fn retransmissions_of_the_publisher_pass_the_pipe() {
 
 #[test]
 fn the_last_frame_before_a_still_picture_is_recovered() {
-    let mut studio = settled(20);
-    studio.origin().there.loses = 1;
-    studio.go_on(FRAME);
-    studio.origin().there.loses = 0;
-    studio.encodings.iter_mut().for_each(|encoding| encoding.is_on = false);
-    let last = studio.go_on(0.3).pop().unwrap();
-    assert!(studio.age(&last) > 0.1, "{last:?}");
+    // A keepalive also reveals the loss. With these offsets, one of the losses is far from the next keepalive.
+    for offset in [0.0, 0.15, 0.3] {
+        let mut studio = settled(20);
+        studio.go_on(offset);
+        studio.origin().there.loses = 1;
+        studio.go_on(FRAME);
+        studio.origin().there.loses = 0;
+        studio.encodings.iter_mut().for_each(|encoding| encoding.is_on = false);
+        let last = studio.go_on(0.3).pop().unwrap();
+        // A retransmitted frame takes at least three one-way delays, and the frames before it take one.
+        assert!(studio.age(&last) > 0.06, "{last:?}");
+    }
 }
 
 #[test]
