@@ -38,7 +38,7 @@ def imported() -> set[str]:
                 modules |= {each.name for each in node.names}
             elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
                 modules |= {node.module}
-    optional = {"opentelemetry", "nats"}
+    optional = {"opentelemetry", "requests", "nats"}
     outside = {each.split(".")[0] for each in modules} - sys.stdlib_module_names - {"palaver"} - optional
     homes = packages_distributions() | {
         "livekit": ["livekit-protocol"],
