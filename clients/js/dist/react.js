@@ -14,7 +14,7 @@ J)}},[r,c,w,l]),h(()=>{n&&typeof n=="string"&&t?.setToken(n)},[n,t]);const y=j((
 leave(),say:async i=>t?.chat.say(i),admit:async i=>t?.guests.admit(i),dismiss:i=>t?.guests.dismiss(i),choose:(i,a)=>t?.devices.
 choose(i,a)}),[t]);return{...I,...y,client:t?.client??null,call:t?.call??null}}const f=globalThis.document?W:h;export const Tile=D(
 ({who:e,screen:r=!1,className:c,hidden:n,...l})=>{const o=v(null);return f(()=>{o.current&&(o.current.who=e)},[e,r]),T("\
-palaver-tile",{...l,...{screen:r?"":void 0,hidden:n||void 0},ref:o,class:c})}),Preview=({devices:e,auto:r=!1,className:c,
+palaver-tile",{...l,ref:o,class:c,...{screen:r?"":void 0,hidden:n||void 0}})}),Preview=({devices:e,auto:r=!1,className:c,
 ...n})=>{const l=v(null),o=B(_,()=>!0,()=>!1);return f(()=>{l.current&&(l.current.devices=e)},[e,o]),h(()=>{r&&l.current?.
 open()},[r,e,o]),o?T("palaver-preview",{...n,ref:l,class:c}):null};const _=()=>()=>{};export const Conference=e=>{const{
 url:r,room:c,token:n=null,tokenUrl:l,name:o,microphone:t=!0,camera:s=!0,chat:I=!0,videos:g,preview:w,auto:y=!1,className:i,

@@ -164,7 +164,7 @@ export const Tile: ComponentType<TileProps> = memo(({ who, screen = false, class
   }, [who, screen]);
   // React 18 would write `hidden="false"` to a custom element, which hides it.
   const flags = { screen: screen ? "" : undefined, hidden: hidden || undefined };
-  return createElement("palaver-tile", { ...rest, ...flags, ref: tile, class: className });
+  return createElement("palaver-tile", { ...rest, ref: tile, class: className, ...flags });
 });
 
 export interface PreviewProps extends HTMLAttributes<HTMLElement> {

@@ -92,7 +92,7 @@ exports.Tile = (0, react_1.memo)(({ who, screen = false, className, hidden, ...r
             tile.current.who = who;
     }, [who, screen]);
     const flags = { screen: screen ? "" : undefined, hidden: hidden || undefined };
-    return (0, react_1.createElement)("palaver-tile", { ...rest, ...flags, ref: tile, class: className });
+    return (0, react_1.createElement)("palaver-tile", { ...rest, ref: tile, class: className, ...flags });
 });
 const Preview = ({ devices, auto = false, className, ...rest }) => {
     const preview = (0, react_1.useRef)(null);
