@@ -30,11 +30,12 @@ async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     rows = await measure(bench, [part])
     assert not bench.skipped
     assert [row.what.split()[0] for row in rows] == {
-        "receivers": ["CPU", "…", "CPU", "…"],
-        "audience": ["CPU", "…", "memory", "CPU"],
-        "cores": ["one"],
-        "meeting": ["people"],
+        "receivers": ["CPU", "CPU"],
+        "audience": ["CPU", "memory", "share"],
+        "cores": ["packets"],
+        "meeting": ["meeting", "largest"],
         "growth": ["CPU", "CPU"],
         "narrow": ["bandwidth", "…"],
     }[part]
-    assert all(row.ours.lstrip("-")[0].isdigit() for row in rows)
+    assert all(row.figure.lstrip("-")[0].isdigit() for row in rows)
+    assert all(row.baseline and row.ratio for row in rows if row.what.startswith("CPU"))
