@@ -1,4 +1,4 @@
-"""What publications, subscriptions and peer-to-peer calls share: the client, the local tracks, and background tasks."""
+"""Shared state of publications, subscriptions and peer-to-peer calls: the client, the local tracks, and background tasks."""
 
 from __future__ import annotations
 

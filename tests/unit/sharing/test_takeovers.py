@@ -1,4 +1,4 @@
-"""What participants observe when the owner of their room is killed, frozen or drained."""
+"""Events and replies that participants get when the owner of their room is killed, frozen or drained."""
 
 from __future__ import annotations
 
