@@ -1,7 +1,7 @@
 """Ownership of rooms: which node owns a room, how it is found, and who keeps a room after a partition.
 
 There is no directory. A node that looks for a room's owner asks the member that should get the room if it is new (`placement`).
-That member *claims* the room: it asks all others, and becomes the owner if there is none. A claimant that turns out to be
+The asked member *claims* the room: it asks all others, and becomes the owner if there is none. A claimant that turns out to be
 unsuitable *passes* the room on to a node that claims it in turn. Of two simultaneous claimants one yields, so nodes need not
 agree on whom to ask. An owner keeps the room whoever joins the cluster, so participants never move because of a new node.
 
