@@ -67,7 +67,9 @@ mod tests {
 
         /// Events are admitted together if and only if they would be one by one, with the same resulting state.
         #[test]
-        fn admitting_a_batch_equals_admitting_its_events_one_by_one(rate in 0.1_f64..1e4, burst in 1_u32..50, count in 1_u32..60, ahead in 0.0_f64..60.0) {
+        fn gcra_admitting_a_batch_equals_admitting_its_events_one_by_one(
+            rate in 0.1_f64..1e4, burst in 1_u32..50, count in 1_u32..60, ahead in 0.0_f64..60.0,
+        ) {
             let gcra = Gcra::new(rate, f64::from(burst)).unwrap();
             let (now, due) = (1000.0, 1000.0 + ahead.floor() * gcra.interval());
             let together = gcra.admit(due, now, count);
@@ -80,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_rates_and_bursts_are_rejected() {
+    fn gcra_rejects_invalid_rates_and_bursts() {
         for (rate, burst) in [(0.0, 1.0), (-1.0, 1.0), (f64::NAN, 1.0), (1.0, 0.5), (1.0, f64::INFINITY)] {
             assert!(Gcra::new(rate, burst).is_err(), "{rate} {burst}");
         }

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn all_datagrams_arrive_unchanged_with_and_without_segmentation() {
+    fn udp_datagrams_arrive_unchanged_with_and_without_gso() {
         let sizes = [100, 100, 40, 40, 0, 1200, 1200, 1201, 7];
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             for can_segment in [true, false] {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_for_different_receivers_are_not_joined() {
+    fn datagrams_for_different_receivers_are_not_joined_into_one_gso_message() {
         let ((socket, _), clients) = (open("127.0.0.1:0"), [client(), client()]);
         let outgoing =
             |client: &Blocking| OutgoingDatagram { from: None, to: client.local_addr().unwrap(), bytes: b"x" };
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_is_received_in_order_in_several_batches() {
+    fn udp_socket_receives_a_backlog_in_order_in_several_batches() {
         for address in ["127.0.0.1:0", "[::1]:0"] {
             let ((socket, _), client) = (open(address), Blocking::bind(address).unwrap());
             for number in 0..50 {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_are_sent_from_the_destination_address_of_the_request() {
+    fn udp_replies_are_sent_from_the_destination_address_of_the_request() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let ((socket, port), client) = (open(wildcard), client());
             let (mut inbox, mut buffer) = (Inbox::default(), [0; 16]);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn one_send_call_uses_several_source_addresses() {
+    fn udp_socket_sends_from_several_source_addresses_in_one_call() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let ((socket, port), client) = (open(wildcard), client());
             let to = client.local_addr().unwrap();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_source_address_is_replaced_by_a_local_one() {
+    fn udp_socket_replaces_a_non_local_source_address_with_a_local_one() {
         let ((socket, port), client) = (open("0.0.0.0:0"), client());
         let foreign = Some([192, 0, 2, 1].into());
         let outgoing = OutgoingDatagram { from: foreign, to: client.local_addr().unwrap(), bytes: b"x" };
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_without_a_route_does_not_stop_the_others() {
+    fn an_unroutable_datagram_does_not_stop_the_rest_of_a_send_batch() {
         let ((socket, _), client) = (open("127.0.0.1:0"), client());
         let to = client.local_addr().unwrap();
         let nowhere = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 9)); // an IPv4 socket has no route there

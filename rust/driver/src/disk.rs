@@ -272,7 +272,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn appended_changes_are_restored_in_order() {
+    fn membership_changes_appended_to_the_wal_are_restored_in_order() {
         let directory = TempDir::new();
         let (disk, before) = directory.open();
         assert_eq!(before, b"");
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_disk_drops_queued_changes_and_recovers_with_a_snapshot() {
+    fn wal_writer_drops_queued_changes_on_a_disk_stall_and_recovers_with_a_snapshot() {
         let directory = TempDir::new();
         let (disk, _) = directory.open();
         let store = Arc::clone(&disk.store);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_log_is_compacted_into_a_snapshot() {
+    fn a_long_membership_wal_is_compacted_into_a_snapshot() {
         let directory = TempDir::new();
         let (disk, _) = directory.open();
         for _ in 0..6 {

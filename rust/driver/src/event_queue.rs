@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_descriptor_is_readable_exactly_while_events_are_queued() {
+    fn event_queue_file_descriptor_is_readable_exactly_while_events_are_queued() {
         let queue = EventQueue::new(4).unwrap();
         assert!(!readable(&queue));
         queue.push(DriverEvent::Engine(Event::Joined));
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn queued_changes_of_a_member_are_merged_at_the_position_of_the_first() {
+    fn event_queue_coalesces_changes_of_one_member_at_the_position_of_the_first() {
         let queue = EventQueue::new(4).unwrap();
         queue.push(view(1, None, Some(Alive), 3));
         queue.push(DriverEvent::Engine(Event::Joined));
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn gossiped_broadcasts_beyond_the_lane_capacity_are_counted_as_lost() {
+    fn event_queue_counts_gossiped_broadcasts_beyond_its_capacity_as_lost() {
         let queue = EventQueue::new(3).unwrap();
         for number in 0..5 {
             queue.push(broadcast(number, false)); // 3 and 4 are dropped
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn drained_messages_occupy_queue_capacity_until_released_in_order() {
+    fn drained_messages_occupy_event_queue_capacity_until_released_in_order() {
         let queue = EventQueue::new(3).unwrap();
         let message = |size| DriverEvent::Engine(Event::Message { origin: id(1), payload: vec![0; size] });
         let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new() });
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn an_undrained_queue_stays_bounded_and_keeps_the_stopped_event() {
+    fn an_undrained_event_queue_stays_bounded_and_keeps_the_stopped_event() {
         let queue = EventQueue::new(8).unwrap();
         for round in 0..10_000_u32 {
             let node = (round % 5) as u8;
@@ -380,7 +380,7 @@ mod tests {
         assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() }));
     }
     #[test]
-    fn only_the_latest_incoming_links_stay_queued_and_older_ones_are_closed() {
+    fn event_queue_keeps_the_latest_incoming_inter_node_connections_and_closes_older_ones() {
         let queue = EventQueue::new(4).unwrap();
         let from = SocketAddr::from(([127, 0, 0, 1], 1));
         let mut others = Vec::new();

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_an_address_or_a_host_name_with_a_port() {
+    fn a_seed_node_is_parsed_as_an_ip_address_or_a_host_name_with_a_port() {
         for text in ["localhost:1", "a-b.c_d.example.:65535", "3com:7", "127.0.0.1:7", "[::1]:7"] {
             assert!(text.parse::<Seed>().is_ok(), "{text}");
         }
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_name_resolves_to_all_remote_addresses_of_the_socket_family() {
+    fn a_seed_host_name_resolves_to_all_remote_addresses_of_the_sockets_ip_family() {
         let (resolver, answers) = scripted();
         let mut list = list(resolver, &["seeds:7", "127.0.0.9:7"]);
         assert_eq!(list.addresses(false), parse(&["127.0.0.9:7"]));
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_resolved_with_each_join_attempt_and_then_every_30_seconds() {
+    fn seed_host_names_are_resolved_on_each_join_attempt_and_then_every_30_seconds() {
         let mut list = list(Resolver::new(|_| Ok(Vec::new())), &["seeds:7"]);
         let due: Vec<u8> = (0..80).filter(|&now| round(&mut list, now.into(), now > 10).is_some()).collect();
         assert_eq!(due, [0, 1, 3, 6, 10, 40, 70]);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_alone_until_its_seed_name_gets_an_address() {
+    fn a_node_joins_the_cluster_only_once_its_seed_host_name_resolves() {
         let seed = start(1, &[], Resolver::default());
         let (resolver, answers) = scripted();
         answers.send(Err(io::ErrorKind::NotFound.into())).unwrap();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lookup_that_never_returns_delays_neither_other_names_nor_close() {
+    fn a_hanging_seed_dns_lookup_delays_neither_other_lookups_nor_shutdown() {
         let seed = start(1, &[], Resolver::default());
         let (address, (Resolver(silent), _answers)) = (seed.bound(), scripted());
         let resolver = Resolver::new(move |name| if name == "slow:7" { silent(name) } else { Ok(vec![address]) });

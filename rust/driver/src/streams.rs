@@ -265,7 +265,7 @@ impl OutboundStream {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn addresses_of_one_ipv6_prefix_are_one_host() {
+    fn tcp_connections_from_one_ipv6_prefix_count_as_coming_from_one_host() {
         let host = |address: &str| super::host(address.parse().expect("an address"));
         assert_eq!(host("[2001:db8::1]:1"), host("[2001:db8::2]:2"));
         assert_ne!(host("[2001:db8::1]:1"), host("[2001:db8:0:1::1]:1"));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_change_of_a_burst_is_synced_without_a_further_write() {
+    fn wal_syncs_the_last_change_of_a_burst_to_disk_without_a_further_write() {
         let scratch = Scratch::new("burst");
         let log = scratch.log(Duration::from_millis(20));
         for burst in 0..3 {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_log_reopens_immediately_with_all_changes() {
+    fn a_dropped_wal_handle_can_be_reopened_immediately_with_all_changes() {
         let scratch = Scratch::new("dropped");
         let log = scratch.log(Duration::from_secs(3_600));
         log.with(|log| log.append(&[b"one"], 0)).unwrap();

@@ -161,7 +161,7 @@ mod tests {
     proptest! {
         /// Rows are added, changed and removed, and the digest is read or settled at random times.
         #[test]
-        fn the_incremental_digest_equals_the_recomputed_one(
+        fn the_incremental_membership_digest_equals_the_recomputed_one(
             script in prop::collection::vec((0_u8..8, any::<u8>(), 0_u64..9), 0..200),
         ) {
             let (mut digest, mut rows) = (TableDigest::new(), Vec::<(NodeId, HashInput)>::new());
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn parallel_hashing_matches_the_keyed_hash_of_each_block() {
+    fn parallel_digest_hashing_matches_the_keyed_hash_of_each_block() {
         let blocks: [HashInput; LANES] = std::array::from_fn(|lane| [lane as u8 * 7; 64]);
         for count in 0..=LANES {
             let expected = blocks[..count].iter().map(naive);

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_envelope_round_trips_and_verifies() {
+    fn a_signed_gossip_envelope_round_trips_and_verifies() {
         let envelope = GossipEnvelope::decode(sealed().as_bytes(), ClusterTag::of("test")).unwrap();
         assert_eq!(envelope, sealed());
         assert_eq!((envelope.payload(), *envelope.header()), (&b"payload"[..], header()));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_or_truncation_invalidates_an_envelope() {
+    fn a_flipped_bit_or_truncation_invalidates_a_signed_gossip_envelope() {
         for bad in damaged(sealed().as_bytes()) {
             let read = GossipEnvelope::decode(&bad, ClusterTag::of("test"));
             assert!(!read.is_ok_and(|envelope| envelope.verify()), "{bad:02x?}");
@@ -200,12 +200,12 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_of_another_cluster_is_refused() {
+    fn a_gossip_packet_of_another_cluster_is_rejected() {
         assert!(GossipEnvelope::decode(sealed().as_bytes(), ClusterTag::of("prod")).is_err());
     }
 
     #[test]
-    fn an_envelope_with_the_id_of_another_sender_fails_verification() {
+    fn a_gossip_envelope_with_the_id_of_another_sender_fails_verification() {
         let mut bytes = sealed().as_bytes().to_vec();
         let length = bytes.len();
         bytes[16..32].copy_from_slice(KeyManager::from_seed(&[2; 32]).node_id().as_bytes());
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_envelope_payload_is_rejected() {
+    fn an_oversized_gossip_envelope_payload_is_rejected() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let long = vec![0; GossipEnvelope::MAX_PAYLOAD + 1];
         assert!(matches!(GossipEnvelope::seal(&keys, header(), &long), Err(Error::TooLong { .. })));

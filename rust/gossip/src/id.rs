@@ -205,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn the_hex_form_of_a_short_name_parses_to_the_same_id() {
+    fn the_hex_form_of_a_short_node_name_parses_to_the_same_node_id() {
         let hex: NodeId = "61000000000000000000000000000000".parse().unwrap();
         assert_eq!(hex, "a".parse().unwrap());
         assert_eq!(hex.to_string(), "a");
     }
 
     #[test]
-    fn the_id_of_a_long_name_collides_with_no_key_or_other_name() {
+    fn the_node_id_of_a_long_name_collides_with_no_id_of_a_public_key_or_other_name() {
         let id = NodeId::of_long_name("signaling-node-eu-west-1").unwrap();
         assert_eq!(id.to_string().len(), 32);
         assert_ne!(id, NodeId::of_long_name("signaling-node-eu-west-2").unwrap());

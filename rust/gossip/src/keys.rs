@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_a_retired_key_stay_valid_for_four_rotations() {
+    fn signatures_of_a_retired_node_key_stay_valid_for_four_key_rotations() {
         let mut manager = manager(1);
         let (old_id, signature) = (manager.node_id(), manager.sign(b"x"));
         for n in 2..6 {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retired_key_that_was_stolen_can_be_revoked() {
+    fn a_signing_key_can_still_be_revoked_after_it_was_rotated_out() {
         let mut manager = manager(1);
         let (old, signature) = (*manager.public_key().as_bytes(), manager.sign(b"x"));
         manager.rotate(&[2; 32]);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn full_key_lists_reject_another_key_and_stay_unchanged() {
+    fn key_manager_with_full_key_lists_rejects_another_key_and_stays_unchanged() {
         use curve25519_dalek::constants::ED25519_BASEPOINT_POINT as BASE;
 
         let mut manager = manager(1);

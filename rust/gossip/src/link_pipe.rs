@@ -326,7 +326,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn messages_survive_arbitrary_partial_reads_and_writes(
+        fn inter_node_stream_delivers_messages_across_arbitrary_partial_reads_and_writes(
             sizes in prop::collection::vec(prop::sample::select(vec![0, 1, 3, 100, 65_300, 65_471, 65_472, 65_476, 70_000, MAX]), 0..8),
             rooms in prop::collection::vec(0_usize..200_000, 8),
             pieces in prop::collection::vec(1_usize..200_000, 0..12),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_flushed_immediately_on_an_idle_link_or_with_a_full_packet() {
+    fn inter_node_stream_flushes_immediately_when_idle_or_when_a_packet_is_full() {
         let ((mut from, _), now) = (pair(), Instant::now());
         let mut writer = LinkWriter::new(id(2), 0, now);
         assert!(!writer.put(&[b"small"]));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_replayed_and_foreign_packets_are_detected() {
+    fn inter_node_stream_detects_missing_replayed_and_foreign_packets() {
         let (mut from, mut to) = pair();
         let mut packet = |number| {
             let mut writer = LinkWriter::new(id(2), number, Instant::now());
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_message_is_rejected_before_it_is_fully_received() {
+    fn inter_node_stream_rejects_an_oversized_message_before_it_is_fully_received() {
         let (mut from, mut to) = pair();
         let mut writer = LinkWriter::new(id(2), 0, Instant::now());
         writer.put(&[&vec![0; MAX + 1]]);

@@ -346,7 +346,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn traffic_to_other_peers_does_not_make_an_overtaken_packet_too_old() {
+    fn gossip_to_other_peers_does_not_push_a_reordered_packet_out_of_the_replay_window() {
         let (mut a, mut b) = pair();
         greet(&mut a, &mut links(3, 1, 13));
         let overtaken = a.seal(&id(2), 0, b"first").unwrap();
@@ -359,7 +359,7 @@ pub(crate) mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn only_the_addressed_peer_decrypts_a_packet(kind: u8, payload in prop::collection::vec(any::<u8>(), 0..1200)) {
+        fn only_the_addressed_peer_can_decrypt_a_gossip_packet(kind: u8, payload in prop::collection::vec(any::<u8>(), 0..1200)) {
             let (mut a, mut b) = pair();
             let packet = a.seal(&id(2), kind, &payload).unwrap();
             let opened = b.open(&packet).unwrap().unwrap();
@@ -372,7 +372,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn a_corrupted_packet_is_rejected_without_consuming_its_sequence_number(bit in 0_usize..8 * 100) {
+        fn a_corrupted_gossip_packet_is_rejected_without_consuming_its_sequence_number(bit in 0_usize..8 * 100) {
             let (mut a, mut b) = pair();
             let good = a.seal(&id(2), 1, &[9; 36]).unwrap();
             let mut packet = good.clone();
@@ -383,7 +383,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn the_replay_window_matches_a_naive_set(order in prop::collection::vec(0_usize..1_500, 1..200)) {
+        fn gossip_replay_window_accepts_the_same_packets_as_a_set_based_model(order in prop::collection::vec(0_usize..1_500, 1..200)) {
             let (mut a, mut b) = pair();
             let packets: Vec<Vec<u8>> = (0..1_500).map(|_| a.seal(&id(2), 1, b"x").unwrap()).collect();
             let (mut taken, mut newest) = (HashSet::new(), 0);
@@ -395,7 +395,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn a_hello_with_a_flipped_bit_is_rejected(bit in 0_usize..8 * Hello::LENGTH) {
+        fn a_gossip_handshake_with_a_flipped_bit_is_rejected(bit in 0_usize..8 * Hello::LENGTH) {
             let mut bytes = *links(1, 5, 11).hello().as_bytes();
             bytes[bit / 8] ^= 1 << (bit % 8);
             let established =
@@ -405,7 +405,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_later_epoch_replaces_the_link_and_an_earlier_one_is_refused() {
+    fn a_gossip_handshake_of_a_later_epoch_replaces_the_session_and_an_earlier_one_is_rejected() {
         let (mut a, mut b) = pair();
         let old = a.seal(&id(2), 1, b"old").unwrap();
         let mut reborn = links(1, 6, 21);
@@ -419,7 +419,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_repeated_hello_does_not_reset_the_replay_window() {
+    fn a_repeated_gossip_handshake_does_not_reset_the_replay_window() {
         let (mut a, mut b) = pair();
         let packet = a.seal(&id(2), 1, b"x").unwrap();
         assert!(b.open(&packet).unwrap().is_some());
@@ -428,7 +428,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_nonce_is_used_twice_even_when_a_peer_was_forgotten() {
+    fn gossip_encryption_never_reuses_a_nonce_even_after_a_peer_was_forgotten() {
         let (mut a, b) = pair();
         let first = a.seal(&id(2), 1, b"x").unwrap();
         assert!(a.forget(&id(2)));
@@ -438,7 +438,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn links_to_the_local_node_or_beyond_the_limit_are_rejected() {
+    fn encrypted_gossip_sessions_to_the_local_node_or_beyond_the_limit_are_rejected() {
         let mut a = links(1, 5, 11);
         let own = a.hello().clone();
         assert_eq!(a.establish(&own), Err(Error::StaleHello));
@@ -451,13 +451,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_oversized_link_payload_is_rejected() {
+    fn gossip_encryption_rejects_an_oversized_payload() {
         let (mut a, _) = pair();
         assert!(matches!(a.seal(&id(2), 1, &vec![0; (1 << 20) + 1]), Err(Error::TooLong { .. })));
     }
 
     #[test]
-    fn replay_protection_survives_a_dropped_link() {
+    fn gossip_replay_protection_survives_dropping_the_session_with_a_peer() {
         let (mut a, mut b) = pair();
         let (old, packet) = (a.hello().clone(), a.seal(&id(2), 1, b"x").unwrap());
         assert!(b.open(&packet).unwrap().is_some());
@@ -472,7 +472,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_link_is_confirmed_by_a_packet_and_not_by_a_hello() {
+    fn a_gossip_session_is_confirmed_by_an_encrypted_packet_and_not_by_the_handshake() {
         let (mut a, mut b) = pair();
         assert!(!b.is_confirmed(&id(1)));
         b.open(&a.seal(&id(2), 1, b"x").unwrap()).unwrap();
@@ -481,7 +481,7 @@ pub(crate) mod tests {
 
     /// Identity misbinding: a node that signs another node's X25519 key as its own gets different secrets.
     #[test]
-    fn an_exchange_key_under_another_identity_gives_another_secret() {
+    fn gossip_key_exchange_derives_another_secret_for_the_same_key_under_another_node_id() {
         let (mut a, b) = pair();
         // the same secret as node 2, but the identity of node 3
         let mut thief = links(3, 5, 12);
@@ -498,7 +498,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn too_many_forgeries_disable_a_link_key_until_a_later_epoch() {
+    fn too_many_forged_packets_disable_a_gossip_session_key_until_a_later_epoch() {
         let (mut a, mut b) = pair();
         let mut forged = a.seal(&id(2), 1, b"x").unwrap();
         *forged.last_mut().unwrap() ^= 1;
@@ -513,7 +513,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_exchange_key_of_small_order_is_refused() {
+    fn gossip_key_exchange_rejects_a_public_key_of_small_order() {
         for weak in [[0; 32], std::array::from_fn(|byte| u8::from(byte == 0))] {
             let hello = Hello::sign(&keys(3), ClusterTag::of("test"), 1, &weak);
             assert_eq!(links(1, 1, 2).establish(&hello), Err(Error::PublicKey));
@@ -521,7 +521,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_the_latest_dropped_links_are_remembered() {
+    fn replay_state_is_kept_only_for_the_most_recently_dropped_gossip_sessions() {
         let mut dropped = DroppedLinks::new(3, IdHashBuilder::new(1));
         for n in [0, 1, 0, 2, 3, 0, 4, 5, 0] {
             let _ = dropped.take(&id(n));

@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewal_differs_only_in_its_signing_time() {
+    fn a_node_record_counts_as_a_renewal_only_if_just_its_signing_time_differs() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let record = |incarnation, status, issued_at, name: &str| {
             let precedence = VersionedStatus::new(incarnation, status).unwrap();
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_links_field_is_written_only_if_the_node_accepts_links() {
+    fn node_record_encodes_the_inter_node_link_capability_only_if_the_node_has_it() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {

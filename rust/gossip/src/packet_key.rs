@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_cipher_implementations_produce_and_reject_the_same_packets(
+        fn both_gossip_cipher_implementations_produce_and_reject_the_same_packets(
             key: [u8; 32],
             number: u64,
             head in prop::collection::vec(any::<u8>(), 0..50),

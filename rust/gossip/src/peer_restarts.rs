@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_previous_epoch_is_kept_until_a_packet_of_the_new_one_is_decrypted() {
+    fn old_session_key_of_a_restarted_peer_is_kept_until_a_packet_decrypts_with_the_new_one() {
         let mut epochs = RestartAwareLinks::of(1).add_later(2);
         assert_eq!((*epochs.selected_mut(), epochs.latest), (2, 2));
         assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected_mut() == 1);
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_unconfirmed_epoch_is_kept_beside_the_confirmed_one() {
+    fn only_the_confirmed_and_the_latest_unconfirmed_session_key_of_a_restarting_peer_are_kept() {
         let mut epochs = RestartAwareLinks::of(1).add_later(2).add_later(3);
         assert!([1, 3].iter().all(|epoch| epochs.select(|other| other == epoch)));
         assert!(!epochs.select(|epoch| *epoch == 2));

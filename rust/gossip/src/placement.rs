@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_leaves_moves_only_its_own_keys_to_their_successors() {
+    fn rendezvous_hashing_moves_only_the_keys_of_a_leaving_node_to_their_successors() {
         let all = nodes(20);
         let gone = all[7].0;
         let rest: Vec<_> = all.iter().copied().filter(|(id, _)| *id != gone).collect();
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn placement_is_independent_of_member_order() {
+    fn rendezvous_hashing_is_independent_of_member_order() {
         let (all, mut reversed) = (nodes(20), nodes(20));
         reversed.reverse();
         for key in 0..200_u32 {
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_owns_keys_in_proportion_to_its_weight() {
+    fn rendezvous_hashing_assigns_keys_in_proportion_to_node_weight() {
         let mut all = nodes(4);
         for (node, weight) in all.iter_mut().zip([1, 2, 3, 0]) {
             node.1 = weight;
@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_no_owner_if_all_weights_are_zero() {
+    fn rendezvous_hashing_finds_no_owner_if_all_node_weights_are_zero() {
         assert!(rendezvous(b"room", &[], 1).is_empty());
         assert!(rendezvous(b"room", &[(NodeId::from_bytes([1; 16]), 0)], 1).is_empty());
     }
 
     /// Nodes of different versions must agree: this may only change together with the protocol version.
     #[test]
-    fn rendezvous_order_matches_a_known_answer() {
+    fn rendezvous_hashing_order_matches_a_test_vector() {
         let order: Vec<String> = rendezvous(b"room", &["a", "b", "c"].map(|name| (name.parse().unwrap(), 1)), 3)
             .iter()
             .map(ToString::to_string)

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ln_matches_the_standard_library() {
+    fn natural_logarithm_of_the_rng_module_matches_the_standard_library() {
         let mut rng = Rng::new(1);
         for _ in 0..10_000 {
             let x = rng.unit();
@@ -124,13 +124,13 @@ mod tests {
     }
 
     #[test]
-    fn unit_samples_are_strictly_between_0_and_1() {
+    fn rng_unit_interval_samples_are_strictly_between_0_and_1() {
         assert!(unit(0) > 0.0);
         assert!(unit(u64::MAX) < 1.0);
     }
 
     #[test]
-    fn selecting_at_least_the_population_size_returns_all_indices() {
+    fn rng_sample_of_at_least_the_population_size_returns_all_indices() {
         assert_eq!(Rng::new(0).select(3, 3), [0, 1, 2]);
         assert_eq!(Rng::new(0).select(3, 9), [0, 1, 2]);
         assert!(Rng::new(0).select(0, 3).is_empty());
@@ -139,7 +139,7 @@ mod tests {
 
     /// Pearson's χ² over the 210 sets of 4 of 10; the 99.99 % quantile at 209 degrees of freedom is 294.
     #[test]
-    fn select_returns_every_subset_with_equal_probability() {
+    fn rng_sampling_returns_every_subset_with_equal_probability() {
         let mut rng = Rng::new(42);
         let mut counts = std::collections::HashMap::new();
         const ROUNDS: usize = 210 * 500;
@@ -156,7 +156,7 @@ mod tests {
 
     /// The first outputs of the reference implementation of xoshiro256++ seeded by splitmix64 with 0.
     #[test]
-    fn the_generator_matches_its_published_test_vector() {
+    fn rng_matches_its_published_test_vector() {
         let mut rng = Rng::new(0);
         assert_eq!(rng.0.next_u64(), 0x5317_5D61_490B_23DF);
     }

@@ -219,7 +219,7 @@ mod tests {
     use crate::KeyManager;
 
     #[test]
-    fn the_small_order_byte_check_matches_exactly_the_eight_torsion_points() {
+    fn ed25519_small_order_check_matches_exactly_the_eight_torsion_points() {
         for point in EIGHT_TORSION {
             let mut bytes = point.compress().to_bytes();
             assert!(is_of_small_order(&bytes));
@@ -252,7 +252,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn single_batch_and_precomputed_verification_agree(
+        fn single_batch_and_precomputed_ed25519_verification_agree(
             r in points(),
             key in points(),
             (log, nonce, torsion) in (1_u64..5, 1_u64..5, 0_usize..8),

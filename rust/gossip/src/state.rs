@@ -93,7 +93,7 @@ mod tests {
     use crate::record::damaged;
 
     #[test]
-    fn a_saved_state_round_trips_and_corruption_is_detected() {
+    fn saved_node_state_round_trips_and_corruption_is_detected() {
         let state = SavedState { snapshot: b"records".to_vec(), seq: 9 };
         let file = state.encode();
         assert_eq!(SavedState::decode(&file), Ok(state));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_incarnation_ceiling_round_trips_and_corruption_is_detected() {
+    fn the_persisted_upper_bound_on_incarnations_round_trips_and_corruption_is_detected() {
         let file = encode_ceiling(77);
         assert_eq!(decode_ceiling(&file), Ok(77));
         for bad in damaged(&file) {
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_incarnation_is_never_used_twice() {
+    fn a_node_never_reuses_the_maximum_incarnation_number_after_a_restart() {
         assert_eq!(first_incarnation(Some(MAX_INCARNATION - 1), 0), Ok(MAX_INCARNATION));
         assert_eq!(ceiling_for(MAX_INCARNATION, Some(MAX_INCARNATION - 1)), Ok(Some(MAX_INCARNATION)));
         assert_eq!(first_incarnation(Some(MAX_INCARNATION), 0), Err(Error::NoIncarnation));

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn status_bits_round_trip_and_unknown_ranks_are_rejected() {
+    fn member_status_encoding_round_trips_and_unknown_statuses_are_rejected() {
         for status in Status::ALL {
             let precedence = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();
             assert_eq!(VersionedStatus::from_bits(precedence.bits()), Ok(precedence));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn accusations_at_the_maximum_incarnation_are_rejected() {
+    fn failure_reports_about_a_member_at_the_maximum_incarnation_are_rejected() {
         for status in [Status::Suspect, Status::Unreachable, Status::Dead, Status::Left] {
             assert_eq!(VersionedStatus::new(MAX_INCARNATION, status), Err(Error::Incarnation));
             let last = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();

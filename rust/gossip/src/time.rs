@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negative_and_non_finite_times_are_rejected() {
+    fn gossip_timestamps_reject_negative_and_non_finite_values() {
         for bad in [-1.0, f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
             assert!(Time::new(bad).is_err());
         }

@@ -69,7 +69,7 @@ mod tests {
     use crate::KeyManager;
 
     #[test]
-    fn a_frequently_used_key_gets_a_precomputed_table_and_releases_it_on_drop() {
+    fn a_frequently_used_public_key_gets_a_precomputed_verification_table_and_frees_it_on_drop() {
         let (signer, tables) = (KeyManager::from_seed(&[1; 32]), PrecomputedTableQuota::default());
         let key = TrustedKey::new(signer.public_key().clone(), tables.clone());
         let signature = signer.sign(b"x");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_precomputed_tables_is_bounded() {
+    fn the_number_of_precomputed_signature_verification_tables_is_bounded() {
         let tables = PrecomputedTableQuota::default();
         assert_eq!((0..2 * MAX_TABLES).filter(|_| tables.try_reserve()).count(), MAX_TABLES);
     }

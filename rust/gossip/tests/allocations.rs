@@ -68,7 +68,7 @@ fn bytes_for_each(news: &[Vec<u8>]) -> usize {
 }
 
 #[test]
-fn filling_a_packet_does_not_allocate() {
+fn filling_a_gossip_packet_does_not_allocate() {
     const CHANGES: usize = 10_000;
     let mut buffer = BroadcastBuffer::new(1 << 16, IdHashBuilder::new(1)).unwrap();
     buffer.set_members(CHANGES);
@@ -89,7 +89,7 @@ fn filling_a_packet_does_not_allocate() {
 }
 
 #[test]
-fn a_member_without_a_record_takes_at_most_200_bytes() {
+fn a_membership_entry_without_a_signed_record_takes_at_most_200_bytes() {
     const MEMBERS: usize = 100_000;
     let per_member = bytes_for_each(&(0..MEMBERS).map(status).collect::<Vec<_>>());
     println!("{per_member} bytes for each unsigned member");
@@ -97,7 +97,7 @@ fn a_member_without_a_record_takes_at_most_200_bytes() {
 }
 
 #[test]
-fn a_member_with_a_record_takes_at_most_450_bytes() {
+fn a_membership_entry_with_a_signed_record_takes_at_most_450_bytes() {
     const MEMBERS: usize = 3_000;
     let place = NodeMetadata::new("eu-west", "eu-west-1").unwrap();
     let record = |n: usize| {

@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn each_change_is_sent_four_times_per_digit_of_the_cluster_size() {
+fn each_membership_change_is_gossiped_four_times_per_digit_of_the_cluster_size() {
     for (members, limit) in [(0, 4), (1, 4), (9, 4), (10, 8), (99, 8), (100, 12), (1_000_000, 28), (usize::MAX, 63)] {
         let mut buffer = buffer(4);
         buffer.set_members(members);
@@ -112,7 +112,7 @@ fn each_change_is_sent_four_times_per_digit_of_the_cluster_size() {
 }
 
 #[test]
-fn a_status_change_does_not_replace_a_queued_address_change() {
+fn a_member_status_change_does_not_replace_an_address_change_in_the_gossip_queue() {
     let mut buffer = buffer(10);
     buffer.add_change(key(1), Priority::Alive, b"status").unwrap();
     buffer.add_change(ChangeKey { kind: 2, ..key(1) }, Priority::Alive, b"address").unwrap();
@@ -120,7 +120,7 @@ fn a_status_change_does_not_replace_a_queued_address_change() {
 }
 
 #[test]
-fn a_change_that_fits_no_packet_is_refused() {
+fn broadcast_buffer_rejects_a_change_too_large_for_a_gossip_packet() {
     let long = vec![0; BroadcastBuffer::MAX_CHANGE + 1];
     let refused = buffer(1).add_change(key(1), Priority::Alive, &long);
     assert!(matches!(refused, Err(Error::TooLong { what: "change", .. })));

@@ -16,7 +16,7 @@ fn id(n: u16) -> MessageId {
 
 proptest! {
     #[test]
-    fn the_cache_remembers_recent_ids_without_false_positives(
+    fn deduplication_cache_remembers_recent_message_ids_without_false_positives(
         capacity in 1_usize..8,
         script in prop::collection::vec(0_u16..32, 0..200),
     ) {
@@ -43,7 +43,7 @@ proptest! {
 }
 
 #[test]
-fn the_all_zero_id_is_tracked_like_any_other() {
+fn deduplication_cache_tracks_the_all_zero_message_id_like_any_other() {
     let (zero, one) = (MessageId::from_bytes([0; 16]), MessageId::from_bytes([1; 16]));
     let mut cache = cache(4);
     assert!(!cache.is_duplicate(&zero));
@@ -54,7 +54,7 @@ fn the_all_zero_id_is_tracked_like_any_other() {
 }
 
 #[test]
-fn a_zero_or_excessive_cache_capacity_is_rejected() {
+fn deduplication_cache_rejects_a_zero_or_excessive_capacity() {
     for capacity in [0, MessageCache::MAX_CAPACITY + 1] {
         let refused = MessageCache::new(capacity, IdHashBuilder::new(0));
         assert!(matches!(refused, Err(Error::Capacity { .. })));

@@ -25,7 +25,7 @@ fn a_stored_key_yields_the_known_public_key_and_node_id() {
 }
 
 #[test]
-fn hello_encoding_matches_known_bytes() {
+fn gossip_handshake_encoding_matches_known_bytes() {
     assert_eq!(
         hex(links(1).hello().as_bytes()),
         "50480100000000004878ca0425c739fa0500000000000000a4e09292b651c278b9772c569f5fa9bb13d906b46ab68c9df9dc2b4409f8a2098a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5ccfdfba29808dd8632df83b03cf6a7e64ee49d196ed1365a70441dea22757a6bb2e6921715b24ea181ae85b1522caa66460d12faa50220c12e79612e8ac2d790d"
@@ -43,7 +43,7 @@ fn encrypted_gossip_matches_known_bytes() {
 }
 
 #[test]
-fn saved_state_encoding_matches_known_bytes() {
+fn saved_node_state_encoding_matches_known_bytes() {
     assert_eq!(
         hex(&SavedState { snapshot: b"view".to_vec(), seq: 3 }.encode()),
         "505653544154450103000000000000000400000000000000766965777c47a062d23223110c2eb866103f117c90299526260bbfb1618a4b735608229f"

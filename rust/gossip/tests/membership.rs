@@ -53,7 +53,7 @@ fn merged(batches: &[&[MemberEntry]]) -> MembershipTable {
 
 proptest! {
     #[test]
-    fn merge_does_not_depend_on_order_repetition_or_partition(
+    fn membership_merge_does_not_depend_on_order_repetition_or_batching(
         (all, shuffled) in entries().prop_flat_map(|e| (Just(e.clone()), Just(e).prop_shuffle())),
         cut in 0_usize..24,
     ) {
@@ -66,7 +66,7 @@ proptest! {
     }
 
     #[test]
-    fn exchanging_views_makes_them_equal(left in entries(), right in entries()) {
+    fn exchanging_membership_views_makes_them_equal(left in entries(), right in entries()) {
         let (mut a, mut b) = (merged(&[&left]), merged(&[&right]));
         let (view_a, view_b) = (view(&a), view(&b));
         a.merge(&view_b, now()).unwrap();
@@ -76,7 +76,7 @@ proptest! {
     }
 
     #[test]
-    fn merging_known_entries_reports_no_changes(all in entries()) {
+    fn merging_known_membership_entries_reports_no_changes(all in entries()) {
         let mut table = merged(&[&all]);
         let before = view(&table);
         prop_assert_eq!(table.merge(&before, now()).unwrap(), []);
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn the_changes_of_a_merge_bring_an_equal_view_up_to_date(first in entries(), second in entries()) {
+    fn changes_returned_by_a_membership_merge_bring_a_copy_of_the_old_view_up_to_date(first in entries(), second in entries()) {
         let (mut a, mut b) = (merged(&[&first]), merged(&[&first]));
         let news = a.merge(&second, now()).unwrap();
         b.merge(&news, now()).unwrap();
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn member_precedence_never_decreases(batches in prop::collection::vec(entries(), 1..5)) {
+    fn membership_merge_never_lowers_the_precedence_of_a_members_incarnation_and_status(batches in prop::collection::vec(entries(), 1..5)) {
         let mut table = table();
         for batch in &batches {
             let before = view(&table);
@@ -104,13 +104,13 @@ proptest! {
     }
 
     #[test]
-    fn the_local_status_is_always_alive_or_banned_after_a_merge(all in entries()) {
+    fn the_local_node_is_always_alive_or_banned_after_a_membership_merge(all in entries()) {
         let own = merged(&[&all]).get(&id(0)).unwrap().precedence.status();
         prop_assert!(matches!(own, Status::Alive | Status::Banned));
     }
 
     #[test]
-    fn different_views_have_different_roots(left in entries(), right in entries()) {
+    fn different_membership_views_have_different_digest_roots(left in entries(), right in entries()) {
         let (a, b) = (merged(&[&left]), merged(&[&right]));
         let gossiped = |t: &MembershipTable| view(t).iter().map(|e| (e.id, e.precedence)).collect::<Vec<_>>();
         prop_assert_eq!(gossiped(&a) == gossiped(&b), a.root() == b.root());
@@ -119,7 +119,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn expiry_removes_exactly_the_old_tombstones(
+    fn membership_expiry_removes_exactly_the_old_tombstones(
         batches in prop::collection::vec(entries(), 1..6),
         age in 0_u8..4,
     ) {
@@ -189,14 +189,14 @@ fn a_tombstone_is_kept_for_a_previously_unknown_node() {
 }
 
 #[test]
-fn a_heartbeat_from_the_future_counts_as_now() {
+fn membership_table_clamps_a_heartbeat_time_in_the_future_to_now() {
     let mut table = table();
     table.merge(&[entry(1, 0, Status::Alive, 1e9)], now()).unwrap();
     assert_eq!(table.get(&id(1)).unwrap().last_heartbeat, now());
 }
 
 #[test]
-fn a_merge_that_would_overfill_the_table_changes_nothing() {
+fn a_merge_that_would_overfill_the_membership_table_changes_nothing() {
     let mut table = MembershipTable::new(id(0), 3, IdHashBuilder::new(7)).unwrap();
     let known = [entry(1, 0, Status::Alive, 0.0), entry(2, 0, Status::Alive, 0.0)];
     table.merge(&known, now()).unwrap();
@@ -208,7 +208,7 @@ fn a_merge_that_would_overfill_the_table_changes_nothing() {
 }
 
 #[test]
-fn a_bucket_holds_the_ids_that_begin_with_its_number() {
+fn a_membership_digest_bucket_covers_the_node_ids_whose_first_byte_is_its_index() {
     let mut table = table();
     let before = table.buckets();
     table.merge(&[entry(5, 0, Status::Alive, 0.0)], now()).unwrap();

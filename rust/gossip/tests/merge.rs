@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn merging_in_any_order_repetition_and_partition_gives_the_same_snapshot(
+    fn merging_node_records_in_any_order_repetition_and_batching_gives_the_same_snapshot(
         (all, shuffled) in records().prop_flat_map(|r| (Just(r.clone()), Just(r).prop_shuffle())),
         cut in 0_usize..12,
     ) {
@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn the_changed_records_of_a_merge_bring_an_equal_view_up_to_date(first in records(), second in records()) {
+    fn node_records_returned_by_a_merge_bring_a_copy_of_the_old_membership_view_up_to_date(first in records(), second in records()) {
         let (mut a, mut b) = (table(), table());
         a.merge_bytes(&first.concat(), now()).unwrap();
         b.merge_bytes(&first.concat(), now()).unwrap();
@@ -89,7 +89,7 @@ proptest! {
     }
 
     #[test]
-    fn exchanging_only_differing_buckets_makes_views_converge(first in records(), second in records()) {
+    fn exchanging_only_differing_digest_buckets_makes_membership_views_converge(first in records(), second in records()) {
         let (mut a, mut b) = (table(), table());
         a.merge_bytes(&first.concat(), now()).unwrap();
         b.merge_bytes(&second.concat(), now()).unwrap();
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn a_failed_merge_of_arbitrary_bytes_leaves_the_table_unchanged(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn a_failed_merge_of_arbitrary_bytes_leaves_the_membership_table_unchanged(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut table = table();
         let before = table.snapshot_bytes();
         if table.merge_bytes(&bytes, now()).is_err() {
@@ -133,7 +133,7 @@ fn a_merged_node_record_provides_name_address_and_zone() {
 }
 
 #[test]
-fn the_later_of_two_node_records_wins() {
+fn membership_merge_keeps_the_later_of_two_records_of_a_node() {
     let mut table = table();
     for (issued_at, name) in [(5, "new"), (4, "old")] {
         table.merge_bytes(&signed(1, 0, issued_at, Status::Alive, name).framed(), now()).unwrap();
@@ -142,7 +142,7 @@ fn the_later_of_two_node_records_wins() {
 }
 
 #[test]
-fn two_different_records_with_the_same_timestamp_are_reported_as_equivocation() {
+fn two_different_records_of_a_node_with_the_same_timestamp_are_reported_as_equivocation() {
     let (x, y) = (signed(1, 0, 5, Status::Alive, "x"), signed(1, 0, 5, Status::Alive, "y"));
     for (first, second) in [(&x, &y), (&y, &x)] {
         let mut table = table();
@@ -153,7 +153,7 @@ fn two_different_records_with_the_same_timestamp_are_reported_as_equivocation() 
 }
 
 #[test]
-fn one_invalid_signature_rejects_the_whole_packet() {
+fn one_invalid_record_signature_rejects_the_whole_gossip_packet() {
     let bytes = [status(1, 0, Status::Alive), forged(&signed(2, 0, 0, Status::Alive, "x"))].concat();
     let mut table = table();
     assert_eq!(table.merge_bytes(&bytes, now()), Err(Error::Signature));
@@ -161,7 +161,7 @@ fn one_invalid_signature_rejects_the_whole_packet() {
 }
 
 #[test]
-fn a_stale_record_is_dropped_before_signature_verification() {
+fn a_stale_node_record_is_dropped_before_signature_verification() {
     let mut table = table();
     table.merge_bytes(&signed(1, 5, 5, Status::Alive, "x").framed(), now()).unwrap();
     let stale = forged(&signed(1, 4, 4, Status::Alive, "x"));
@@ -182,7 +182,7 @@ fn a_forged_leave_record_older_than_the_stored_record_is_ignored() {
 }
 
 #[test]
-fn concurrent_merges_during_signature_verification_are_not_lost() {
+fn concurrent_membership_merges_during_signature_verification_are_not_lost() {
     let later = signed(1, 0, 9, Status::Alive, "later");
     let bytes = [signed(1, 0, 5, Status::Left, "x").framed(), status(2, 4, Status::Dead)].concat();
     let (mut table, mut at_once) = (table(), table());
@@ -196,7 +196,7 @@ fn concurrent_merges_during_signature_verification_are_not_lost() {
 }
 
 #[test]
-fn a_record_of_a_later_version_is_skipped_unless_it_is_critical() {
+fn a_gossip_record_of_an_unknown_type_is_skipped_unless_it_is_marked_critical() {
     let mut bytes = status(1, 0, Status::Alive);
     record::write(&mut bytes, 0x42, b"from the future");
     let mut table = table();
@@ -206,7 +206,7 @@ fn a_record_of_a_later_version_is_skipped_unless_it_is_critical() {
 }
 
 #[test]
-fn unknown_fields_survive_with_their_signature() {
+fn unknown_fields_of_a_node_record_are_preserved_with_its_signature() {
     let known = signed(1, 0, 0, Status::Alive, "x");
     let mut body = known.as_bytes()[..known.as_bytes().len() - 64].to_vec();
     body.extend_from_slice(&[200, 3, 1, 2, 3]);
@@ -229,7 +229,7 @@ fn a_node_record_rejects_a_dead_status_and_an_overlong_name() {
 }
 
 #[test]
-fn a_heartbeat_updates_vitals_and_liveness() {
+fn a_gossip_heartbeat_updates_the_members_load_metrics_and_liveness() {
     let mut table = table();
     table.merge_bytes(&beat(1, 2, 1, 9).framed(), now()).unwrap();
     let id = keys(1).node_id();
@@ -250,7 +250,7 @@ fn a_stale_heartbeat_does_not_refresh_liveness() {
 }
 
 #[test]
-fn a_heartbeat_does_not_change_the_digest() {
+fn a_gossip_heartbeat_does_not_change_the_membership_digest() {
     let mut table = table();
     table.merge_bytes(&beat(1, 0, 1, 0).framed(), now()).unwrap();
     let root = table.root();

@@ -19,7 +19,7 @@ fn seqs() -> impl Strategy<Value = u64> {
 
 proptest! {
     #[test]
-    fn each_packet_is_accepted_once_within_the_replay_window(script in prop::collection::vec((0_u64..3, seqs()), 0..300)) {
+    fn each_gossip_packet_is_accepted_once_within_the_replay_window(script in prop::collection::vec((0_u64..3, seqs()), 0..300)) {
         let mut guard = guard();
         let (mut epoch, mut newest, mut taken): (u64, u64, HashSet<u64>) = (0, 0, HashSet::new());
         for (index, (e, seq)) in script.into_iter().enumerate() {

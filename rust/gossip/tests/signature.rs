@@ -26,7 +26,7 @@ fn signing_matches_the_first_test_vector_of_rfc_8032() {
 }
 
 #[test]
-fn debug_output_does_not_show_the_key() {
+fn key_manager_debug_output_does_not_show_the_private_key() {
     assert!(!format!("{:?}", manager(9)).contains("9, 9"));
 }
 
@@ -75,7 +75,7 @@ fn a_signature_scalar_above_the_group_order_is_rejected() {
 }
 
 #[test]
-fn small_order_and_non_canonical_keys_are_rejected() {
+fn small_order_and_non_canonical_ed25519_public_keys_are_rejected() {
     for point in EIGHT_TORSION {
         assert!(PublicKey::from_bytes(point.compress().as_bytes()).is_err());
     }

@@ -20,7 +20,7 @@ fn changes() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_truncated_log_keeps_all_complete_frames_and_reports_a_torn_tail() {
+fn a_truncated_wal_keeps_all_complete_frames_and_reports_a_torn_tail() {
     let (bytes, ends) = log(0, &changes());
     for length in 0..=bytes.len() {
         if length < LOG_HEAD {
@@ -37,7 +37,7 @@ fn a_truncated_log_keeps_all_complete_frames_and_reports_a_torn_tail() {
 }
 
 #[test]
-fn a_flipped_bit_is_reported_as_corruption_or_in_the_last_frame_as_a_torn_tail() {
+fn wal_reports_a_flipped_bit_as_corruption_or_in_the_last_frame_as_a_torn_tail() {
     let (bytes, ends) = log(0, &changes());
     for bit in 0..8 * bytes.len() {
         let mut bad = bytes.clone();
@@ -58,7 +58,7 @@ fn a_flipped_bit_is_reported_as_corruption_or_in_the_last_frame_as_a_torn_tail()
 }
 
 #[test]
-fn a_tail_of_zeros_is_torn_and_not_a_frame() {
+fn wal_treats_trailing_zeros_as_a_torn_write_and_not_as_a_frame() {
     let (mut bytes, _) = log(0, &changes());
     bytes.extend_from_slice(&[0; 4096]);
     let found = replay(&bytes).unwrap();
@@ -66,7 +66,7 @@ fn a_tail_of_zeros_is_torn_and_not_a_frame() {
 }
 
 #[test]
-fn an_embedded_frame_of_another_log_is_not_mistaken_for_a_later_frame() {
+fn wal_recovery_does_not_mistake_an_embedded_frame_of_another_wal_for_its_own() {
     let mut inner = Vec::new();
     LogWriter::new(1, 1).frame(&mut inner, 0, b"planted").unwrap();
     let (bytes, ends) = log(0, &[inner]);
@@ -75,7 +75,7 @@ fn an_embedded_frame_of_another_log_is_not_mistaken_for_a_later_frame() {
 }
 
 #[test]
-fn an_oversized_change_is_rejected() {
+fn wal_rejects_an_oversized_entry() {
     let long = vec![0; LogWriter::MAX_CHANGE + 1];
     let mut writer = LogWriter::new(0, 0);
     let mut out = Vec::new();
@@ -85,7 +85,7 @@ fn an_oversized_change_is_rejected() {
 }
 
 #[test]
-fn log_sequence_numbers_never_wrap_around() {
+fn wal_sequence_numbers_never_wrap_around() {
     let mut writer = LogWriter::new(0, u64::MAX);
     let mut out = Vec::new();
     assert!(matches!(writer.frame(&mut out, 0, b"x"), Err(Error::Full { .. })));
@@ -94,7 +94,7 @@ fn log_sequence_numbers_never_wrap_around() {
 
 proptest! {
     #[test]
-    fn trailing_garbage_keeps_valid_frames_and_marks_the_log_end_unclean(tail in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn wal_with_trailing_garbage_keeps_its_valid_frames_and_reports_an_unclean_end(tail in prop::collection::vec(any::<u8>(), 0..200)) {
         let (mut bytes, _) = log(0, &changes());
         bytes.extend_from_slice(&tail);
         let found = replay(&bytes).unwrap();
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_changes_round_trip_through_the_log(changes in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..60), 0..20)) {
+    fn arbitrary_changes_round_trip_through_the_wal(changes in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..60), 0..20)) {
         let (bytes, _) = log(3, &changes);
         let found = replay(&bytes).unwrap();
         prop_assert!(found.frames.iter().map(|frame| frame.seq).eq(3..found.writer.next_seq()));

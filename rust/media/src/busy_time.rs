@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_and_late_wake_ups_count_as_busy_but_waiting_does_not() {
+    fn media_thread_load_counts_work_and_late_wake_ups_as_busy_but_not_waiting() {
         let (mut periods, start, millis) = (Periods::default(), Instant::now(), Duration::from_millis);
         periods.begin_wait(millis(100), start);
         periods.end_wait(start + millis(40));

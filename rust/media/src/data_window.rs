@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_keeps_its_order_and_delays_another_peer_by_one_window() {
+    fn a_data_channel_flood_stays_in_order_and_delays_another_peer_by_one_flow_control_window() {
         let (mut windows, mut emitted) = (DataWindows::default(), Vec::new());
         let ends = [Event::Channel(1, "chat".to_owned(), false), Event::State(1, State::Closed)];
         let flood: Vec<Event> = (0..200).map(|number| message(1, number)).chain(ends).collect();

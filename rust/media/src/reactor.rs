@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reactor_turn_reads_a_bounded_number_of_empty_tcp_frames() -> io::Result<()> {
+    fn media_event_loop_reads_a_bounded_number_of_empty_tcp_frames_per_iteration() -> io::Result<()> {
         let (mut reactor, address, _jobs) = reactor()?;
         let mut client = TcpStream::connect(address)?;
         client.write_all(&[0; 20_000])?;
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reactor_turn_reads_a_bounded_number_of_datagrams() -> io::Result<()> {
+    fn media_event_loop_reads_a_bounded_number_of_datagrams_per_iteration() -> io::Result<()> {
         let (mut reactor, address, _jobs) = reactor()?;
         let client = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
         for first_byte in 0..200 {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reactor_turn_accepts_a_bounded_number_of_connections() -> io::Result<()> {
+    fn media_event_loop_accepts_a_bounded_number_of_connections_per_iteration() -> io::Result<()> {
         let (mut reactor, address, _jobs) = reactor()?;
         let _clients = (0..100).map(|_| TcpStream::connect(address)).collect::<io::Result<Vec<_>>>()?;
         assert!(largest_share(&mut reactor, 100, |reactor| reactor.connections.len() as u64) <= ACCEPTS_PER_TURN);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reactor_turn_ends_even_if_jobs_keep_arriving() -> io::Result<()> {
+    fn media_event_loop_iteration_ends_even_if_jobs_keep_arriving() -> io::Result<()> {
         fn submit_again(jobs: Sender<Job>, left: u32) {
             assert!(left > 0, "the turn does not end");
             let next = jobs.clone();

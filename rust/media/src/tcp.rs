@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_gets_its_share_of_each_turn_and_loses_no_packet() {
+    fn ice_tcp_reads_a_bounded_number_of_packets_per_peer_and_iteration_and_loses_none() {
         for frame in [&[0, 0][..], &[0, 1, 128], &[&[0, 40][..], &[128; 40]].concat()] {
             let mut port = Port::new();
             let _client = port.connect(true, &frame.repeat(1_000));
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn many_floods_share_a_turn_round_robin() {
+    fn ice_tcp_serves_many_flooding_connections_round_robin() {
         let mut port = Port::new();
         let _floods: Vec<Client> = (0..32).map(|_| port.connect(true, &[0; 20_000])).collect();
         let quiet = port.connect(true, &[0, 1, 128]);
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_sends_packets_without_passing_ice_is_closed() {
+    fn an_ice_tcp_connection_that_sends_packets_without_passing_ice_is_closed() {
         let mut port = Port::new();
         let _client = port.connect(false, &[0; 20_000]);
         let mut total = 0;
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn only_packets_of_a_peer_keep_a_connection_open() {
+    fn only_packets_of_a_known_peer_keep_an_ice_tcp_connection_open() {
         let mut port = Port::new();
         let mut clients = [port.connect(false, &[]), port.connect(true, &[]), port.connect(true, &[])];
         port.now += PENDING_TIMEOUT - Duration::from_secs(1);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn pending_connections_evict_each_other_but_never_a_peer() {
+    fn pending_ice_tcp_connections_evict_each_other_but_never_an_established_one() {
         let mut port = Port::new();
         let _peer = port.connect(true, &[0, 1, 128]);
         while port.turn().is_empty() {}
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_with_the_most_pending_connections_loses_its_oldest() {
+    fn ice_tcp_evicts_the_oldest_pending_connection_of_the_host_that_has_the_most() {
         let addresses = ["192.0.2.1:1", "[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8:1::1]:1"];
         for (ipv6_prefix, replaced) in [(64, 1), (128, 0)] {
             let mut pending = PendingConnections::default();

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_rounds_with_control_packets_alone_pause_a_reactor_with_many_peers() {
+    fn media_event_loop_coalesces_wake_ups_only_with_many_peers_and_nothing_but_control_packets() {
         let start = Instant::now();
         let mut wakeups = WakeupCoalescer::new(start);
         let rounds: [(u64, usize, &[bool], Duration); 7] = [

@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collapse_right_after_a_slight_reduction_lowers_the_estimate_before_the_queue_overflows() {
+    fn a_bandwidth_collapse_right_after_a_small_drop_lowers_the_estimate_before_the_queue_overflows() {
         let start = Instant::now();
         let at = |micros: i64| start + Duration::from_micros(micros as u64);
         let mut estimator = BandwidthEstimator::new(start);

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn every_video_gets_its_lowest_layer_before_any_gets_a_higher_one() {
+    fn bitrate_allocator_gives_every_video_its_lowest_layer_before_any_gets_a_higher_one() {
         let people = [demand(128, 0), demand(128, 0), demand(192, 0)];
         assert_eq!(counts(550e3, true, &people), [1, 1, 1]);
         assert_eq!(counts(1e6, true, &people), [1, 1, 2], "then the one that matters most");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_layer_is_kept_while_it_fits_and_an_upgrade_needs_headroom() {
+    fn bitrate_allocator_keeps_a_layer_while_it_fits_and_upgrades_only_with_headroom() {
         assert_eq!(counts(500e3, true, &[demand(1, 2)]), [2]);
         assert_eq!(counts(510e3, true, &[demand(1, 1)]), [1]);
         assert_eq!(counts(600e3, true, &[demand(1, 1)]), [2]);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_upgrade_belongs_to_the_video_with_the_highest_priority() {
+    fn bitrate_allocator_upgrades_the_video_with_the_highest_priority_next() {
         let allocation = allocate(BitrateBudget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
         assert_eq!(allocation, Allocation { counts: vec![1, 2], next: Some(1850e3) });
     }

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_give_the_layer_of_a_frame_and_whether_higher_layers_need_it() {
+    fn dependency_descriptor_templates_give_a_frames_layer_and_whether_higher_layers_need_it() {
         let mut reader = DependencyReader::default();
         assert_eq!(reader.read(&descriptor(63, ""), 1, 0), None, "before the first key frame");
         let mut read = |template, extended, time| {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_or_oversized_structure_is_rejected() {
+    fn a_truncated_or_oversized_dependency_descriptor_structure_is_rejected() {
         let whole = descriptor(62, STRUCTURE).0;
         for length in 0..whole.len() {
             let truncated = DependencyDescriptor::new(&whole[..length]);

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_a_picture_id_are_read_and_rewritten() {
+    fn vp8_picture_ids_of_7_and_15_bits_are_read_and_rewritten() {
         let long = [0x90, 0xe0, 0x81, 0x02, 7, 0x60, 0];
         let vp8 = PayloadDescriptor::vp8(&long).unwrap_or_default();
         assert_eq!((vp8.picture, vp8.base, vp8.temporal, vp8.is_switching_point), (Some(0x102), Some(7), 1, true));

@@ -188,13 +188,13 @@ mod tests {
     }
 
     #[test]
-    fn a_track_beyond_its_limit_keeps_only_its_key_frame() {
+    fn key_frame_cache_keeps_only_the_key_frame_of_a_track_that_exceeds_its_size_limit() {
         let usage = CacheUsage::default();
         assert_eq!((filled(&usage, 6).packets.len(), filled(&usage, 9).packets.len()), (7, 1));
     }
 
     #[test]
-    fn all_caches_stay_within_the_limit_of_the_node_and_return_their_bytes() {
+    fn key_frame_caches_stay_within_the_nodes_memory_limit_and_release_their_bytes() {
         let usage = CacheUsage::default();
         let caches: Vec<KeyframeCache> = (0..50).map(|_| filled(&usage, 6)).collect();
         assert!((MAX_NODE_BYTES - MAX_TRACK_BYTES..=MAX_NODE_BYTES).contains(&usage.0.load(Ordering::Relaxed)));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn key_frames_of_a_browser_are_cached_only_after_it_ignores_a_request() {
+    fn key_frames_of_a_browser_are_cached_only_after_it_ignores_a_key_frame_request() {
         let (mut cache, now) = (KeyframeCache::default(), Instant::now());
         let frame = |number| Packet { has_congestion_control: true, ..Packet::frame(number, 3_000 * number, now) };
         assert!(!cache.wants(&frame(0)));

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_address_of_a_peer_is_evicted_at_the_limit() {
+    fn udp_demultiplexer_evicts_the_oldest_address_of_a_peer_at_the_limit() {
         let mut demux = PeerDemux::default();
         for port in 1..=100 {
             demux.admit(Protocol::Udp, at(port), 7);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_a_peer_keeps_an_address_that_another_peer_took_over() {
+    fn udp_demultiplexer_keeps_an_address_of_a_removed_peer_that_another_peer_took_over() {
         let mut demux = PeerDemux::default();
         demux.admit(Protocol::Udp, at(1), 7);
         demux.admit(Protocol::Udp, at(1), 8);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ufrag_replaces_the_previous_one() {
+    fn udp_demultiplexer_replaces_the_ice_ufrag_of_a_peer_with_its_new_one() {
         let mut demux = PeerDemux::default();
         for ufrag in ["first", "first", "second"] {
             demux.set_ufrag(ufrag.to_owned(), 7);

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_of_each_codec_keeps_its_format_descriptor_and_capture_time() {
+    fn inter_node_media_pipe_preserves_format_descriptor_and_capture_time_for_each_codec() {
         let now = Instant::now() + Duration::from_secs(1);
         let formats: Vec<PayloadParams> = negotiable(Rtc::builder()).codec_config().params().to_vec();
         for format in formats {

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_number_can_be_claimed_only_once() {
+    fn rtp_rewriter_lets_each_outgoing_sequence_number_be_used_only_once() {
         let mut rewriter = RtpRewriter::default();
         let claims = [
             (5, true),
@@ -247,13 +247,13 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_are_sent_out_of_order_keep_their_timestamps() {
+    fn rtp_rewriter_keeps_the_timestamps_of_frames_that_are_sent_out_of_order() {
         let times = [0, 12_000, 6_000, 3_000, 9_000, 24_000, 18_000, 15_000, 21_000];
         assert_eq!(seen(&times), times);
     }
 
     #[test]
-    fn timestamps_stay_continuous_after_a_jump_of_the_source_clock() {
+    fn rewritten_rtp_timestamps_stay_continuous_after_a_jump_of_the_source_clock() {
         for leap in [2_000_000_000, 3_500_000_000] {
             let times = seen(&[0, 3_000, leap, leap + 3_000]);
             assert!((1..9_000).contains(&(times[2] - times[1])), "{times:?}");

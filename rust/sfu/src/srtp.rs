@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_stream_matches_rfc_3711_b_2() {
+    fn srtp_key_stream_matches_the_test_vector_of_rfc_3711_b_2() {
         let (key, salt) = (hex("2b7e151628aed2a6abf7158809cf4f3c"), hex("f0f1f2f3f4f5f6f7f8f9fafbfcfd"));
         let mut stream = Vec::new();
         encryptor(SrtpProfile::AES128_CM_SHA1_80, &key, &salt).encrypt_rtp(
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn session_keys_match_rfc_3711_b_3_in_both_dtls_roles() {
+    fn srtp_session_keys_match_rfc_3711_b_3_in_both_dtls_roles() {
         let (key, salt) = (hex("c61e7a93744f39ee10734afe3ff7a087"), hex("30cbbc08863d8c85d49db34a9ae1"));
         let expected = SessionKeys { key, auth_key: hex("cebe321f6ff7716b6fd4ab49af256a156d38baa4"), salt };
         for is_client in [true, false] {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn rtp_matches_rfc_7714_section_16() {
+    fn srtp_aes_gcm_matches_the_test_vectors_of_rfc_7714_section_16() {
         let header = hex("8040f17b 8041f8d3 5501a0b2");
         let vectors = [
             (
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn rtcp_matches_rfc_7714_section_17() {
+    fn srtcp_aes_gcm_matches_the_test_vectors_of_rfc_7714_section_17() {
         let mut report = hex("81c8000d 4d617273 4e545031 4e545032 52545020 0000042a 0000e930 4c756e61");
         report.extend(hex("deadbeef").repeat(5));
         let vectors = [

@@ -72,14 +72,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_username_is_found_after_other_attributes_unless_truncated() {
+    fn stun_parser_finds_the_username_after_other_attributes_unless_truncated() {
         let message = [&[0; HEADER][..], b"\x80\x22\0\x01x\0\0\0", b"\0\x06\0\x09node:peer"].concat();
         assert_eq!(local_ufrag(&message), Some(&b"node"[..]));
         assert!((0..message.len()).all(|length| local_ufrag(&message[..length]).is_none()));
     }
 
     #[test]
-    fn a_missing_priority_is_added_only_to_an_authentic_ice_check() {
+    fn a_missing_stun_priority_attribute_is_added_only_to_an_authenticated_ice_check() {
         let mut check = b"\0\x01\0\0\x21\x12\xa4\x42transaction!\0\x06\0\x09node:peer\0\0\0\0\x25\0\0".to_vec();
         let integrity = sign(&mut check, "secret").unwrap();
         check.extend([0, 8, 0, 20].into_iter().chain(integrity));

@@ -463,7 +463,7 @@ fn a_peer_has_at_most_eight_data_channels() {
 }
 
 #[test]
-fn a_channel_with_a_long_label_is_closed() {
+fn a_data_channel_with_an_overlong_label_is_closed() {
     let mut world = World::new(&[None]);
     let channels = world.open(0, vec![reliable(&"x".repeat(256)), reliable(&"x".repeat(257))]);
     let is_open = |id: &ChannelId| world.clients[0].rtc.channel(*id).is_some();
@@ -472,7 +472,7 @@ fn a_channel_with_a_long_label_is_closed() {
 }
 
 #[test]
-fn a_peer_that_keeps_opening_channels_beyond_the_limit_fails() {
+fn a_peer_that_keeps_opening_data_channels_beyond_the_limit_fails() {
     let mut world = World::new(&[None]);
     world.open(0, (0..50).map(|label| reliable(&label.to_string())).collect());
     assert!(world.seen.contains(&Event::State(0, State::Failed)));
@@ -480,7 +480,7 @@ fn a_peer_that_keeps_opening_channels_beyond_the_limit_fails() {
 }
 
 #[test]
-fn a_message_that_is_too_large_for_one_receiver_is_dropped_alone() {
+fn a_data_channel_message_too_large_for_one_receiver_is_dropped_without_affecting_other_messages() {
     let mut world = World::new(&[]);
     for limit in [65_536, 262_144] {
         world.join(None, Rtc::builder().set_sctp_max_message_size(limit));
@@ -503,7 +503,7 @@ fn a_message_that_is_too_large_for_one_receiver_is_dropped_alone() {
 }
 
 #[test]
-fn a_file_reaches_a_slow_reader_completely() {
+fn a_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() {
     let mut world = World::new(&[None]);
     world.open(0, vec![reliable("file"), lossy("cursor")]);
     world.clients[0].speed = Some(5); // 10 Mbit/s
@@ -521,7 +521,7 @@ fn a_file_reaches_a_slow_reader_completely() {
 }
 
 #[test]
-fn a_burst_of_lossy_messages_arrives_whole_but_a_lasting_backlog_is_dropped() {
+fn an_unreliable_data_channel_delivers_a_whole_burst_but_drops_a_lasting_backlog() {
     let mut world = World::new(&[None]);
     world.open(0, vec![lossy("frames")]);
     let send = |world: &mut World, messages| {
@@ -542,7 +542,7 @@ fn a_burst_of_lossy_messages_arrives_whole_but_a_lasting_backlog_is_dropped() {
 }
 
 #[test]
-fn a_sender_adapts_to_the_slowest_reader() {
+fn a_data_channel_sender_is_slowed_to_the_rate_of_the_slowest_receiver() {
     let mut world = World::new(&[None, None, None]);
     let channel = world.open(0, vec![reliable("file")])[0];
     for reader in [1, 2] {
@@ -566,7 +566,7 @@ fn a_sender_adapts_to_the_slowest_reader() {
 }
 
 #[test]
-fn the_channel_of_a_stalled_reader_is_closed_without_affecting_other_peers() {
+fn the_data_channel_of_a_stalled_receiver_is_closed_without_affecting_other_peers() {
     let mut world = World::new(&[None, None]);
     world.open(0, vec![reliable("file")]);
     world.open(1, vec![reliable("file")]);
@@ -589,7 +589,7 @@ fn the_channel_of_a_stalled_reader_is_closed_without_affecting_other_peers() {
 }
 
 #[test]
-fn a_chat_message_that_exceeds_the_queue_limit_closes_the_channel_with_the_backlog() {
+fn a_chat_message_that_exceeds_the_send_queue_limit_closes_the_backlogged_data_channel() {
     let mut world = World::new(&[None]);
     world.open(0, vec![reliable("file"), reliable("chat")]);
     world.clients[0].speed = Some(0);
@@ -608,7 +608,7 @@ fn a_chat_message_that_exceeds_the_queue_limit_closes_the_channel_with_the_backl
 }
 
 #[test]
-fn a_fast_sender_is_slowed_down_and_loses_nothing() {
+fn a_fast_data_channel_sender_is_slowed_down_and_loses_nothing() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![reliable("file")])[0];
     let chunks = [file(), file(), file()].concat();
@@ -627,7 +627,7 @@ fn a_fast_sender_is_slowed_down_and_loses_nothing() {
 }
 
 #[test]
-fn a_busy_application_pauses_only_the_sender_of_its_backlog() {
+fn data_messages_unacknowledged_by_the_application_apply_backpressure_only_to_their_sender() {
     let mut world = World::new(&[None, None]);
     let [flood, chat] = [0, 1].map(|client| world.open(client, vec![reliable("chat")])[0]);
     world.is_busy = true;
@@ -650,7 +650,7 @@ fn a_busy_application_pauses_only_the_sender_of_its_backlog() {
 }
 
 #[test]
-fn a_sender_to_many_receivers_has_a_lower_rate() {
+fn a_data_channel_sender_with_many_receivers_gets_a_lower_rate_limit() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![lossy("cursor")])[0];
     let (receivers, mut taken) = (Vec::from_iter(1..=160), 0);
@@ -669,7 +669,7 @@ fn a_sender_to_many_receivers_has_a_lower_rate() {
 }
 
 #[test]
-fn a_flood_of_lossy_messages_is_rate_limited() {
+fn a_flood_on_an_unreliable_data_channel_is_rate_limited() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![lossy("cursor")])[0];
     for _ in 0..400 {
@@ -714,7 +714,7 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
 }
 
 #[test]
-fn an_engine_fault_fails_and_removes_all_peers() {
+fn an_internal_sfu_fault_fails_and_removes_all_peers() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.go_on(Duration::from_secs(1));
     world.sfu.reset();
@@ -758,7 +758,7 @@ fn active_speakers_of_a_large_room_are_reported_and_forwarded() {
 }
 
 #[test]
-fn packets_from_unknown_addresses_cause_no_reply_or_event() {
+fn sfu_ignores_packets_from_unknown_addresses_without_a_reply_or_event() {
     let mut world = World::new(&[None]);
     world.deliver();
     let stranger = SocketAddr::from(([10, 9, 9, 9], 9));
@@ -807,7 +807,7 @@ impl World {
 }
 
 #[test]
-fn a_flood_of_one_peer_is_dropped_and_other_peers_are_served() {
+fn sfu_drops_a_packet_flood_of_one_peer_and_still_serves_other_peers() {
     let mut world = World::new(&[None, None]);
     world.go_on(Duration::from_secs(1));
     let [(flooder, check), (other, other_check)] =
@@ -823,7 +823,7 @@ fn a_flood_of_one_peer_is_dropped_and_other_peers_are_served() {
 }
 
 #[test]
-fn forged_checks_are_not_verified_beyond_a_limit_and_do_not_disturb_the_peer() {
+fn forged_ice_checks_are_not_verified_beyond_a_limit_and_do_not_disturb_the_peer() {
     let mut world = World::new(&[None]);
     world.go_on(Duration::from_secs(1));
     let request = binding_request(&format!("{}:x", world.clients[0].name));
@@ -892,7 +892,7 @@ fn go_on_together(mut worlds: [&mut World; 2], millis: u64) {
 }
 
 #[test]
-fn a_pipe_keeps_redundancy_and_levels_and_adds_little_to_audio() {
+fn inter_node_media_pipe_keeps_red_and_audio_levels_with_little_overhead() {
     let (mut origin, mut edge) = (World::new(&[Some((60_000, 1))]), World::new(&[None, None]));
     pipe_voice(&mut origin, 0, &mut edge, 0);
     edge.sfu.subscribe(piped_source(100), edge.section(1), edge.now);
@@ -914,7 +914,7 @@ fn a_pipe_keeps_redundancy_and_levels_and_adds_little_to_audio() {
 }
 
 #[test]
-fn only_the_loudest_audio_is_piped_and_only_the_origin_reports_speakers() {
+fn only_the_loudest_audio_is_relayed_between_nodes_and_only_the_origin_node_reports_speakers() {
     let (mut origin, mut edge) = (World::new(&[Some((1, 1)); 6]), World::new(&[None; 6]));
     (0..6).for_each(|client| pipe_voice(&mut origin, client, &mut edge, client));
     let mut heard = Vec::new();

@@ -28,14 +28,14 @@ fn bursts(studio: &Studio) -> Vec<Vec<usize>> {
 }
 
 #[test]
-fn the_pacer_lets_an_ordinary_frame_leave_at_once() {
+fn the_pacer_sends_a_video_frame_of_ordinary_size_without_delay() {
     let mut studio = studio_with(0);
     let frames = studio.go_on(3.0);
     assert_eq!(bursts(&studio).iter().map(Vec::len).collect::<Vec<_>>(), vec![4; frames.len()]);
 }
 
 #[test]
-fn slightly_shorter_packets_are_padded_for_many_subscribers_only() {
+fn slightly_shorter_rtp_packets_are_padded_to_equal_size_only_with_many_subscribers() {
     for (others, shorter_by, difference) in [(CROWD, 1, 0), (CROWD, 32, 0), (CROWD, 33, 33), (CROWD - 1, 5, 5)] {
         let mut studio = studio_with(others);
         studio.encodings[2].first_packet_shorter_by = shorter_by;
@@ -49,7 +49,7 @@ fn slightly_shorter_packets_are_padded_for_many_subscribers_only() {
 }
 
 #[test]
-fn a_frame_without_its_last_packet_waits_briefly_and_in_a_small_call_not_at_all() {
+fn sfu_holds_an_incomplete_video_frame_briefly_with_many_subscribers_and_not_at_all_with_few() {
     // Time advances in steps of 5 ms.
     for (others, wait) in [(CROWD, Duration::from_millis(5)), (CROWD - 1, Duration::ZERO)] {
         let mut studio = studio_with(others);

@@ -110,7 +110,7 @@ fn videos_of_one_publisher_stay_in_sync_when_one_is_late() {
 }
 
 #[test]
-fn encodings_may_be_described_in_any_order() {
+fn simulcast_encodings_may_be_declared_in_any_order() {
     for (sizes, ascending) in [([6_000, 2_000, 600], [2, 1, 0]), ([2_000, 600, 6_000], [1, 0, 2])] {
         let mut studio = Studio::settled(sizes);
         for (spatial, encoding) in ascending.into_iter().enumerate() {
@@ -122,7 +122,7 @@ fn encodings_may_be_described_in_any_order() {
 }
 
 #[test]
-fn encodings_are_ranked_by_resolution_before_bitrate() {
+fn simulcast_encodings_are_ranked_by_resolution_before_bitrate() {
     let mut studio = Studio::new([600, 2_000, 6_000]);
     for (encoding, lines) in studio.encodings.iter_mut().zip([720, 360, 180]) {
         (encoding.lines, encoding.needs_key) = (Some(lines), true);
@@ -289,7 +289,7 @@ fn join_late(studio: &mut Studio, seconds: f64) -> Vec<Picture> {
 }
 
 #[test]
-fn a_late_viewer_of_an_encoder_gets_video_immediately_and_catches_up_with_live() {
+fn a_late_viewer_of_an_external_encoder_gets_cached_video_immediately_and_catches_up_with_live() {
     for is_viewer_plain in [false, true] {
         let mut studio = Studio::with_encoder(ENCODER_SIZE, LONG_KEY_INTERVAL, is_viewer_plain);
         (studio.line.rate, studio.line.delay) = (Some(50e6), Duration::from_millis(20));
@@ -323,7 +323,7 @@ fn a_late_viewer_on_a_slow_link_gets_a_cached_frame_and_is_live_from_the_next_ke
 }
 
 #[test]
-fn a_key_frame_ends_the_catching_up_of_a_late_viewer() {
+fn a_late_viewer_of_cached_video_jumps_to_live_at_the_next_key_frame() {
     let mut studio = Studio::with_encoder(ENCODER_SIZE, LONG_KEY_INTERVAL, false);
     studio.go_on(8.3);
     let seen = join_late(&mut studio, 1.2);
@@ -332,7 +332,7 @@ fn a_key_frame_ends_the_catching_up_of_a_late_viewer() {
 }
 
 #[test]
-fn video_that_was_sent_during_a_pause_is_never_shown() {
+fn video_sent_while_a_track_was_paused_is_never_forwarded_to_a_later_subscriber() {
     let mut studio = Studio::with_encoder(100, 100, false);
     studio.sfu.set_paused(studio.source(), true);
     studio.go_on(3.0);
@@ -343,14 +343,14 @@ fn video_that_was_sent_during_a_pause_is_never_shown() {
 }
 
 #[test]
-fn a_new_viewer_of_a_browser_gets_no_old_frames() {
+fn a_new_viewer_of_a_browser_publisher_gets_no_cached_frames() {
     let mut studio = Studio::new(SIZES);
     let seen = studio.go_on(1.0);
     assert!(seen.len() > 25 && seen.iter().all(|picture| studio.age(picture) < 0.2));
 }
 
 #[test]
-fn an_encoder_without_connectivity_checks_stays_connected_while_it_sends() {
+fn a_publishing_encoder_that_sends_no_ice_checks_stays_connected_while_it_sends_media() {
     let mut studio = Studio::with_encoder(100, LONG_KEY_INTERVAL, false);
     studio.camera_omits_checks = true;
     studio.go_on(40.0);

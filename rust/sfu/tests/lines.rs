@@ -64,7 +64,7 @@ fn a_paced_key_frame_does_not_fill_the_bottleneck_queue() {
 }
 
 #[test]
-fn packet_loss_without_queueing_delay_lowers_the_layer() {
+fn packet_loss_without_queueing_delay_lowers_the_simulcast_layer() {
     let mut studio = Studio::new(SIZES);
     (studio.line.rate, studio.line.queue) = (Some(3e6), millis(30));
     studio.go_on(10.0);
@@ -85,7 +85,7 @@ fn paced_packets_are_also_sent_by_helper_threads() {
 }
 
 #[test]
-fn lost_packets_are_retransmitted_without_lowering_the_layer() {
+fn lost_packets_are_retransmitted_without_lowering_the_simulcast_layer() {
     let mut studio = Studio::new(SIZES);
     studio.go_on(3.0);
     studio.line.loses = 25;
@@ -96,7 +96,7 @@ fn lost_packets_are_retransmitted_without_lowering_the_layer() {
 }
 
 #[test]
-fn quality_is_reported_once_and_then_after_loss_or_delay_in_either_direction() {
+fn connection_quality_is_reported_once_and_then_after_loss_or_delay_in_either_direction() {
     let qualities = |studio: &Studio, id| -> Vec<Quality> {
         let of_peer = |event: &Event| {
             if let &Event::Quality(peer, quality) = event { (peer == id).then_some(quality) } else { None }
@@ -152,7 +152,7 @@ fn a_late_joiner_receives_video_immediately() {
 }
 
 #[test]
-fn probing_stops_when_a_subscriber_sends_no_more_feedback() {
+fn bandwidth_probing_stops_when_a_subscriber_sends_no_more_feedback() {
     let mut studio = Studio::new(SIZES);
     studio.go_on(0.3);
     studio.is_silent = true;
@@ -175,7 +175,7 @@ fn steady(rate: f64, delay: Duration, jitter: Duration) -> (Studio, u8) {
 }
 
 #[test]
-fn a_step_increase_in_delay_causes_at_most_one_short_downgrade() {
+fn a_step_increase_in_network_delay_causes_at_most_one_short_layer_downgrade() {
     for rate in RATES {
         for (step, jitter) in [(30, 0), (80, 0), (150, 0), (30, 10), (80, 10), (150, 10)] {
             let case = format!("{step} ms more at {rate} bit/s with {jitter} ms of jitter");
@@ -192,7 +192,7 @@ fn a_step_increase_in_delay_causes_at_most_one_short_downgrade() {
 }
 
 #[test]
-fn a_step_decrease_in_delay_keeps_the_layer() {
+fn a_step_decrease_in_network_delay_keeps_the_simulcast_layer() {
     for rate in RATES {
         for step in [30, 80, 150] {
             let (mut studio, layer) = steady(rate, millis(20 + step), millis(5));
@@ -220,7 +220,7 @@ fn slowly_growing_delay_is_not_mistaken_for_congestion() {
 }
 
 #[test]
-fn a_bandwidth_drop_lowers_the_layer_within_a_second() {
+fn a_bandwidth_drop_lowers_the_simulcast_layer_within_a_second() {
     for (before, after) in [(3e6, 1.5e6), (3e6, 1e6), (3e6, 0.5e6), (1e6, 0.4e6)] {
         for jitter in [0, 10] {
             let case = format!("from {before} to {after} bit/s with {jitter} ms of jitter");

@@ -38,7 +38,7 @@ fn assert_uninterrupted(seen: &[Picture], seconds: f64) {
 }
 
 #[test]
-fn a_viewer_behind_a_pipe_chooses_among_simulcast_and_spatial_layers() {
+fn a_viewer_at_another_media_node_chooses_among_simulcast_and_spatial_layers() {
     for svc in [None, Some(SvcMode::Key)] {
         let mut studio = Studio::piped(SIZES, svc, None);
         studio.origin().set_network(150, 0, 0);
@@ -52,7 +52,7 @@ fn a_viewer_behind_a_pipe_chooses_among_simulcast_and_spatial_layers() {
 }
 
 #[test]
-fn a_pipe_carries_media_only_on_demand_and_with_little_overhead() {
+fn inter_node_media_pipe_carries_media_only_on_demand_and_with_little_overhead() {
     let mut studio = settled(20);
     let sent_during = |studio: &mut Studio, seconds| {
         let before = studio.origin().sfu.pipe_traffic().sent;
@@ -86,14 +86,14 @@ fn loss_and_reordering_between_nodes_cost_the_viewer_no_frame() {
 }
 
 #[test]
-fn retransmissions_of_the_publisher_pass_the_pipe() {
+fn publisher_retransmissions_are_forwarded_over_the_inter_node_media_pipe() {
     let mut studio = settled(20);
     studio.camera_loses = 41;
     assert_uninterrupted(&studio.go_on(3.0), 3.0);
 }
 
 #[test]
-fn the_last_frame_before_a_still_picture_is_recovered() {
+fn inter_node_media_pipe_recovers_a_lost_last_frame_before_the_video_goes_idle() {
     // A keepalive also reveals the loss. With these offsets, one of the losses is far from the next keepalive.
     for offset in [0.0, 0.15, 0.3] {
         let mut studio = settled(20);
@@ -109,7 +109,7 @@ fn the_last_frame_before_a_still_picture_is_recovered() {
 }
 
 #[test]
-fn video_continues_after_an_outage_that_retransmissions_cannot_bridge() {
+fn video_continues_after_an_inter_node_outage_too_long_for_retransmissions() {
     let mut studio = settled(20);
     studio.origin().set_network(20, 0, 1);
     studio.go_on(1.5);
@@ -120,7 +120,7 @@ fn video_continues_after_an_outage_that_retransmissions_cannot_bridge() {
 }
 
 #[test]
-fn damaged_and_replayed_datagrams_have_no_effect() {
+fn inter_node_media_pipe_ignores_corrupted_and_replayed_datagrams() {
     let mut studio = settled(20);
     studio.origin().is_noisy = true;
     assert_uninterrupted(&studio.go_on(2.0), 2.0);
@@ -138,7 +138,7 @@ fn damaged_and_replayed_datagrams_have_no_effect() {
 }
 
 #[test]
-fn a_replaced_pipe_loses_no_frame_and_needs_no_key_frame() {
+fn replacing_an_inter_node_media_pipe_loses_no_frame_and_needs_no_key_frame() {
     for is_sender_first in [false, true] {
         let mut studio = settled(50);
         studio.origin().set_network(50, 10, 30);
@@ -162,7 +162,7 @@ fn a_replaced_pipe_loses_no_frame_and_needs_no_key_frame() {
 }
 
 #[test]
-fn a_viewer_continues_with_a_key_frame_when_another_sender_takes_over() {
+fn a_viewer_continues_with_a_key_frame_when_another_inter_node_pipe_takes_over_its_track() {
     let mut studio = settled(20);
     let mut seen = studio.go_on(0.5);
     studio.origin().sfu.remove_peer(SENDER);
@@ -173,7 +173,7 @@ fn a_viewer_continues_with_a_key_frame_when_another_sender_takes_over() {
 }
 
 #[test]
-fn a_pipe_passes_a_nat_and_follows_its_new_port() {
+fn inter_node_media_pipe_traverses_a_nat_and_follows_a_port_rebinding() {
     let mut studio = Studio::piped(SIZES, None, None);
     studio.origin().edge_outside = SocketAddr::from(([198, 51, 100, 1], 40_000));
     studio.watch_pipe(1);
@@ -202,7 +202,7 @@ fn the_first_viewer_at_a_node_starts_with_the_cached_frames_of_an_encoder() {
 }
 
 #[test]
-fn a_silent_pipe_is_reported_once_and_closed_at_both_ends_after_30_seconds() {
+fn a_silent_inter_node_media_pipe_is_reported_once_and_closed_at_both_ends_after_30_seconds() {
     let mut studio = settled(20);
     studio.encodings.iter_mut().for_each(|encoding| encoding.is_on = false);
     let pipe_events = |studio: &mut Studio, seconds| {

@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_whole_frame_is_read_and_unmasked(
+        fn websocket_parser_reads_and_unmasks_a_complete_frame(
             mask: [u8; 4],
             payload in prop::collection::vec(any::<u8>(), 0..300),
             behind in prop::collection::vec(any::<u8>(), 0..5),
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_processing_stops_at_the_first_slow_path_frame_or_close() {
+    fn websocket_fast_path_stops_at_the_first_slow_path_frame_or_close() {
         let bytes = [frame(0x81, [1; 4], b"a"), frame(0x81, [2; 4], b"bcd"), frame(0x81, [3; 4], b"e")].concat();
         let take = |steps: [FastPathOutcome; 3]| {
             let mut steps = steps.into_iter();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_control_frames_and_the_wrong_opcode_need_the_slow_path() {
+    fn websocket_fragments_control_frames_and_the_wrong_opcode_need_the_slow_path() {
         for first in [0x01, 0x80, 0x82, 0x88, 0x89] {
             assert_eq!(ClientFrame::read(&frame(first, [0; 4], b"hello"), 1, 100), None, "{first:x}");
         }

@@ -73,7 +73,7 @@ mod tests {
     use crate::{GlareRole, RelayMethod};
 
     #[test]
-    fn the_fast_path_accepts_only_the_next_message_of_a_negotiation() {
+    fn relay_fast_path_accepts_only_the_next_expected_message_of_an_sdp_negotiation() {
         let mut exchange = PeerNegotiationState::default();
         for (method, by, generation, is_taken) in [
             (RelayMethod::Candidates, GlareRole::Smaller, 1, false), // before any offer
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn inspected_descriptions_need_the_slow_path_but_candidates_do_not() {
+    fn sdp_that_the_server_must_inspect_needs_the_slow_path_but_ice_candidates_do_not() {
         let mut exchange = PeerNegotiationState::default();
         exchange.progress = exchange.after(RelayMethod::Offer, GlareRole::Smaller, 1).unwrap();
         let guarded = PeerNegotiationState { is_guarded: true, ..exchange };
@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn both_peers_derive_the_same_negotiation_key() {
+    fn both_peers_derive_the_same_lookup_key_for_their_sdp_negotiation() {
         assert_eq!(negotiation_key("t", "a", "b"), (GlareRole::Smaller, "t\na\nb".to_owned()));
         assert_eq!(negotiation_key("t", "b", "a"), (GlareRole::Larger, "t\na\nb".to_owned()));
     }
 
     #[test]
-    fn an_acknowledged_position_covers_only_log_positions_that_it_already_includes() {
+    fn a_clients_cached_event_acknowledgement_covers_only_log_positions_that_it_already_includes() {
         let known = AcknowledgedPosition { seen: 5, done: 8 };
         assert!(known.covers(5, 5, 8));
         assert!(!known.covers(5, 5, 9), "the log has gone on");

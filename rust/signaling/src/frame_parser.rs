@@ -435,7 +435,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn a_valid_stream_parses_identically_in_any_chunking(
+        fn websocket_parser_reads_a_valid_stream_identically_in_any_chunking(
             (stream, parsed) in conversation(),
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
@@ -446,7 +446,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_give_the_same_result_in_any_chunking(
+        fn websocket_parser_gives_the_same_result_for_arbitrary_bytes_in_any_chunking(
             stream in anything(),
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
@@ -457,7 +457,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn fragments_are_reassembled_and_invalid_utf8_text_is_rejected(
+        fn websocket_parser_reassembles_fragments_and_rejects_invalid_utf8_text(
             binary: bool,
             pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..4), 1..8),
         ) {
@@ -469,7 +469,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn the_fast_path_and_the_parser_yield_the_same_message(stream in anything()) {
+        fn websocket_fast_path_and_full_parser_yield_the_same_message(stream in anything()) {
             if let Some((frame, consumed)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
                 let mut into = vec![0; frame.size()];
                 frame.unmask(&mut into);
@@ -480,13 +480,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn messages_of_64_kib_do_not_take_the_fast_path() {
+    fn websocket_messages_of_64_kib_do_not_take_the_fast_path() {
         assert!(ClientFrame::read(&frame(0x81, &[b'x'; 65_535]), TEXT, 100_000).is_some());
         assert_eq!(ClientFrame::read(&frame(0x81, &[b'x'; 65_536]), TEXT, 100_000), None);
     }
 
     #[test]
-    fn buffers_are_released_after_a_large_message() {
+    fn websocket_parser_releases_its_buffers_after_a_large_message() {
         let (mut parser, limits) = (FrameParser::default(), MessageLimits { bytes: 200_000, ..LIMITS });
         let stream = frame(0x82, &[b'x'; 200_000]);
         let parsed = parse_with(&mut parser, &stream.chunks(16_384).collect::<Vec<_>>(), limits);
@@ -495,7 +495,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_protocol_violation_is_rejected_after_preceding_valid_frames_are_delivered() {
+    fn websocket_parser_delivers_preceding_valid_frames_before_rejecting_a_protocol_violation() {
         let good = || frame(0x81, b"good");
         let unmasked = || vec![0x81, 1, b'x'];
         for broken in [
@@ -524,7 +524,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_first_message_decides_between_text_and_binary() {
+    fn the_first_websocket_message_fixes_whether_a_connection_uses_text_or_binary() {
         assert_eq!(refused(&[frame(0x81, b"a"), frame(0x82, b"b")], &[b"a"]), 1003);
         assert_eq!(refused(&[frame(0x82, b"a"), frame(0x01, b"b")], &[b"a"]), 1003);
         let mut resumed = FrameParser::resumed(true);
@@ -534,14 +534,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn invalid_utf8_is_rejected_at_the_offending_fragment() {
+    fn websocket_parser_rejects_invalid_utf8_at_the_offending_fragment() {
         for bad in [&b"\xFF"[..], b"\xC0\xAF", b"\xED\xA0\x80", b"\xF4\x90\x80\x80", b"\xE2\x28"] {
             assert_eq!(refused(&[frame(0x01, b"good"), frame(0x00, bad)], &[]), 1007, "{bad:x?}");
         }
     }
 
     #[test]
-    fn messages_beyond_the_size_or_fragment_limit_are_rejected() {
+    fn websocket_parser_rejects_messages_beyond_the_size_or_fragment_limit() {
         assert_eq!(refused(&[frame(0x81, &[b'x'; 1001])], &[]), 1009);
         assert_eq!(refused(&[frame(0x01, &[b'x'; 600]), frame(0x00, &[b'x'; 401])], &[]), 1009);
         let mut empty = vec![frame(0x01, b"")];
@@ -553,7 +553,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_message_may_raise_the_limit_for_the_next_one() {
+    fn websocket_parser_lets_the_size_limit_be_raised_between_two_messages_of_one_read() {
         let stream = [frame(0x81, b"token"), frame(0x81, &[b'x'; 1001])].concat();
         let (mut parser, mut parsed) = (FrameParser::default(), Vec::new());
         let (consumed, _) = parser.parse(&stream, LIMITS, |payload| parsed.push(payload.to_vec())).unwrap();

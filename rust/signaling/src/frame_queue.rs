@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn take_oldest_returns_whole_frames_in_order() {
+    fn websocket_send_queue_returns_the_oldest_frames_whole_and_in_order() {
         let mut queue = queue(&["one", "two", "three"]);
         assert_eq!(queue.take_oldest(4, |frame| frame.len()), (vec!["one", "two"], 6));
         assert_eq!(queue.bytes(), 5);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn take_all_returns_a_single_frame_without_joining() {
+    fn websocket_send_queue_returns_a_single_frame_without_concatenating() {
         let mut joined = String::new();
         assert_eq!(queue(&["one"]).take_all(|_| panic!("there is nothing to join")), Some("one"));
         let mut several = queue(&["one", "two"]);

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_read_and_answered() {
+    fn fast_path_parses_and_answers_a_client_heartbeat() {
         let id = "i".repeat(64);
         for (id, long) in [("7", false), (&format!("\"{id}\""), true)] {
             let text = format!(
@@ -95,13 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn a_notification_is_not_answered() {
+    fn fast_path_does_not_answer_a_heartbeat_sent_as_a_json_rpc_notification() {
         let heartbeat = json(r#"{"jsonrpc":"2.0","method":"heartbeat","params":{"t":5}}"#).unwrap();
         assert_eq!((heartbeat.id, heartbeat.seq_seen, heartbeat.reply(1, 2)), (None, None, None));
     }
 
     #[test]
-    fn unusual_heartbeats_need_the_slow_path() {
+    fn client_heartbeats_of_non_standard_form_need_the_slow_path() {
         let good = r#"{"jsonrpc":"2.0","id":7,"method":"heartbeat","params":{"t":5}}"#;
         assert_eq!(json(good).unwrap().id, Some(RequestId::Number(7)));
         for (before, after) in [

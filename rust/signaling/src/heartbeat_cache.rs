@@ -49,7 +49,7 @@ mod tests {
     use super::{HeartbeatIntervals, HeartbeatReplyCache};
 
     #[test]
-    fn heartbeats_reach_the_owner_on_progress_and_after_the_maximum_interval() {
+    fn client_heartbeats_are_forwarded_to_the_room_owner_on_new_events_or_after_the_maximum_interval() {
         let mut cache = HeartbeatReplyCache::new(HeartbeatIntervals { max_interval: 30.0, min_interval: 1.0 });
         assert!(!cache.may_answer(0.0, Some(4), 5), "the first one");
         cache.record_forwarded(0.0, Some(4), 5);

@@ -183,7 +183,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_ring_buffer_matches_a_queue_model(steps in proptest::collection::vec(proptest::option::of(0..40usize), 0..200)) {
+        fn event_log_ring_buffer_matches_a_queue_model(steps in proptest::collection::vec(proptest::option::of(0..40usize), 0..200)) {
             let mut tail = FrameRingBuffer::default();
             let mut model: VecDeque<Vec<u8>> = VecDeque::new();
             for (number, step) in steps.into_iter().enumerate() {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_entries_are_evicted_by_count_and_by_bytes() {
+    fn event_log_evicts_its_oldest_entries_by_count_and_by_bytes() {
         let mut log = EventLogTail::new(7, 10, 3, 20);
         assert!(log.push('a', 1));
         log.push_frame(b"two", "peer");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_replicated_until_the_replica_misses_an_entry() {
+    fn event_log_marks_frames_as_replicated_until_the_room_replica_misses_an_entry() {
         let mut log = EventLogTail::new(1, 0, 9, 99);
         assert!(!log.push_frame(b"1", ""));
         log.set_replicated(true);

@@ -108,7 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn surrogate_replacement_preserves_length_and_is_idempotent(bytes in prop::collection::vec(prop_oneof![
+        fn lone_utf16_surrogate_replacement_preserves_length_and_is_idempotent(bytes in prop::collection::vec(prop_oneof![
             any::<u8>(), Just(b'\\'), Just(b'u'), Just(b'd'), Just(b'8'), Just(0xed), Just(0xa0), Just(0xbf),
         ], 0..40)) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {

@@ -94,7 +94,7 @@ mod tests {
     use super::{ClientMessageKind, ServerMessageKind, classify_frames, next_frame};
 
     #[test]
-    fn requests_replies_and_events_are_classified() {
+    fn signaling_messages_are_classified_as_requests_replies_or_events() {
         let request = br#"{"jsonrpc":"2.0","id":17,"method":"sdpOffer"}"#;
         assert_eq!(ClientMessageKind::read(request), Some(ClientMessageKind::Request(17)));
         assert_eq!(ClientMessageKind::read(br#"{"method":"heartbeat"}"#), Some(ClientMessageKind::Notification));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn concatenated_frames_are_split_and_classified() {
+    fn concatenated_websocket_frames_are_split_and_classified_by_message_kind() {
         let long = [&[0x81, 126, 1, 0][..], &[7; 256]].concat();
         let longest = [&[0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0][..], &[7; 65536]].concat();
         let all = [&[0x81, 2, 5, 6][..], &long, &longest, &[0x81, 3, 5]].concat();

@@ -70,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn node_messages_round_trip(
+        fn inter_node_messages_round_trip_through_their_encoding(
             is_client_message: bool,
             bits in 0..64_u32,
             client: u64,

@@ -150,7 +150,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn generations_never_decrease_and_rejected_messages_change_nothing(
+        fn sdp_negotiation_generation_never_decreases_and_rejected_offers_or_answers_change_nothing(
             steps in prop::collection::vec((any::<bool>(), side(), 0_u32..6), 0..40),
         ) {
             let mut exchange = OfferAnswer::default();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smaller_id_yields_on_glare_regardless_of_arrival_order() {
+    fn the_peer_with_the_smaller_id_yields_on_sdp_glare_regardless_of_arrival_order() {
         let mut exchange = OfferAnswer::default();
         assert_eq!(exchange.offer(GlareRole::Larger, 1), SdpOfferOutcome::New);
         assert_eq!(exchange.offer(GlareRole::Smaller, 1), SdpOfferOutcome::Yields);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_must_match_the_pending_offer() {
+    fn an_sdp_answer_must_match_the_pending_offer() {
         let mut exchange = OfferAnswer::default();
         assert_eq!(exchange.answer(GlareRole::Larger, 3), SdpAnswerOutcome::Unasked);
         exchange.offer(GlareRole::Smaller, 3);

@@ -55,7 +55,7 @@ mod tests {
     use super::RateLimit;
 
     #[test]
-    fn an_event_is_admitted_by_all_accounts_or_charged_to_none() {
+    fn rate_limiter_charges_an_event_to_all_of_its_buckets_or_to_none() {
         let limit = RateLimit::new(&[(1.0, 2.0), (1.0, 1.0)]).unwrap();
         let admit = |dues: [f64; 2]| limit.admit(dues.map(Ok::<_, Infallible>), 10.0, 1).unwrap();
         let after = admit([0.0, 0.0]).unwrap();
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_after_an_exhausted_one_are_not_read() {
+    fn rate_limiter_does_not_read_further_buckets_after_an_exhausted_one() {
         let limit = RateLimit::new(&[(1.0, 1.0), (1.0, 1.0)]).unwrap();
         assert_eq!(limit.admit([Ok(99.0), Err("unread")], 10.0, 1), Ok(None));
         assert_eq!(limit.admit([Ok(0.0), Err("read")], 10.0, 1), Err("read"));

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_is_read_and_forwarded() {
+    fn fast_path_parses_and_forwards_a_peer_to_peer_signaling_message_in_json() {
         let relay = json(OFFER, 100).unwrap();
         assert_eq!((relay.id, relay.to), (Some(RequestId::Number(7)), "b"));
         assert_eq!((relay.content.method, relay.content.generation), (RelayMethod::Offer, 3));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_in_messagepack_is_read_and_forwarded() {
+    fn fast_path_parses_and_forwards_a_peer_to_peer_signaling_message_in_messagepack() {
         let (transport, to, sdp) = (text("p"), text("b"), text("v=0\r\n"));
         let params = map(&[
             ("transport", &transport),
@@ -262,7 +262,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn relay_parsing_never_panics_on_arbitrary_bytes(place in 0..100_usize, strange in prop::collection::vec(any::<u8>(), 0..9)) {
+        fn signaling_relay_parser_never_panics_on_arbitrary_bytes(
+            place in 0..100_usize, strange in prop::collection::vec(any::<u8>(), 0..9),
+        ) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {
                 let mut message = OFFER.as_bytes().to_vec();
                 message.splice(place..place + strange.len(), strange.iter().copied());
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_answered_and_a_notification_is_not() {
+    fn signaling_relay_answers_a_json_rpc_request_but_not_a_notification() {
         let id = "i".repeat(64);
         for id in ["7", r#""""#, &format!("\"{id}\"")] {
             let offer = OFFER.replace(r#""id":7"#, &format!(r#""id":{id}"#));
@@ -290,13 +292,13 @@ mod tests {
     }
 
     #[test]
-    fn whitespace_does_not_change_the_relayed_event() {
+    fn json_whitespace_does_not_change_a_relayed_signaling_message() {
         let spaced = OFFER.replace([','], " ,\n ").replace(':', "\t: ").replace("}}", "}\r} ");
         assert_eq!(event_text(&spaced), event_text(OFFER));
     }
 
     #[test]
-    fn unknown_fields_do_not_change_the_relayed_event() {
+    fn unknown_json_fields_do_not_change_a_relayed_signaling_message() {
         for more in [r#""type":"offer""#, r#""more":7"#, r#""more":null"#, r#""more":true,"more":"twice""#] {
             for before in [r#""id":7"#, r#""to":"b""#] {
                 assert_eq!(
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn unusual_relay_messages_need_the_slow_path() {
+    fn relayed_signaling_messages_of_non_standard_form_need_the_slow_path() {
         let changes = [
             (r#""id":7"#, r#""id":7.0"#),
             (r#""id":7"#, r#""id":-7"#),

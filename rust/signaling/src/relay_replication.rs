@@ -116,7 +116,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn replicated_relay_messages_round_trip(
+        fn relayed_signaling_messages_round_trip_through_the_replication_encoding(
             relays in prop::collection::vec((".{0,9}", any::<u64>(), ".{0,9}", ".{0,9}", prop::collection::vec(any::<u8>(), 0..99)), 0..5),
             progress: [u8; OfferAnswer::BYTES],
         ) {
@@ -144,7 +144,7 @@ mod tests {
         }
 
         #[test]
-        fn replicated_relays_are_batched_into_messages_of_about_60_kib(sizes in prop::collection::vec(0_usize..30_000, 0..9)) {
+        fn relayed_signaling_messages_are_replicated_in_batches_of_about_60_kib(sizes in prop::collection::vec(0_usize..30_000, 0..9)) {
             let mut batcher = RelayBatcher::default();
             let frames: Vec<_> = sizes.iter().map(|size| vec![7; *size]).collect();
             let relay = |frame| ReplicatedRelayMessage { room: "r", seq: 1, to: "p", frame, negotiation: "", progress: [0; OfferAnswer::BYTES] };
@@ -162,7 +162,7 @@ mod tests {
         }
 
         #[test]
-        fn replicated_relay_parsing_never_panics_on_arbitrary_bytes(bytes in prop::collection::vec(0_u8..4, 0..80)) {
+        fn parser_of_replicated_signaling_messages_never_panics_on_arbitrary_bytes(bytes in prop::collection::vec(0_u8..4, 0..80)) {
             let mut rest = &bytes[..];
             while let Ok(Some(_)) = ReplicatedRelayMessage::read(&mut rest) {}
         }

@@ -160,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_sdp_as_browsers_write_it_takes_the_vectorized_check(
+        fn typical_browser_sdp_is_validated_by_the_vectorized_fast_path(
             lines in prop::collection::vec(r"[a-z]=[ !#-\[\]-~]{0,40}", 0..9),
             end in r"(\\r)?\\n",
         ) {
@@ -171,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn the_vectorized_check_agrees_with_the_general_check(
+        fn vectorized_sdp_validation_agrees_with_the_general_validator(
             text in r#"v=0(\\r)?\\n([a-b]=|(\\r)?\\n[a-b]=|\\r|\\n|[a-cnrA=ü"\\\t]){0,9}"}}"#,
         ) {
             if let Some(length) = common_json_prefix(text.as_bytes(), 60) {
@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_with_crlf_or_lf_and_the_last_terminator_is_optional() {
+    fn sdp_lines_end_with_crlf_or_lf_and_the_last_terminator_is_optional() {
         for good in ["v=0\r\n", "v=0\n", "v=0\r\no=-\r\na=x\r\n", "v=0\na=x", "v=0\r\na=\nm=1\r\n"] {
             assert_eq!(first_bad_line(good.as_bytes()), None, "{good:?}");
         }
     }
 
     #[test]
-    fn the_number_of_the_first_invalid_line_is_reported() {
+    fn sdp_validation_reports_the_number_of_the_first_invalid_line() {
         let cases = [
             ("", 1),
             ("v=0", 1),

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn media_section_directions_are_narrowed_to_the_grants() {
+    fn sdp_media_directions_are_restricted_to_the_participants_permissions() {
         let sdp = "v=0\r\nm=audio 9 x 0\r\na=mid:0\r\nm=video 9 x 1\r\na=recvonly\r\na=mid:1\r\n";
         assert_eq!(media_of(sdp), flow(AUDIO, AUDIO | VIDEO));
         assert_eq!(narrow(sdp, ALL), None);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_channel_is_rejected_unless_both_directions_are_granted() {
+    fn an_sdp_data_channel_section_is_rejected_unless_sending_and_receiving_are_permitted() {
         let sdp = "v=0\na=group:BUNDLE 0 1\nm=video 9 x 1\na=mid:0\nm=application 0 x y\na=bundle-only\na=mid:1\n";
         assert_eq!(media_of(sdp), flow(VIDEO | DATA, VIDEO | DATA));
         let out = narrow(sdp, flow(VIDEO | DATA, VIDEO)).unwrap();
@@ -237,7 +237,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn narrowed_sdp_contains_exactly_the_offered_media_that_are_granted(
+        fn permission_filtered_sdp_contains_exactly_the_offered_media_that_are_permitted(
             lines in prop::collection::vec(
                 r"(m=(audio|VIDEO|application|text|) ?(0|9)? x|a= ?(sendrecv|SendOnly|recvonly|inactive)[ :]?x?|a=bundle-only|a=mid:[01]|a=group:BUNDLE[ 01]{0,4})\r?",
                 0..12,

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_limits_are_per_peer() {
+    fn gossip_backoff_limits_the_rate_of_each_peer_separately() {
         let mut backoff = backoff(BackoffLimits { burst: 1, ..LIMITS });
         assert!(backoff.should_send(PEER, time(1.0)).unwrap());
         assert!(!backoff.should_send(PEER, time(1.0)).unwrap());
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_peers_is_bounded() {
+    fn gossip_backoff_tracks_a_bounded_number_of_peers() {
         let mut backoff = backoff(BackoffLimits { max_nodes: 1, ..LIMITS });
         assert!(backoff.should_send(PEER, time(1.0)).is_ok());
         let other = NodeId::from_bytes([2; 16]);

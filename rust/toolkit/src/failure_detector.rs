@@ -170,13 +170,13 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_compared_with_the_nodes_own_heartbeat_interval() {
+    fn failure_detector_compares_a_nodes_silence_with_that_nodes_heartbeat_interval() {
         assert!(!detector_after(5.0, 500.0).check_suspicion(&id("a"), time(508.0)));
         assert!(detector_after(0.1, 100.0).check_suspicion(&id("a"), time(101.0)));
     }
 
     #[test]
-    fn phi_is_about_a_third_when_a_heartbeat_is_due_and_grows_with_the_silence() {
+    fn phi_accrual_suspicion_is_about_a_third_when_a_heartbeat_is_due_and_grows_with_the_silence() {
         let detector = detector_after(1.0, 100.0);
         assert!((detector.phi(&id("a"), time(101.0)) - 0.301).abs() < 0.01);
         let mut last = -1.0;
@@ -198,12 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_node_is_not_suspected() {
+    fn failure_detector_does_not_suspect_an_unknown_node() {
         assert_eq!(detector().phi(&id("x"), time(1e9)), 0.0);
     }
 
     #[test]
-    fn a_heartbeat_with_an_earlier_time_is_ignored() {
+    fn failure_detector_ignores_a_heartbeat_older_than_the_previous_one() {
         let mut detector = detector_after(1.0, 100.0);
         let before = detector.phi(&id("a"), time(103.0));
         detector.record_heartbeat(id("a"), time(50.0)).unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_stall_causes_no_suspicion() {
+    fn failure_detector_suspects_no_node_after_a_stall_of_its_own_process() {
         let mut detector = detector_after(1.0, 100.0);
         assert!(detector.check_suspicion(&id("a"), time(160.5)));
         detector.shift(time(60.0)).unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn suspects_are_sorted_by_phi_and_exclude_forgotten_nodes() {
+    fn failure_detector_sorts_suspects_by_phi_and_excludes_removed_nodes() {
         let mut detector = detector();
         for (name, beat) in [("a", 20.0), ("b", 10.0), ("c", 59.5)] {
             detector.record_heartbeat(id(name), time(beat)).unwrap();
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_tracked_nodes_is_bounded() {
+    fn failure_detector_tracks_a_bounded_number_of_nodes() {
         let mut detector = detector();
         for n in 0..10 {
             detector.record_heartbeat(id(&n.to_string()), time(1.0)).unwrap();

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forked_process_keeps_its_members_at_a_higher_incarnation() {
+    fn a_gossip_node_in_a_forked_process_keeps_its_members_and_gets_a_higher_incarnation() {
         let (one, other) = (node(1, "a"), node(2, "a"));
         gossip(&one, &other, at(1.0)).unwrap();
         let mut forked = lock(&one);

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weighted_selection_is_proportional_to_the_weights() {
+    fn gossip_peer_selection_is_proportional_to_the_peers_weights() {
         let mut strategy = FanoutStrategy::new(5);
         let mut counts = [0_f64; 4];
         for _ in 0..60_000 {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn all_selected_peers_but_one_are_in_the_local_zone() {
+    fn zone_aware_gossip_selects_all_peers_but_one_from_the_local_zone() {
         let mut strategy = FanoutStrategy::new(5);
         let local: Vec<bool> = (0..30).map(|i| i % 3 == 0).collect();
         for _ in 0..100 {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shortage_of_local_or_remote_peers_is_filled_from_the_other_group() {
+    fn zone_aware_gossip_fills_a_shortage_of_local_or_remote_peers_from_the_other_group() {
         let mut strategy = FanoutStrategy::new(5);
         let mut count = |local: &[bool], k| strategy.select_zoned(local, k, None).unwrap().len();
         assert_eq!(count(&[true; 5], 3), 3);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_apply_to_local_and_remote_peers() {
+    fn zone_aware_gossip_applies_selection_weights_to_both_local_and_remote_peers() {
         let mut strategy = FanoutStrategy::new(5);
         let local: Vec<bool> = (0..30).map(|i| i < 15).collect();
         let weights: Vec<f64> = (0..30).map(|i| f64::from(i % 3)).collect();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_selected_peer_is_remote_one_time_in_four() {
+    fn zone_aware_gossip_with_fanout_one_selects_a_remote_peer_one_time_in_four() {
         let mut strategy = FanoutStrategy::new(5);
         let remote_count =
             (0..10_000).filter(|_| strategy.select_zoned(&[true, false], 1, None) == Ok(vec![1])).count();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_zone_selects_from_all_peers() {
+    fn zone_aware_gossip_selects_from_all_peers_if_the_node_has_no_zone() {
         let place = |zone: &str| NodeMetadata::new("eu", zone).unwrap();
         let places = [place("a"), place("b"), place("c")];
         let mut strategy = GossipStrategy::new(NodeMetadata::default(), 1);

@@ -18,7 +18,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(5_000))]
 
     #[test]
-    fn toolkit_decoders_never_panic_on_mutated_input(
+    fn gossip_toolkit_decoders_never_panic_on_mutated_input(
         mut bytes in prop::sample::select(corpus()),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         end: prop::sample::Index,

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_admits_one_key_to_one_cluster_until_it_expires() {
+    fn an_admission_ticket_admits_one_node_key_to_one_cluster_until_it_expires() {
         let (authority, cluster) = (KeyManager::from_seed(&[1; 32]), ClusterTag::of("c"));
         let key = *KeyManager::from_seed(&[5; 32]).public_key().as_bytes();
         let admission = AdmissionPolicy::Authorities(vec![*authority.public_key().as_bytes()]);

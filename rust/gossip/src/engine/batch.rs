@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_any_size_round_trip_through_batches() {
+    fn broadcast_messages_of_any_size_round_trip_through_signed_batches() {
         for size in (0..2_000).step_by(37).chain(915..930).chain([1 << 16]) {
             let sizes = [size, 0, 100, size];
             let (mut read, mut length) = (Vec::new(), 0);
@@ -251,12 +251,12 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_holds_nine_messages_of_a_hundred_bytes() {
+    fn a_broadcast_batch_holds_nine_messages_of_a_hundred_bytes() {
         assert_eq!(batches(&[100; 18]).len(), 2);
     }
 
     #[test]
-    fn a_damaged_batch_is_refused_or_has_an_invalid_signature() {
+    fn a_corrupted_broadcast_batch_fails_parsing_or_signature_verification() {
         for bytes in damaged(batches(&[3, 0, 9])[0].as_bytes()).step_by(5) {
             assert!(!Batch::decode(&bytes, true).is_ok_and(|batch| SignedBody::verify_all(&[&batch.signed_body()])));
         }

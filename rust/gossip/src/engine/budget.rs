@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_may_send_a_burst_of_fifty_bad_signatures_and_then_ten_per_second() {
+    fn a_gossip_sender_is_limited_to_a_burst_of_fifty_bad_signatures_and_then_ten_per_second() {
         let mut budget = SignatureBudget::default();
         let liar = |_| SignatureBudgetKey::Member(NodeId::from_bytes([1; 16]));
         assert_eq!(checked(&mut budget, liar, 1_000, 5.0), 50);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_sources_share_one_signature_budget_with_bounded_memory() {
+    fn unknown_gossip_senders_share_one_bad_signature_rate_limit_with_bounded_memory() {
         let mut budget = SignatureBudget::default();
         assert_eq!(checked(&mut budget, stranger, 1_000_000, 5.0), 1_000);
         for second in 6..20 {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bad_signature_of_a_message_is_charged_to_the_budget() {
+    fn every_bad_signature_in_a_gossip_message_counts_against_the_senders_rate_limit() {
         let mut budget = SignatureBudget::default();
         budget.charge(stranger(1), 60, 5.0);
         assert!(!budget.allows(stranger(1), 5.9));

@@ -74,7 +74,7 @@ mod tests {
     use crate::signed_body::SignedBody;
 
     #[test]
-    fn a_certificate_round_trips_with_unique_accusers_and_valid_signatures() {
+    fn a_member_failure_certificate_round_trips_with_unique_accusers_and_valid_signatures() {
         let subject = NodeId::from_bytes([9; 16]);
         let accusation = |n| Accusation::sign(&KeyManager::from_seed(&[n; 32]), &subject, 5);
         let certificate = FailureCertificate::of([1, 2, 1, 3].map(accusation).into());

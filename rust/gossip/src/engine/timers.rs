@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_clock_skips_a_stall_but_not_a_small_delay() {
+    fn gossip_engine_clock_skips_a_process_stall_but_not_a_small_delay() {
         let mut clock = EngineClock::new(time(10.0), 0);
         assert_eq!(clock.advance(time(11.9), Some(time(11.0)), 1.0), None);
         assert_eq!(clock.now, time(11.9));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn past_times_are_converted_to_the_callers_clock() {
+    fn gossip_engine_clock_converts_past_times_to_the_callers_clock() {
         let mut clock = EngineClock::new(time(10.0), 0);
         for (now, due) in [(120.0, 20.0), (135.0, 34.0), (1_050.0, 50.0)] {
             clock.advance(time(now), Some(time(due)), 2.0);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_is_due_at_its_deadline_after_any_stalls() {
+    fn a_gossip_timer_is_due_at_its_deadline_after_any_process_stalls() {
         let mut clock = EngineClock::new(time(0.1), 0);
         let mut rng = crate::rng::Rng::new(1);
         let mut now = 0.1;

@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_message_round_trips_and_truncation_never_panics() {
+    fn every_gossip_message_round_trips_and_truncation_never_panics() {
         let ping = Ping {
             nonce: 7,
             root: 9 << 100,

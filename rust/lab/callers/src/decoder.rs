@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_complete_frames_are_decoded_in_order_starting_with_a_key_frame() {
+    fn simulated_video_decoder_decodes_only_complete_frames_in_order_from_a_key_frame() {
         let (mut decoder, now) = (Decoder::default(), Instant::now());
         let mut take = |each: PacketMetadata| {
             decoder.add_packet(&each, now);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_decoder_measures_freezes_and_requests_a_key_frame_when_stalled() {
+    fn simulated_video_decoder_measures_freezes_and_requests_a_key_frame_when_stalled() {
         let (mut decoder, now) = (Decoder::default(), Instant::now());
         let at = |ms: u64| now + Duration::from_millis(ms);
         decoder.reset_statistics(now);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_downlink_delays_packets_and_drops_them_beyond_its_queue_limit() {
+    fn simulated_slow_downlink_delays_packets_and_drops_them_beyond_its_queue_limit() {
         let (mut line, now) = (Downlink::default(), Instant::now());
         let from = SocketAddr::from(([127, 0, 0, 1], 1));
         assert!(line.is_open());

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packet_metadata_round_trips_and_other_payloads_are_rejected() {
+    fn metadata_in_synthetic_media_packets_round_trips_and_other_payloads_are_rejected() {
         let made = Duration::from_millis(5);
         let metadata =
             PacketMetadata { frame: 70_000, layer: 2, is_key: true, is_voice: false, part: 3, parts: 4, made };

@@ -43,6 +43,6 @@ fn parse(stream: &[u8], read_size: usize, limit: usize) -> (Vec<Vec<u8>>, Option
 mod seeded;
 
 #[test]
-fn any_stream_is_split_into_packets_or_refused() {
+fn ice_tcp_framing_splits_or_rejects_any_fuzzed_byte_stream() {
     seeded::inputs(50_000).for_each(|input| check(&input));
 }

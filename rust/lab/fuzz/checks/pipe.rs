@@ -48,6 +48,6 @@ pub(crate) fn check(input: &[u8]) {
 mod seeded;
 
 #[test]
-fn any_datagram_of_a_pipe_is_parsed_or_refused() {
+fn inter_node_media_pipe_parses_or_rejects_any_fuzzed_datagram() {
     seeded::inputs(10_000).for_each(|input| check(&input));
 }

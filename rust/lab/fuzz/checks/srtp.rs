@@ -56,6 +56,6 @@ fn side(profile: SrtpProfile, is_client: bool) -> (SrtpEncryptor, SrtcpDecryptor
 mod seeded;
 
 #[test]
-fn any_packet_is_authenticated_or_refused() {
+fn srtp_authenticates_or_rejects_any_fuzzed_packet() {
     seeded::inputs(10_000).for_each(|input| check(&input));
 }

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_url_is_parsed_into_address_host_and_path() {
+    fn load_generator_parses_a_server_url_into_address_host_and_path() {
         let home = home("node.example:7880");
         let local = read("ws://127.0.0.1:7890/v1?a=b", &home);
         assert_eq!(local, ("127.0.0.1:7890".into(), "127.0.0.1:7890".into(), Some("/v1?a=b".into())));
@@ -152,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn a_redirect_to_the_home_host_reuses_its_resolved_address() {
+    fn load_generator_reuses_the_resolved_address_on_a_redirect_to_the_original_host() {
         assert_eq!(read("ws://Node.example:7890/v1", &home("node.example")).0, "127.0.0.9:7890");
         assert_eq!(read("ws://[::2]:7890/v1", &home("[::2]:7880")).0, "127.0.0.9:7890");
     }
 
     #[test]
-    fn unusable_server_urls_are_rejected_with_a_reason() {
+    fn load_generator_rejects_unusable_server_urls_with_a_reason() {
         let refused = |url: &str| parse_server(url, &home("node.example")).err().expect("nobody can go there");
         assert!(refused("ws://127.0.0.1:x/v1").contains("no port"));
         assert!(refused("wss://127.0.0.1/v1").contains("trusts no certificate"));

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn message_order_is_tracked_per_receiver() {
+    fn load_generator_tracks_message_order_per_receiver() {
         let mut flow = flow(2, true);
         assert_eq!((flow.send(10, 10), flow.send(20, 20)), (1, 2));
         assert_eq!(flow.pending, 6);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_messages_do_not_affect_the_latency_of_later_ones() {
+    fn load_generator_latency_is_unaffected_by_earlier_messages_given_up_as_lost() {
         let mut flow = flow(1, false);
         flow.send(1, 1);
         flow.send(2, 2);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn latency_after_a_refusal_is_measured_from_the_next_message() {
+    fn load_generator_measures_latency_from_the_next_message_after_a_rejected_one() {
         let mut flow = flow(2, false);
         for at in 1..=3 {
             flow.send(at, at);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_read_after_a_later_arrival_leaves_no_message_pending() {
+    fn load_generator_leaves_nothing_pending_if_a_rejection_is_read_after_a_later_delivery() {
         let mut flow = flow(1, false);
         flow.send(1, 1);
         flow.send(2, 1);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_abandons_only_messages_sent_before_it() {
+    fn load_generator_gives_up_only_pending_messages_up_to_the_given_sequence_number() {
         let mut flow = flow(1, false);
         let last = flow.send(1, 1);
         flow.send(2, 2);

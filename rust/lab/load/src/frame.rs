@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_has_the_shortest_header_and_a_masked_payload() {
+    fn load_generator_writes_websocket_frames_with_the_shortest_header_and_a_masked_payload() {
         for (length, head) in [(0, 2), (125, 2), (126, 4), (65_535, 4), (65_536, 10)] {
             let payload: Vec<u8> = (0..length).map(|each| each as u8).collect();
             let mut out = b"before".to_vec();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_frame_is_not_parsed_until_complete() {
+    fn load_generator_does_not_parse_a_websocket_frame_until_it_is_complete() {
         let whole = [&[0x81, 126, 0, 200][..], &[7; 200]].concat();
         for cut in 0..whole.len() {
             assert_eq!(read(&whole[..cut]), Ok(None));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_server_frames_are_rejected() {
+    fn load_generator_rejects_invalid_websocket_frames_from_the_server() {
         assert!(read(&[0x81, 0x80, 0, 0, 0, 0]).is_err());
         assert!(read(&[0xc1, 0]).is_err());
         assert!(read(&[0x81, 127, 1, 0, 0, 0, 0, 0, 0, 0]).is_err());

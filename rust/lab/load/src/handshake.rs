@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_valid_upgrade_response_is_accepted_and_others_are_errors() {
+    fn load_generator_accepts_only_a_valid_websocket_upgrade_response() {
         let good =
             b"HTTP/1.1 101 Switching Protocols\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\nrest";
         assert_eq!(answer(good), Ok(Some(good.len() - 4)));

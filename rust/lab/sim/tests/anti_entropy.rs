@@ -31,7 +31,7 @@ fn status(world: &World, observer: usize, subject: usize) -> Option<Status> {
 
 /// Nodes that have not received the ban send the banned node's record, which must not suppress the ban.
 #[test]
-fn a_ban_issued_during_a_partition_reaches_nodes_that_consider_its_subject_dead() {
+fn a_ban_issued_during_a_partition_reaches_nodes_that_consider_the_banned_node_dead() {
     for seed in 0..20 {
         let mut world = settled(seed);
         world.crash(3);
@@ -64,7 +64,7 @@ fn two_internally_consistent_partitions_converge_after_healing() {
 
 /// A member that only some nodes admit must not hide other members from the rest.
 #[test]
-fn a_locally_unadmitted_member_does_not_block_the_sync_of_admitted_members() {
+fn anti_entropy_syncs_admitted_members_even_if_one_node_does_not_admit_another_member() {
     for seed in 0..20 {
         let mut world = World::new(configuration(None, false), LinkQuality::default(), 5, 1, seed);
         let keys = |of: &[usize]| AdmissionPolicy::Keys {

@@ -47,7 +47,7 @@ fn a_banned_node_is_notified_and_stops_without_accusing_members() {
 }
 
 #[test]
-fn a_node_banned_while_offline_learns_of_the_ban_on_hello_and_persists_it() {
+fn a_node_banned_while_offline_learns_of_the_ban_in_its_handshake_and_persists_it() {
     let mut world = settled(6, 2);
     world.crash(4);
     let ban = ban(&world, &administrator(), 4);
@@ -64,7 +64,7 @@ fn a_node_banned_while_offline_learns_of_the_ban_on_hello_and_persists_it() {
 }
 
 #[test]
-fn a_ban_notice_takes_effect_only_with_a_valid_signature_and_for_its_subject() {
+fn a_ban_notice_takes_effect_only_with_a_valid_signature_and_only_on_the_banned_node() {
     let mut world = settled(4, 3);
     let shown = |world: &World, ban: &Ban| {
         let mut packet = b"PC\x01\x02".to_vec();
@@ -89,7 +89,7 @@ fn a_ban_notice_takes_effect_only_with_a_valid_signature_and_for_its_subject() {
 }
 
 #[test]
-fn hellos_of_a_banned_node_get_smaller_replies_at_most_once_a_second() {
+fn replies_to_handshakes_of_a_banned_node_are_smaller_and_sent_at_most_once_a_second() {
     let mut world = settled(3, 4);
     let greeting = {
         world.crash(2);

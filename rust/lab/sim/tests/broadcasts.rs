@@ -22,12 +22,12 @@ fn lossy(seed: u64, administrator: &KeyManager) -> World {
 /// All nodes that had received the ban died for good or lost their disks within four seconds, so no node can know of it. The remaining
 /// nodes must agree, and a ban that one of them still holds must reach all.
 #[test]
-fn a_ban_reaches_all_members_unless_all_its_holders_are_lost() {
+fn a_ban_reaches_all_members_unless_every_node_that_knows_it_is_lost() {
     check(2_539, |_| {}).unwrap();
 }
 
 #[test]
-fn a_broadcast_right_before_leaving_reaches_all_remaining_members() {
+fn a_broadcast_sent_right_before_a_node_leaves_reaches_all_remaining_members() {
     for seed in 0..SEEDS {
         let mut world = lossy(seed, &KeyManager::from_seed(&[1; 32]));
         let mut heard = vec![0; world.nodes.len()];
@@ -47,7 +47,7 @@ fn a_broadcast_right_before_leaving_reaches_all_remaining_members() {
 }
 
 #[test]
-fn a_ban_right_before_leaving_reaches_all_remaining_members() {
+fn a_ban_issued_right_before_a_node_leaves_reaches_all_remaining_members() {
     let administrator = KeyManager::from_seed(&[2; 32]);
     for seed in 0..SEEDS {
         let mut world = lossy(seed + 1, &administrator);
@@ -65,7 +65,7 @@ fn a_ban_right_before_leaving_reaches_all_remaining_members() {
 }
 
 #[test]
-fn a_gossiped_broadcast_is_refused_if_it_would_push_out_an_accepted_one() {
+fn a_gossiped_broadcast_is_rejected_if_it_would_evict_an_accepted_one_from_the_queue() {
     let mut config = configuration(None, false);
     config.rules.versions = (1, 1);
     config.buffer_capacity = 3;

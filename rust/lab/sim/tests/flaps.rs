@@ -70,7 +70,7 @@ impl Stage {
 }
 
 #[test]
-fn a_returning_member_is_reported_alive_after_a_hold_of_three_seconds() {
+fn a_recovered_member_is_reported_alive_after_three_seconds_of_flap_damping() {
     for seed in 1..=5 {
         let mut stage = Stage::new(seed);
         stage.away(16.0);
@@ -84,7 +84,7 @@ fn a_returning_member_is_reported_alive_after_a_hold_of_three_seconds() {
 }
 
 #[test]
-fn a_member_that_fails_again_during_the_return_hold_is_not_reported_alive() {
+fn a_recovered_member_that_fails_again_during_flap_damping_is_not_reported_alive() {
     for seed in 1..=5 {
         let mut stage = Stage::new(seed);
         stage.away(16.0);
@@ -102,7 +102,7 @@ fn a_member_that_fails_again_during_the_return_hold_is_not_reported_alive() {
 }
 
 #[test]
-fn the_return_hold_restarts_with_each_return() {
+fn flap_damping_delay_restarts_each_time_a_member_recovers() {
     let mut config = configuration(None, false);
     (config.return_hold, config.flaps_allowed) = (12.0, 9.0);
     let mut stage = Stage::of(config, 1);
@@ -129,7 +129,7 @@ fn downtime_does_not_reset_flap_damping() {
 }
 
 #[test]
-fn a_return_hold_outside_zero_to_ten_years_is_rejected() {
+fn a_flap_damping_delay_outside_zero_to_ten_years_is_rejected() {
     for (hold, allowed) in [(0.0, true), (-0.5, false), (f64::NAN, false), (f64::INFINITY, false)] {
         let mut config = configuration(None, false);
         config.return_hold = hold;

@@ -90,7 +90,7 @@ fn signed(world: &World) -> Vec<u64> {
 }
 
 #[test]
-fn record_renewal_is_postponed_after_a_refutation_that_follows_a_partition() {
+fn a_node_postpones_re_signing_its_record_after_refuting_a_suspicion_from_a_partition() {
     let mut config = configuration(None, false);
     config.resign_interval = 240.0;
     let mut world = settled_with(config, 60, 1);
@@ -138,7 +138,7 @@ fn only_nodes_that_crashed_during_a_partition_are_declared_dead_after_it_heals()
 }
 
 #[test]
-fn a_crashed_quarter_of_the_cluster_is_declared_dead_after_the_partition_hold() {
+fn a_crashed_quarter_of_the_cluster_is_declared_dead_after_the_partition_grace_period() {
     let mut config = configuration(None, false);
     config.partition_hold = 60.0;
     let mut world = settled_with(config, 40, 1);

@@ -41,7 +41,7 @@ fn oldest(world: &World, node: usize) -> u64 {
 }
 
 #[test]
-fn between_renewals_a_node_sends_one_ping_and_one_ack_a_second() {
+fn an_idle_node_sends_one_ping_and_one_ack_a_second_between_renewals_of_its_record() {
     let mut world = settled(7_200.0);
     let before = totals(&world);
     world.run(35.0, &mut |_| {});
@@ -53,7 +53,7 @@ fn between_renewals_a_node_sends_one_ping_and_one_ack_a_second() {
 }
 
 #[test]
-fn a_renewed_record_reaches_all_members_with_fewer_than_six_copies_each() {
+fn a_renewed_node_record_reaches_all_members_with_fewer_than_six_transmissions_each() {
     let mut world = settled(60.0);
     let before = totals(&world);
     world.run(150.0, &mut |_| {}); // each node renews its record at least twice

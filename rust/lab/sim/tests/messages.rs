@@ -88,7 +88,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_hundred_members_get_5_000_broadcasts_a_second_despite_loss_with_few_copies() {
+fn a_hundred_members_get_5_000_broadcasts_a_second_despite_loss_with_few_duplicates() {
     let stream = |loss| {
         let mut cluster = Cluster::new(100, loss, 1);
         for _ in 0..500 {
@@ -125,7 +125,7 @@ fn broadcasts_of_all_sizes_arrive_in_order_despite_loss_and_duplicates() {
 }
 
 #[test]
-fn a_full_log_refuses_broadcasts_and_reports_when_it_has_room() {
+fn a_full_broadcast_send_buffer_rejects_broadcasts_and_reports_when_it_is_writable_again() {
     let mut cluster = Cluster::new(3, 0.0, 1);
     cluster.broadcast(100, EngineConfig::MAX_MESSAGE);
     assert!((50..=64).contains(&cluster.sent), "{}", cluster.sent);
@@ -135,7 +135,7 @@ fn a_full_log_refuses_broadcasts_and_reports_when_it_has_room() {
 }
 
 #[test]
-fn a_stalled_reader_blocks_the_origin_once_and_then_gets_a_gap() {
+fn a_stalled_broadcast_receiver_blocks_the_sender_once_and_is_then_notified_of_lost_messages() {
     let mut cluster = Cluster::new(3, 0.0, 1);
     cluster.command(2, Command::SetQueueRoom([0; 4]));
     let mut refused_steps = 0;
@@ -171,7 +171,7 @@ fn members_repair_each_others_missing_broadcasts_after_the_origin_crashes() {
 }
 
 #[test]
-fn members_that_are_only_behind_do_not_repair_each_other() {
+fn members_that_merely_lag_behind_a_broadcast_sender_do_not_retransmit_to_each_other() {
     let mut cluster = Cluster::new(8, 0.0, 1);
     cluster.broadcast(1, 100);
     cluster.run(1.0);
@@ -186,7 +186,7 @@ fn members_that_are_only_behind_do_not_repair_each_other() {
 }
 
 #[test]
-fn a_member_receives_each_broadcast_or_a_gap_after_a_long_partition() {
+fn a_member_receives_each_broadcast_or_a_loss_notice_after_a_long_partition() {
     let mut cluster = Cluster::new(7, 0.01, 1);
     cluster.broadcast(1, 100);
     cluster.run(1.0);
@@ -202,7 +202,7 @@ fn a_member_receives_each_broadcast_or_a_gap_after_a_long_partition() {
 }
 
 #[test]
-fn broadcasts_from_before_the_join_reach_all_members_and_newcomers_get_no_history() {
+fn broadcasts_sent_before_joining_the_cluster_reach_all_members_but_not_later_joiners() {
     let mut cluster = Cluster::stopped(5, 0.05, 1);
     (1..4).for_each(|node| cluster.world.join(node, [1]).unwrap());
     cluster.run(5.0);
@@ -218,7 +218,7 @@ fn broadcasts_from_before_the_join_reach_all_members_and_newcomers_get_no_histor
 }
 
 #[test]
-fn a_flush_names_the_members_that_have_not_acknowledged() {
+fn flushing_broadcasts_reports_the_members_that_have_not_acknowledged_them() {
     let mut cluster = Cluster::new(4, 0.05, 1);
     cluster.broadcast(100, 100);
     cluster.command(0, Command::Flush { id: 1, timeout: 5.0 });
@@ -234,7 +234,7 @@ fn a_flush_names_the_members_that_have_not_acknowledged() {
 }
 
 #[test]
-fn a_member_of_release_0_2_gets_each_broadcast_once_and_the_others_no_second_copy() {
+fn each_member_gets_a_broadcast_exactly_once_in_a_cluster_with_a_node_of_release_0_2() {
     let mut cluster = Cluster::stopped(5, 0.05, 1);
     (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
     cluster.world.config.rules.versions = (1, 1);
@@ -249,7 +249,7 @@ fn a_member_of_release_0_2_gets_each_broadcast_once_and_the_others_no_second_cop
 }
 
 #[test]
-fn messages_reach_one_member_in_order_or_are_reported_as_unconfirmed() {
+fn direct_messages_to_a_member_arrive_in_order_or_are_reported_as_unconfirmed() {
     let mut cluster = Cluster::new(4, 0.2, 1);
     let (origin, to) = (cluster.world.nodes[0].id, cluster.world.nodes[1].id);
     let payloads: Vec<_> = (0..50).map(|number| Coverage::payload(number, 100 * number as usize)).collect();
@@ -267,7 +267,7 @@ fn messages_reach_one_member_in_order_or_are_reported_as_unconfirmed() {
 }
 
 #[test]
-fn a_request_ends_with_a_reply_or_a_failure_reason() {
+fn a_request_to_a_cluster_member_ends_with_a_reply_or_a_failure_reason() {
     let mut cluster = Cluster::new(6, 0.0, 1);
     let ids: Vec<_> = cluster.world.nodes.iter().map(|node| node.id).collect();
     for (node, timeout) in [(1, 60.0), (2, 60.0), (3, 2.0), (4, 60.0), (5, 60.0)] {
@@ -295,7 +295,7 @@ fn a_request_ends_with_a_reply_or_a_failure_reason() {
 }
 
 #[test]
-fn small_and_large_tags_reach_all_members_within_two_seconds_despite_loss() {
+fn small_and_large_node_tags_reach_all_members_within_two_seconds_despite_loss() {
     let nodes = if cfg!(debug_assertions) { 100 } else { 1_000 };
     let mut cluster = Cluster::new(nodes, 0.1, 1);
     for size in [10, 16_000, 500, 0] {
@@ -309,7 +309,7 @@ fn small_and_large_tags_reach_all_members_within_two_seconds_despite_loss() {
 }
 
 #[test]
-fn idle_traffic_returns_to_its_baseline_after_broadcasts() {
+fn idle_gossip_traffic_returns_to_its_baseline_after_broadcasts() {
     let mut cluster = Cluster::new(5, 0.0, 1);
     let sent_in_a_minute = |cluster: &mut Cluster| {
         let sent = |cluster: &Cluster| (0..5).map(|node| cluster.engine(node).counters().sent).sum::<u64>();
@@ -324,7 +324,7 @@ fn idle_traffic_returns_to_its_baseline_after_broadcasts() {
 }
 
 #[test]
-fn new_seeds_during_a_join_do_not_add_attempts() {
+fn adding_seed_nodes_during_a_cluster_join_causes_no_extra_join_attempts() {
     let mut cluster = Cluster::stopped(2, 0.0, 1);
     cluster.world.join(0, [1]).unwrap();
     (0..5).for_each(|_| cluster.command(0, Command::Join(vec![cluster.world.nodes[1].address])));
@@ -335,7 +335,7 @@ fn new_seeds_during_a_join_do_not_add_attempts() {
 }
 
 #[test]
-fn arbitrary_messages_of_a_member_cause_no_panic() {
+fn gossip_engine_never_panics_on_arbitrary_messages_from_a_member() {
     let delivered: usize = seeded::inputs(1_000).map(|input| fuzz::check(&input)).sum();
     assert!(delivered > 30, "the inputs must get past the decoders");
 }

@@ -5,13 +5,13 @@ use palaver_sim::promises::{check, check_under};
 use palaver_sim::{Fault, Scenario};
 
 #[test]
-fn invariants_hold_in_fifty_random_histories() {
+fn membership_invariants_hold_in_fifty_random_cluster_simulations() {
     let broken: Vec<String> = (0..50).filter_map(|seed| check(seed, |_| {}).err()).collect();
     assert!(broken.is_empty(), "{} broken, first: {}", broken.len(), broken.join("\n"));
 }
 
 #[test]
-fn invariants_hold_under_all_chaos_message_faults() {
+fn membership_invariants_hold_under_all_injected_message_faults() {
     let faults = Scenario::from_toml(include_str!("../scenarios/chaos.toml")).unwrap().faults;
     assert!(matches!(
         faults[..],

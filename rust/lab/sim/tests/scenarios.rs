@@ -17,7 +17,7 @@ fn report(scenario: &Scenario) -> Report {
 }
 
 #[test]
-fn out_of_range_scenario_values_are_rejected_with_the_field_name() {
+fn simulator_rejects_out_of_range_scenario_values_with_the_field_name() {
     let refused = [
         (with("zones = 0"), "zones"),
         (with("settle_from = -1"), "settle_from"),
@@ -68,7 +68,7 @@ fn nodes_that_leave_stop_running_and_the_remaining_views_converge() {
 }
 
 #[test]
-fn progress_is_polled_each_virtual_second_regardless_of_the_sample_interval() {
+fn simulator_polls_progress_each_virtual_second_regardless_of_the_sample_interval() {
     let mut asked = 0;
     let options = Options { sample_every: Some(1e300), ..Options::default() };
     let mut enough = |_| {
@@ -92,7 +92,7 @@ fn arrivals(set: impl Fn(&mut World)) -> (u64, u64) {
 }
 
 #[test]
-fn chaos_drops_duplicates_and_reorders_inbound_packets() {
+fn simulator_fault_injection_drops_duplicates_and_reorders_inbound_packets() {
     let (plain, refused) = arrivals(|_| {});
     assert_eq!(refused, 0);
     assert_eq!(arrivals(|world| world.nodes[0].links.chaos.drop = 1.0).0, 0);
@@ -110,7 +110,7 @@ fn chaos(seed: u64, until: f64) -> Report {
 }
 
 #[test]
-fn a_late_record_renewal_does_not_delay_the_measured_convergence() {
+fn a_late_node_record_renewal_does_not_delay_the_convergence_that_the_simulator_measures() {
     let report = chaos(9, 130.0);
     let differ = report.samples.iter().any(|sample| sample.at > 110.0 && sample.views > 1);
     assert!(differ, "nobody signs anew in the last 20 s: nothing is put to the test");
@@ -118,13 +118,13 @@ fn a_late_record_renewal_does_not_delay_the_measured_convergence() {
 }
 
 #[test]
-fn views_do_not_count_as_converged_while_any_node_hides_a_member() {
+fn simulator_does_not_count_views_as_converged_while_any_node_omits_a_member() {
     let report = chaos(2, 130.0); // the first node hides no member after 4 s
     assert!((60.0..65.0).contains(&report.measures["one_view"]), "{:?}", report.measures);
 }
 
 #[test]
-fn proven_membership_converges_within_five_seconds_after_chaos() {
+fn replicated_membership_converges_within_five_seconds_after_fault_injection_ends() {
     for seed in 1..=3 {
         let report = chaos(seed, 52.0);
         let sample = report.samples.iter().find(|sample| sample.at > 50.0).unwrap();

@@ -34,7 +34,7 @@ fn a_wall_clock_jump_of_eight_hours_and_back_causes_no_false_deaths() {
 }
 
 #[test]
-fn a_join_with_eight_hours_of_clock_skew_is_rejected_and_reported_on_both_sides() {
+fn a_cluster_join_with_eight_hours_of_clock_skew_is_rejected_and_reported_on_both_sides() {
     for by in [8.0 * HOUR, -8.0 * HOUR] {
         let mut world = settled(4, 2);
         world.crash(3);
@@ -54,7 +54,7 @@ fn a_join_with_eight_hours_of_clock_skew_is_rejected_and_reported_on_both_sides(
 }
 
 #[test]
-fn a_stall_of_five_seconds_causes_no_false_deaths_at_any_cluster_size() {
+fn a_process_stall_of_five_seconds_gets_no_member_declared_dead_at_any_cluster_size() {
     for nodes in 3..=20 {
         let mut world = settled(nodes, nodes as u64);
         world.block(1, 5.0);

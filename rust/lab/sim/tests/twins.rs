@@ -60,7 +60,7 @@ impl Stage {
 }
 
 #[test]
-fn an_unconfirmed_hello_of_a_later_epoch_does_not_disconnect_the_running_node() {
+fn an_unconfirmed_handshake_with_the_key_of_a_running_node_does_not_disconnect_that_node() {
     for sealing in [PacketEncryption::Pairwise, PacketEncryption::Simulated] {
         let mut stage = Stage::new(sealing);
         stage.run(1.1); // next second, which gives a higher incarnation
@@ -73,7 +73,7 @@ fn an_unconfirmed_hello_of_a_later_epoch_does_not_disconnect_the_running_node() 
 }
 
 #[test]
-fn a_later_process_with_the_same_key_replaces_the_earlier_one_which_gets_a_conflict() {
+fn a_later_process_with_the_same_node_key_replaces_the_earlier_one_which_reports_a_conflict() {
     let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.run(1.1);
     stage.world.join(OTHER, [FIRST]).unwrap();
@@ -85,7 +85,7 @@ fn a_later_process_with_the_same_key_replaces_the_earlier_one_which_gets_a_confl
 }
 
 #[test]
-fn the_first_of_two_processes_with_the_same_key_and_start_second_wins() {
+fn cluster_keeps_the_first_of_two_processes_with_the_same_node_key_and_start_second() {
     let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.world.join(OTHER, [FIRST]).unwrap();
     stage.run(6.0);

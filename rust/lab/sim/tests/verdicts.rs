@@ -80,7 +80,7 @@ fn survivors_report_all_crashed_members_and_a_partition_within_six_seconds() {
 }
 
 #[test]
-fn a_local_verdict_changes_neither_the_digest_root_nor_the_membership_log() {
+fn marking_a_member_failed_without_a_quorum_changes_neither_the_membership_digest_nor_the_wal() {
     let mut world = settled(3, 1);
     world.keep_membership = true;
     let root = engine(&world, 0).root();
@@ -91,7 +91,7 @@ fn a_local_verdict_changes_neither_the_digest_root_nor_the_membership_log() {
 }
 
 #[test]
-fn force_leave_of_the_silent_members_is_reported_and_ends_the_partition() {
+fn force_leave_of_unresponsive_members_is_reported_and_clears_the_partition_state() {
     let mut world = settled(5, 1);
     crash(&mut world, 2..5, 0..2);
     let mut events = Vec::new();
@@ -109,7 +109,7 @@ fn force_leave_of_the_silent_members_is_reported_and_ends_the_partition() {
 }
 
 #[test]
-fn locally_unreachable_and_dead_members_are_alive_again_after_they_answer() {
+fn members_marked_unreachable_or_dead_without_a_quorum_are_alive_again_once_they_answer() {
     for restarts in [false, true] {
         let mut world = settled(5, 1);
         world.group(2..5, 1);
@@ -135,7 +135,7 @@ fn locally_unreachable_and_dead_members_are_alive_again_after_they_answer() {
 }
 
 #[test]
-fn a_certificate_after_a_verdict_is_reported() {
+fn quorum_confirmation_of_a_locally_detected_member_failure_is_reported_as_a_change() {
     let mut world = World::new(configuration(None, false), LinkQuality::default(), 6, 1, 1);
     (0..5).for_each(|node| world.join(node, [0]).unwrap());
     run_for(&mut world, 10.0);
@@ -147,7 +147,7 @@ fn a_certificate_after_a_verdict_is_reported() {
 }
 
 #[test]
-fn locally_dead_members_are_removed_with_their_records_unless_a_member_has_version_1() {
+fn members_marked_dead_without_a_quorum_are_removed_unless_a_member_runs_protocol_version_1() {
     for (versions, known) in [((1, 2), 2), ((1, 1), 5)] {
         let mut config = configuration(None, false);
         (config.partition_hold, config.resign_interval, config.record_age) = (30.0, 40.0, 120.0);
@@ -167,7 +167,7 @@ fn locally_dead_members_are_removed_with_their_records_unless_a_member_has_versi
 }
 
 #[test]
-fn nodes_with_bad_links_make_no_healthy_member_unreachable_at_other_nodes() {
+fn nodes_with_bad_connectivity_make_no_healthy_member_unreachable_at_other_nodes() {
     for (faulty, inbound_loss, outbound_loss) in [(2, 1.0, 0.0), (2, 0.0, 1.0), (2, 0.7, 0.7), (4, 1.0, 0.0)] {
         let mut world = settled(40, 1);
         for node in &mut world.nodes[..faulty] {
@@ -183,7 +183,7 @@ fn nodes_with_bad_links_make_no_healthy_member_unreachable_at_other_nodes() {
 }
 
 #[test]
-fn a_second_local_failure_within_a_minute_delays_the_return_but_not_the_proven_status() {
+fn flap_damping_of_a_member_that_fails_twice_in_a_minute_affects_only_its_local_status() {
     let mut world = settled(3, 1);
     let mut shown = Vec::new();
     for _ in 0..2 {
@@ -197,7 +197,7 @@ fn a_second_local_failure_within_a_minute_delays_the_return_but_not_the_proven_s
 }
 
 #[test]
-fn identities_from_a_crash_loop_die_and_do_not_hide_another_crash() {
+fn node_ids_left_by_a_crash_loop_are_declared_dead_and_do_not_hide_another_crash() {
     const RESTARTS: usize = 25;
     for (stable, moves) in [(2, false), (2, true), (6, false), (6, true)] {
         let case = format!("{stable} stable members, new addresses: {moves}");

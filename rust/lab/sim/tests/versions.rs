@@ -21,7 +21,7 @@ fn meet(versions: (u8, u8)) -> (World, Vec<(usize, &'static str)>) {
 }
 
 #[test]
-fn versions_n_and_n_minus_1_are_one_cluster() {
+fn nodes_of_protocol_versions_n_and_n_minus_1_form_one_cluster() {
     let (world, refusals) = meet((1, 2));
     assert_eq!((world.views(), refusals), (1, vec![]));
     assert!(world.nodes.iter().all(|node| node.engine.as_ref().unwrap().size() == 5));

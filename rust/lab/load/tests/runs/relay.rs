@@ -92,7 +92,7 @@ fn plan(clients: Vec<Client>, flows: Vec<Flow>, pace: Pace) -> Plan {
 }
 
 #[test]
-fn pairs_relay_in_a_closed_loop() {
+fn closed_loop_load_relays_messages_between_pairs_of_clients() {
     let flows = vec![flow(0, 1, 2000), flow(2, 3, 70_000)];
     let report = carried_out(plan(vec![client("hello"); 4], flows, Pace::Closed { window: 1 }));
     let figures = &report.stages[0];
@@ -105,7 +105,7 @@ fn pairs_relay_in_a_closed_loop() {
 }
 
 #[test]
-fn an_open_loop_sends_on_schedule_regardless_of_replies() {
+fn open_loop_load_sends_on_schedule_regardless_of_replies() {
     let report = carried_out(plan(vec![client("hello"); 2], vec![flow(0, 1, 10)], Pace::Open { rate: 1000.0 }));
     let figures = &report.stages[0];
     assert!(figures.sent >= 290, "it sent {}", figures.sent);
@@ -114,7 +114,7 @@ fn an_open_loop_sends_on_schedule_regardless_of_replies() {
 }
 
 #[test]
-fn clients_send_an_epilogue_with_the_last_sequence_number_they_received() {
+fn load_clients_send_a_final_message_with_the_last_sequence_number_they_received() {
     let mut limited = flow(0, 1, 10);
     limited.limit = Some(3);
     limited.epilogue = Some(says("note ", Some(Part::Seen)));
@@ -127,7 +127,7 @@ fn clients_send_an_epilogue_with_the_last_sequence_number_they_received() {
 }
 
 #[test]
-fn warm_up_messages_are_excluded_from_the_measurement() {
+fn load_generator_excludes_warm_up_messages_from_the_measurement() {
     let people = vec![client("hello"), client("hello")];
     let stage = &carried_out(plan(people, vec![flow(0, 1, 10)], Pace::Closed { window: 100 })).stages[0];
     assert!(stage.sent > 0);
@@ -135,7 +135,7 @@ fn warm_up_messages_are_excluded_from_the_measurement() {
 }
 
 #[test]
-fn churning_clients_connect_and_disconnect_repeatedly() {
+fn churning_load_clients_connect_and_disconnect_repeatedly() {
     let churning = Client { churns: Some(0), ..client("hello") };
     let report = carried_out(plan(vec![churning; 3], vec![], Pace::Churn { rate: None }));
     let (came, got_in) = (report.stages[0].sent, report.stages[0].arrived);
@@ -145,7 +145,7 @@ fn churning_clients_connect_and_disconnect_repeatedly() {
 }
 
 #[test]
-fn a_churning_client_uses_the_next_word_of_its_list_on_each_connection() {
+fn a_churning_load_client_fills_its_message_template_with_the_next_value_on_each_connection() {
     let mut churning = Client { churns: Some(0), ..client("hello") };
     churning.words = ["a", "b", "c"].map(bytes).to_vec();
     let said = says("note ", Some(Part::Word));
@@ -159,14 +159,14 @@ fn a_churning_client_uses_the_next_word_of_its_list_on_each_connection() {
 }
 
 #[test]
-fn a_rejected_client_is_reported_with_the_reason() {
+fn load_generator_reports_a_rejected_client_with_the_reason() {
     let report = carried_out(plan(vec![client("hello"), client("what")], vec![], Pace::Churn { rate: None }));
     assert_eq!((report.ready, report.failed), (1, 1));
     assert_eq!(report.errors, [("unknown word".into(), 1, "error why=\"unknown word\"".into(), None)]);
 }
 
 #[test]
-fn flows_to_a_rejected_client_are_skipped() {
+fn load_generator_skips_message_flows_to_a_rejected_client() {
     let flows = vec![flow(0, 1, 10)];
     let report = carried_out(plan(vec![client("hello"), client("what")], flows, Pace::Open { rate: 100.0 }));
     let why: Vec<&str> = report.errors.iter().map(|(why, ..)| why.as_str()).collect();
@@ -175,7 +175,7 @@ fn flows_to_a_rejected_client_are_skipped() {
 }
 
 #[test]
-fn an_unreachable_server_is_reported_as_connection_refused() {
+fn load_generator_reports_an_unreachable_server_as_connection_refused() {
     let mut nowhere = plan(vec![client("hello")], vec![], Pace::Churn { rate: None });
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
     nowhere.address = listener.local_addr().expect("it is bound");
@@ -186,7 +186,7 @@ fn an_unreachable_server_is_reported_as_connection_refused() {
 }
 
 #[test]
-fn stopping_a_run_ends_it_early() {
+fn stopping_a_load_test_ends_it_early() {
     let mut long = plan(vec![client("hello"); 2], vec![flow(0, 1, 10)], Pace::Closed { window: 1 });
     long.timing.measure = Duration::from_secs(3600);
     let mut run = Run::start(long).expect("the plan is sound");
@@ -200,7 +200,7 @@ fn stopping_a_run_ends_it_early() {
 }
 
 #[test]
-fn rounds_start_on_request_and_report_separate_statistics() {
+fn load_test_rounds_start_on_request_and_report_separate_statistics() {
     let mut plan = plan(vec![client("hello"); 2], vec![flow(0, 1, 10)], Pace::Closed { window: 1 });
     plan.timing.rounds = true;
     let run = Run::start(plan).expect("the plan is sound");
@@ -229,7 +229,7 @@ fn rounds_start_on_request_and_report_separate_statistics() {
 }
 
 #[test]
-fn a_redirected_client_connects_to_the_new_server() {
+fn a_redirected_load_client_connects_to_the_new_server() {
     let mut sent = plan(vec![client("hello"); 2], vec![flow(0, 1, 10)], Pace::Closed { window: 1 });
     let relay = sent.address;
     sent.address = door(format!("the room is elsewhere: ws://{relay}/rooms ws://nowhere.invalid/"));
@@ -241,7 +241,7 @@ fn a_redirected_client_connects_to_the_new_server() {
 }
 
 #[test]
-fn each_connection_of_a_churning_client_starts_at_the_home_server() {
+fn a_churning_load_client_starts_each_connection_at_its_original_server() {
     let mut sent = plan(vec![Client { churns: Some(0), ..client("hello") }; 2], vec![], Pace::Churn { rate: None });
     let relay = sent.address;
     sent.address = door(format!("ws://{relay}/"));
@@ -258,7 +258,7 @@ fn each_connection_of_a_churning_client_starts_at_the_home_server() {
 }
 
 #[test]
-fn a_failed_redirect_is_reported_with_its_target() {
+fn load_generator_reports_a_failed_redirect_with_its_target() {
     let report_of = |reason: &str, moved: Option<u16>| {
         let mut sent = plan(vec![client("hello")], vec![], Pace::Closed { window: 1 });
         sent.address = door(reason.into());
@@ -280,7 +280,7 @@ fn a_failed_redirect_is_reported_with_its_target() {
 }
 
 #[test]
-fn a_plan_with_dangling_references_is_rejected() {
+fn a_load_test_plan_with_dangling_references_is_rejected() {
     let refused = |plan: Plan| Run::start(plan).err().expect("it breaks a rule");
     let closed = Pace::Closed { window: 1 };
     assert!(refused(plan(vec![], vec![], closed)).contains("needs clients"));

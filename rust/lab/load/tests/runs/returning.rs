@@ -63,7 +63,7 @@ fn carried_out(forgets: bool, pace: Pace) -> Report {
 }
 
 #[test]
-fn a_disconnected_client_resumes_without_losing_messages() {
+fn a_disconnected_load_client_resumes_without_losing_messages() {
     for pace in [Pace::Open { rate: 200.0 }, Pace::Closed { window: 1 }] {
         let report = carried_out(false, pace);
         let stage = &report.stages[0];
@@ -82,7 +82,7 @@ fn a_disconnected_client_resumes_without_losing_messages() {
 }
 
 #[test]
-fn a_client_starts_a_new_session_if_the_server_rejects_its_resume() {
+fn a_load_client_starts_a_new_session_if_the_server_rejects_its_resume() {
     let report = carried_out(true, Pace::Open { rate: 200.0 });
     let [(4001, ends)] = report.closes[..] else { panic!("{report:?}") };
     assert!(ends >= 2 && report.anew == ends, "{report:?}");

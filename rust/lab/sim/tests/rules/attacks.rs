@@ -16,19 +16,19 @@ macro_rules! hold {
 }
 
 hold! {
-    #[test] fn two_liars_evict_nobody;
-    #[test] fn a_partition_kills_nobody;
-    #[test] fn a_stopped_process_blames_nobody;
-    #[test] fn incarnations_survive_a_clock_that_goes_back;
-    #[test] fn a_replayed_packet_is_not_answered;
-    #[test] fn a_trace_replayed_after_two_days_changes_nothing;
-    #[test] fn the_buried_stay_buried;
-    #[test] fn nobody_raises_the_incarnation_of_another;
-    #[test] fn nobody_revives_another;
-    #[test] fn a_seed_that_starts_later_is_found;
-    #[test] fn a_broadcast_is_told_once;
-    #[test] fn outsiders_change_nothing_and_are_not_amplified;
-    #[test] fn a_stranger_is_not_let_in;
+    #[test] fn false_suspicions_by_two_members_do_not_evict_a_live_member;
+    #[test] fn no_member_is_declared_dead_during_a_partition_of_half_a_minute;
+    #[test] fn a_stalled_node_detects_its_own_stall_and_suspects_no_member;
+    #[test] fn a_restarted_node_has_a_higher_incarnation_even_if_its_clock_went_back;
+    #[test] fn a_replayed_gossip_packet_is_not_answered;
+    #[test] fn gossip_traffic_replayed_after_two_days_changes_no_membership_view;
+    #[test] fn a_removed_dead_member_is_not_revived_by_replayed_packets_after_clocks_go_back;
+    #[test] fn a_member_cannot_raise_the_incarnation_of_another_member;
+    #[test] fn a_member_cannot_declare_another_dead_member_alive;
+    #[test] fn nodes_find_a_seed_node_that_starts_after_them;
+    #[test] fn a_gossiped_broadcast_is_delivered_to_each_application_once;
+    #[test] fn packets_from_non_members_change_no_membership_view_and_are_not_amplified;
+    #[test] fn a_cluster_with_an_allowlist_rejects_an_unlisted_node;
 }
 
 /// Return the greeting of a stranger, which belongs to another simulated cluster and has an address that no node here has.
@@ -54,7 +54,7 @@ fn fake_join(n: u64, greeting: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn fake_joins_change_nothing_and_their_memory_is_bounded() {
+fn a_flood_of_fake_cluster_joins_changes_no_membership_and_uses_bounded_memory() {
     let mut config = configuration(None, true);
     config.max_links = 100;
     let mut world = World::new(config, LinkQuality::default(), 1, 1, 1);

@@ -35,7 +35,7 @@ fn sent(world: &World, node: usize) -> u64 {
 }
 
 /// Two liars, one less than a quorum, send every false statement they can for half a minute. No node may be considered unreachable or dead.
-pub(crate) fn two_liars_evict_nobody(broken: Break) -> Verdict {
+pub(crate) fn false_suspicions_by_two_members_do_not_evict_a_live_member(broken: Break) -> Verdict {
     let mut world = world(12, 1, broken);
     world.byzantine = vec![3, 8];
     begin(&mut world);
@@ -47,7 +47,7 @@ pub(crate) fn two_liars_evict_nobody(broken: Break) -> Verdict {
 }
 
 /// A partition separates the halves of a cluster for half a minute. No node may be declared dead.
-pub(crate) fn a_partition_kills_nobody(broken: Break) -> Verdict {
+pub(crate) fn no_member_is_declared_dead_during_a_partition_of_half_a_minute(broken: Break) -> Verdict {
     let mut world = settled(20, 2, broken);
     world.group(0..10, 1);
     let seen = world.changes(33.0);
@@ -56,7 +56,7 @@ pub(crate) fn a_partition_kills_nobody(broken: Break) -> Verdict {
 }
 
 /// A process that stalled for eight seconds detects that, and suspects no member.
-pub(crate) fn a_stopped_process_blames_nobody(broken: Break) -> Verdict {
+pub(crate) fn a_stalled_node_detects_its_own_stall_and_suspects_no_member(broken: Break) -> Verdict {
     let mut world = settled(10, 3, broken);
     world.block(4, 8.0);
     let (mut paused, mut blamed) = (false, false);
@@ -69,7 +69,7 @@ pub(crate) fn a_stopped_process_blames_nobody(broken: Break) -> Verdict {
 }
 
 /// A node whose wall clock went back before a restart still starts with a higher incarnation than before.
-pub(crate) fn incarnations_survive_a_clock_that_goes_back(broken: Break) -> Verdict {
+pub(crate) fn a_restarted_node_has_a_higher_incarnation_even_if_its_clock_went_back(broken: Break) -> Verdict {
     let mut world = settled(5, 4, broken);
     let before = world.nodes[2].engine.as_ref().unwrap().incarnation();
     world.crash(2);
@@ -80,7 +80,7 @@ pub(crate) fn incarnations_survive_a_clock_that_goes_back(broken: Break) -> Verd
 }
 
 /// A node answers a duplicated packet only once.
-pub(crate) fn a_replayed_packet_is_not_answered(broken: Break) -> Verdict {
+pub(crate) fn a_replayed_gossip_packet_is_not_answered(broken: Break) -> Verdict {
     let mut world = settled(5, 5, broken);
     world.run(15.0, &mut |_| {}); // after this time packets no longer start with the sender's record
     world.capture = Some(Vec::new());
@@ -96,7 +96,7 @@ pub(crate) fn a_replayed_packet_is_not_answered(broken: Break) -> Verdict {
 }
 
 /// A recorded trace is replayed 48 hours later to running and restarted nodes. No view may change.
-pub(crate) fn a_trace_replayed_after_two_days_changes_nothing(broken: Break) -> Verdict {
+pub(crate) fn gossip_traffic_replayed_after_two_days_changes_no_membership_view(broken: Break) -> Verdict {
     let mut config = configuration(None, false);
     broken(&mut config.rules);
     (config.probe_interval, config.heal_interval) = (60.0, 1_800.0); // lets two days pass with few events
@@ -123,7 +123,7 @@ pub(crate) fn a_trace_replayed_after_two_days_changes_nothing(broken: Break) -> 
 
 /// A member dies, and its record expires and is removed. Then all wall clocks go back by three hours, which makes the record valid again,
 /// and all packets of the member are replayed. The member must stay removed.
-pub(crate) fn the_buried_stay_buried(broken: Break) -> Verdict {
+pub(crate) fn a_removed_dead_member_is_not_revived_by_replayed_packets_after_clocks_go_back(broken: Break) -> Verdict {
     let mut config = configuration(None, false);
     broken(&mut config.rules);
     (config.probe_interval, config.heal_interval) = (60.0, 1_800.0); // lets hours pass with few events
@@ -153,7 +153,7 @@ pub(crate) fn the_buried_stay_buried(broken: Break) -> Verdict {
 }
 
 /// A liar claims incarnations of other members that they never had. No node may believe it.
-pub(crate) fn nobody_raises_the_incarnation_of_another(broken: Break) -> Verdict {
+pub(crate) fn a_member_cannot_raise_the_incarnation_of_another_member(broken: Break) -> Verdict {
     let mut world = world(6, 12, broken);
     world.byzantine = vec![2];
     begin(&mut world);
@@ -175,7 +175,7 @@ pub(crate) fn nobody_raises_the_incarnation_of_another(broken: Break) -> Verdict
 }
 
 /// A dead member stays dead, whatever another member claims.
-pub(crate) fn nobody_revives_another(broken: Break) -> Verdict {
+pub(crate) fn a_member_cannot_declare_another_dead_member_alive(broken: Break) -> Verdict {
     let mut world = world(8, 13, broken);
     world.byzantine = vec![2];
     begin(&mut world);
@@ -198,7 +198,7 @@ pub(crate) fn nobody_revives_another(broken: Break) -> Verdict {
 }
 
 /// Nodes find a seed that starts later and knows no other node.
-pub(crate) fn a_seed_that_starts_later_is_found(broken: Break) -> Verdict {
+pub(crate) fn nodes_find_a_seed_node_that_starts_after_them(broken: Break) -> Verdict {
     let mut world = world(5, 7, broken);
     (0..4).for_each(|node| world.join(node, [0, 4]).unwrap());
     world.run(30.0, &mut |_| {});
@@ -208,7 +208,7 @@ pub(crate) fn a_seed_that_starts_later_is_found(broken: Break) -> Verdict {
 }
 
 /// Each application receives a gossiped broadcast once.
-pub(crate) fn a_broadcast_is_told_once(broken: Break) -> Verdict {
+pub(crate) fn a_gossiped_broadcast_is_delivered_to_each_application_once(broken: Break) -> Verdict {
     let mut world = world(10, 8, broken);
     world.config.rules.versions = (1, 1);
     begin(&mut world);
@@ -229,7 +229,7 @@ pub(crate) fn random_histories_keep_the_promises(broken: Break) -> Verdict {
 }
 
 /// Strangers send noise, truncated, altered and replayed packets. No view may change, and the answers must be smaller than the packets.
-pub(crate) fn outsiders_change_nothing_and_are_not_amplified(broken: Break) -> Verdict {
+pub(crate) fn packets_from_non_members_change_no_membership_view_and_are_not_amplified(broken: Break) -> Verdict {
     let mut world = settled(6, 9, broken);
     world.capture = Some(Vec::new());
     world.run(6.0, &mut |_| {});
@@ -261,7 +261,7 @@ pub(crate) fn outsiders_change_nothing_and_are_not_amplified(broken: Break) -> V
 }
 
 /// A cluster with a list of members refuses a node that is not on it.
-pub(crate) fn a_stranger_is_not_let_in(broken: Break) -> Verdict {
+pub(crate) fn a_cluster_with_an_allowlist_rejects_an_unlisted_node(broken: Break) -> Verdict {
     let mut world = world(4, 10, broken);
     let listed: Vec<usize> = vec![0, 1, 2];
     let keys = listed.iter().map(|node| world.public_key(*node)).collect();
