@@ -42,8 +42,7 @@ class NodeSettings(Struct, frozen=True, forbid_unknown_fields=True):
     name: Annotated[str, "Name of this node in replies, logs and metrics. Empty: the host's name."] = ""
     region: Annotated[
         str,
-        "Region of this node, as free text. A room opens in the region of the node that its first client is connected to, and "
-        "stays there while a node of that region has space. Clients try the nodes of their own region first after a failure.",
+        "Region of this node, as free text. Rooms and clients prefer the nodes of their own region.",
     ] = "local"
     state_dir: Annotated[
         str, "Directory for keys and durable state. Empty: $XDG_STATE_HOME/palaver, else ~/.local/state/palaver."
@@ -55,7 +54,9 @@ SILENT_PINGS: Final = 2.5
 
 
 class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
-    host: Annotated[str, "Address the WebSocket gateway binds. 0.0.0.0 or :: for all interfaces."] = "127.0.0.1"
+    host: Annotated[str, "Address at which the WebSocket gateway listens; 0.0.0.0 or :: for all interfaces."] = (
+        "127.0.0.1"
+    )
     port: Annotated[Port, "Port of the gateway; 0 picks a free one and prints it."] = 7880
     path: Annotated[str, "URL path of the gateway; requests for any other path are answered with 404."] = "/v1"
     origins: Annotated[
@@ -66,33 +67,33 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ()
     trusted_proxies: Annotated[
         Texts,
-        "Addresses or networks of proxies whose X-Forwarded-For header is trusted. Empty: none. List only proxies that you "
-        "run, because a trusted proxy can claim any client address.",
+        "Addresses or networks of proxies whose X-Forwarded-For header is trusted. List only proxies that you run, because a "
+        "trusted proxy can claim any client address.",
     ] = ()
     tls_certificate: Annotated[str, "PEM file with the certificate chain. Empty: plain ws://."] = ""
     tls_key: Annotated[str, "PEM file with the unencrypted private key. Required with tls_certificate."] = ""
     max_message_bytes: Annotated[
         Bytes,
-        "Maximum size of a message after reassembly; a larger one closes the connection with 1009. Above limits.sdp_bytes.",
+        "Maximum size of a message after reassembly; a larger one closes the connection with code 1009. Must exceed "
+        "limits.sdp_bytes.",
     ] = 256 * 1024
     max_message_bytes_before_auth: Annotated[
         Bytes,
-        "Maximum size of a message before authentication; the first message contains the token. At most max_message_bytes.",
+        "Maximum size of a message before authentication; the first message contains the token. Must not exceed "
+        "max_message_bytes.",
     ] = 4 * 1024
     max_fragments: Annotated[Count, "Maximum number of fragments of one message; more cause close code 1009."] = 1024
     handshake_seconds: Annotated[
         PositiveSeconds,
-        "Timeout for the HTTP upgrade including TLS, and again for the first valid token. A shorter timeout rejects slow "
-        "phones, a longer one lets idle sockets accumulate.",
+        "Time that a client has for the TLS and WebSocket handshake, and then again to send a valid token. A shorter timeout "
+        "rejects slow phones, a longer one lets idle sockets accumulate.",
     ] = 5.0
     ping_ms: Annotated[
         PingMillis,
-        "Interval of pings in milliseconds. A client that sends nothing for 2.5 intervals is disconnected with 4003. A "
+        "Interval of pings in milliseconds. A client that sends nothing for 2.5 intervals is disconnected with code 4003. A "
         "shorter interval detects lost clients sooner, but drains the batteries of phones.",
     ] = 10_000
-    max_connections: Annotated[
-        Count, "Maximum number of open sockets; further ones are answered with 503 before the upgrade."
-    ] = 100_000
+    max_connections: Annotated[Count, "Maximum number of open sockets; further handshakes get status 503."] = 100_000
     max_half_open: Annotated[Count, "Maximum number of sockets with an unfinished handshake, over all addresses."] = (
         4096
     )
@@ -104,42 +105,44 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 20_000
     outbox_shed_bytes: Annotated[
         Bytes,
-        "Bytes queued for one client above which droppable events (quality, traces) are discarded. Below outbox_close_bytes.",
+        "Bytes queued for one client above which droppable events (quality, traces) are discarded. Must be below "
+        "outbox_close_bytes.",
     ] = 256 * 1024
     outbox_close_bytes: Annotated[
         Bytes,
-        "Bytes queued for one client above which the client is disconnected with 4002, because it reads too slowly. This "
-        "is the maximum memory that a client which never reads can occupy, besides one message above outbox_shed_bytes.",
+        "Bytes queued for one client above which the client is disconnected as too slow (code 4002). A client that never reads "
+        "occupies at most this much memory, plus one message larger than outbox_shed_bytes.",
     ] = 1024 * 1024
     alternatives: Annotated[
         Texts,
-        "WebSocket URLs of other nodes that clients receive when this node drains (close code 4001). A CLOSE frame has room "
-        "for about 110 characters of URLs. Each client gets as many as fit, starting at a different position in the list.",
+        "WebSocket URLs of other nodes that clients receive when this node drains (close code 4001). Each client gets the URLs "
+        "that fit into a CLOSE frame (about 110 characters), starting at a different position in the list.",
     ] = ()
     drain_seconds: Annotated[
         DrainSeconds,
-        "Default period over which a drain spreads the disconnects. A longer period protects the other nodes from a "
-        "reconnect storm, but must stay about 5 s below the time that your supervisor waits after SIGTERM.",
+        "Default period over which a drain spreads the disconnects. A longer period avoids a reconnect storm, but must stay "
+        "about 5 s below your process manager's stop timeout.",
     ] = 2.0
     workers: Annotated[
         Workers,
-        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). Use one for each "
-        "spare core. Every worker accepts every client, and rooms survive the loss of the worker that owns them.",
+        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). Use one worker per spare "
+        "core.",
     ] = 1
     worker_url: Annotated[
         str,
-        "URL template for clients to reach one particular worker, with the placeholders {worker} (from 1) and {port}, such "
-        "as wss://example.org:{port}/v1. Only used with gateway.tls_certificate. Clients are redirected to the worker that "
-        "owns their room. Empty: clients stay, and their messages pass through two workers.",
+        "URL template for clients to reach one particular worker, with the placeholders {worker} (from 1) and {port}, such as "
+        "wss://example.org:{port}/v1. Only used with gateway.tls_certificate. Clients are redirected to the worker that owns "
+        "their room. Empty: clients are not redirected, and their messages may pass through two workers.",
     ] = ""
     control_frames_per_second: Annotated[
-        Count, "Maximum number of pings and pongs per second from one client; more close the connection with 4013."
+        Count,
+        "Maximum number of pings and pongs per second from one client, which is disconnected with code 4013 above this rate.",
     ] = 50
     url: Annotated[
         str,
-        "WebSocket URL at which clients reach this particular node from outside, such as wss://node-3.example.org/v1. In a "
-        "cluster, the other nodes announce this URL to their clients, which reconnect here if their own node fails. Empty: "
-        "the node's address, if the node uses neither TLS nor a proxy.",
+        "WebSocket URL at which clients reach this particular node from outside, such as wss://node-3.example.org/v1. Clients of "
+        "other nodes reconnect to this URL if their own node fails. Empty: the node's address, if the node uses neither TLS nor "
+        "a proxy.",
     ] = ""
     ipv6_prefix: Annotated[
         Annotated[int, Meta(ge=32, le=128)],
@@ -155,25 +158,25 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
 class HttpSettings(Struct, frozen=True, forbid_unknown_fields=True):
     host: Annotated[
         str,
-        "Address of the side port, which serves health, metrics, admin API and demo page. Keep it off the internet.",
+        "Address of the side port, which serves health, metrics, admin API and meeting page. Do not expose this port publicly.",
     ] = "127.0.0.1"
     port: Annotated[Port, "Number of the side port; 0 picks a free one."] = 7881
-    demo: Annotated[bool, "Serve the demo page at /."] = False
+    demo: Annotated[bool, "Serve the meeting page at / of the side port."] = False
     admin_token: Annotated[
         Secret,
-        "Bearer token of the admin API under /v1/: at least 32 bytes, for example from `openssl rand -base64 32`. Its "
-        "holder may kick, ban, close rooms and drain the node. Empty: the admin API is disabled (404).",
+        "Bearer token of the admin API under /v1/: at least 32 bytes, for example from `openssl rand -base64 32`. Empty: the "
+        "admin API is disabled (404).",
     ] = ""
     tls_certificate: Annotated[
         str,
-        "PEM file with the certificate chain of the side port. Empty: plain http://. With a certificate here and none for "
-        "the gateway, the demo page reaches the gateway through the side port.",
+        "PEM file with the certificate chain of the side port. Empty: plain http://. With a certificate here and none for the "
+        "gateway, the meeting page reaches the gateway through the side port.",
     ] = ""
     tls_key: Annotated[str, "PEM file with the unencrypted private key. Required with tls_certificate."] = ""
     frames: Annotated[
         Texts,
-        "Origins of pages that may embed the demo page in a frame, as https://app.example.org or https://*.example.org; "
-        "'*' allows every page. The frame needs allow=\"camera; microphone; display-capture\". Empty: no page.",
+        "Origins of pages that may embed the meeting page in a frame, as https://app.example.org or https://*.example.org; '*' "
+        'allows every page. The frame needs allow="camera; microphone; display-capture". Empty: no page.',
     ] = ()
 
 
@@ -191,16 +194,14 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ()
     jwks_seconds: Annotated[
         RefreshSeconds,
-        "Interval at which the key sets are read again. A token with an unknown key also triggers a refresh. A shorter "
-        "interval applies the withdrawal of a key sooner, a longer one sends the issuer fewer requests.",
+        "Interval at which the key sets are read again. A token with an unknown key also triggers a refresh. A withdrawn key "
+        "stays valid until the next refresh.",
     ] = 300.0
     audience: Annotated[str, "Required aud claim. Empty: aud is not checked."] = ""
     leeway_seconds: Annotated[
-        Leeway, "Clock skew tolerated for exp and nbf. A token remains valid for this time after its exp."
+        Leeway, "Clock skew tolerated for exp and nbf. A token remains valid this long after its exp."
     ] = 60.0
-    max_ttl_seconds: Annotated[LifeTime, "Maximum lifetime of a token; tokens with a longer one are rejected."] = (
-        86_400.0
-    )
+    max_ttl_seconds: Annotated[LifeTime, "Maximum lifetime of a token; longer-lived tokens are rejected."] = 86_400.0
     weak_secrets: Annotated[
         bool,
         "Accept secrets of less than 32 bytes. Only for `palaver dev`, which enables it; other commands refuse to start with it.",
@@ -210,13 +211,13 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     )
     renewal_seconds: Annotated[
         RoomSeconds,
-        "How long the node keeps renewing the token of a participant, counted from the expiry of the token that the "
-        "participant joined with. A longer call needs a new token from your application. 0: unlimited.",
+        "How long the node keeps renewing a participant's token after the original token has expired. A longer call needs a new "
+        "token from your application. 0: unlimited.",
     ] = 2_592_000.0
     ask: Annotated[
         str,
-        "http(s) URL of your application that authorizes each join with a valid token. The application accepts or rejects "
-        "the join, or accepts it with different grants. Empty: only the token decides.",
+        "http(s) URL of your application that authorizes each join with a valid token. The application may also change the "
+        "participant's grants. Empty: only the token decides.",
     ] = ""
     ask_key: Annotated[
         str,
@@ -226,11 +227,13 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
         AskSeconds,
         "Timeout of one request to auth.ask. Clients abandon a join after about 15 s, including all attempts.",
     ] = 3.0
-    ask_attempts: Annotated[Attempts, "Maximum number of requests to auth.ask for one join without an answer."] = 2
+    ask_attempts: Annotated[
+        Attempts, "Maximum number of requests to auth.ask for one join, if the application does not answer."
+    ] = 2
     ask_away: Annotated[
         Literal["refuse", "admit"],
-        "What happens to a join if the application does not answer: `refuse` rejects new participants, `admit` accepts "
-        "them based on the token alone.",
+        "What happens to a join if auth.ask does not answer: `refuse` rejects new participants, `admit` accepts them based on "
+        "the token alone.",
     ] = "refuse"
     can_update_own_metadata: Annotated[
         bool,
@@ -244,7 +247,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     sessions: Annotated[Count, "Maximum number of sessions on this node, joined or suspended."] = 100_000
     room_participants: Annotated[
         Count,
-        "Maximum number of participants in one room, besides its audience. Each event of a room is sent to all of them.",
+        "Maximum number of participants in one room, not counting its unlisted audience.",
     ] = 1000
     producers_per_peer: Annotated[Count, "Maximum number of producers of one participant."] = 20
     consumers_per_peer: Annotated[Count, "Maximum number of consumers of one participant."] = 1000
@@ -254,32 +257,33 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 256
     media_transports_per_peer: Annotated[
         Count,
-        "Maximum number of transports between one participant and the media node: one to send, one to receive, and some "
-        "spare ones for restarts. Each occupies sockets and memory of the media node.",
+        "Maximum number of transports between one participant and the media node: one to send, one to receive, and some spare "
+        "ones for restarts.",
     ] = 8
     sdp_bytes: Annotated[
         Bytes,
-        "Maximum size of an SDP. A browser's SDP has 5 to 10 KiB, plus 2 to 3 KiB for each further track. Must be below "
-        "gateway.max_message_bytes.",
+        "Maximum size of an SDP, below gateway.max_message_bytes. A browser's SDP has 5 to 10 KiB, plus 2 to 3 KiB for each "
+        "further track.",
     ] = 200 * 1024
     log_events: Annotated[
-        Count, "Number of events kept per room for resume; a client that missed more receives a snapshot instead."
+        Count,
+        "Number of events that a room keeps for resuming clients; a client that missed more receives a snapshot instead.",
     ] = 1024
-    log_bytes: Annotated[
-        Bytes, "Bytes of events kept per room for resume. Of this limit and log_events, the one reached first applies."
-    ] = 1024 * 1024
+    log_bytes: Annotated[Bytes, "Maximum size of the events that a room keeps for resuming clients, in bytes."] = (
+        1024 * 1024
+    )
     log_seconds: Annotated[
         PositiveSeconds,
-        "Minimum time that events are kept for resume; the maximum is twice as long. Clients resume at most 2.5 × "
-        "gateway.ping_ms (to detect a silent socket) plus rooms.grace_ms after an event. With a shorter time, some receive "
-        "a snapshot instead; with a longer one, rooms that were busy occupy memory needlessly.",
+        "Minimum time that a room keeps events for resuming clients; the maximum is twice as long. Below 2.5 × gateway.ping_ms "
+        "plus rooms.grace_ms, some resuming clients receive a snapshot instead of the missed events. A longer time only costs "
+        "memory.",
     ] = 60.0
     errors_per_window: Annotated[
         Count,
-        "Number of malformed or forbidden requests within error_window_seconds that closes a connection with 4505. Errors "
+        "Number of malformed or forbidden requests within error_window_seconds that closes a connection with code 4505. Errors "
         "that depend on the room's state (held, not_found, …) do not count.",
     ] = 10
-    error_window_seconds: Annotated[PositiveSeconds, "Length of the window in which errors_per_window counts."] = 10.0
+    error_window_seconds: Annotated[PositiveSeconds, "Time window for the limit errors_per_window."] = 10.0
     requests_per_second: Annotated[
         Count, "Sustained requests per second of one connection, for all methods except iceCandidate."
     ] = 200
@@ -296,14 +300,12 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 384 * 1024
     received_bytes_per_second: Annotated[
         Bytes,
-        "Sustained bytes per second of one identity's messages above 4 KiB; more closes the connection with 4013. The "
-        "event loop reads about 25 MiB/s, and this limit is the part that one identity may use. Calls need a hundredth of "
-        "the default.",
+        "Sustained bytes per second that one identity may send in messages above 4 KiB, before its connection is closed with "
+        "code 4013. The event loop can read about 25 MiB/s in total. Calls need a hundredth of the default.",
     ] = 1024 * 1024
     received_burst_bytes: Annotated[
         Bytes,
-        "Burst size for received_bytes_per_second, enough for several messages of maximum size. At least "
-        "gateway.max_message_bytes.",
+        "Burst size for received_bytes_per_second. Must be at least gateway.max_message_bytes.",
     ] = 4 * 1024 * 1024
     stats_per_second: Annotated[
         Count,
@@ -311,8 +313,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 20
     stats_bytes_per_peer: Annotated[
         Bytes,
-        "Memory for the statistics of one participant, for all producers and consumers together. Five minutes with the "
-        "usual one sample per second take about 160 KiB for each producer or consumer.",
+        "Memory for the statistics of one participant, for all producers and consumers together. Five minutes of statistics at "
+        "one sample per second take about 160 KiB for each producer or consumer.",
     ] = 2 * 1024 * 1024
     candidates_per_second: Annotated[Count, "Sustained iceCandidate messages per second of one connection."] = 1000
     candidate_burst: Annotated[Count, "Burst size for candidates_per_second."] = 5000
@@ -322,94 +324,100 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 8
     address_factor: Annotated[
         Count,
-        "Rate limit of all connections from one IP address together, as a multiple of one connection's limit. Clients "
-        "share an address behind a NAT, or behind a proxy that is missing in gateway.trusted_proxies.",
+        "Rate limit of all connections from one IP address together, as a multiple of one connection's limit. Many clients may "
+        "share a NAT.",
     ] = 500
     remembered_callers: Annotated[
         Count,
-        "Number of identities, and of addresses, whose rate-limit state is kept after their last connection has closed. Each "
-        "takes about half a KiB. With a lower number, a client that uses many addresses gets a fresh limit with each of them.",
+        "Number of disconnected identities, and of addresses, whose rate-limit state is kept. Each entry takes about 0.5 KiB. If "
+        "the number is too low, a client can reset its limits by cycling through addresses.",
     ] = 50_000
     rulings: Annotated[
         Count,
-        "Maximum number of bans and revocations on this node, one per identity and room. Each takes about half a KiB of "
-        "memory, and as much on disk. At the limit, new ones are refused until others expire or are lifted.",
+        "Maximum number of bans and revocations on this node, one per identity and room. Each entry takes about 0.5 KiB of "
+        "memory and of disk. At the limit, new bans are refused until others expire or are lifted.",
     ] = 100_000
     rulings_per_room: Annotated[
         Count,
-        "Maximum number of bans and revocations for one room, so that no owner exhausts limits.rulings. At most rulings.",
+        "Maximum number of bans and revocations for one room, so that no single room exhausts limits.rulings. Must not exceed "
+        "limits.rulings.",
     ] = 10_000
     requests_before_auth: Annotated[
-        Count, "Requests that one connection may send before it is authenticated; more close the connection with 4505."
+        Count,
+        "Requests that one connection may send before it is authenticated; a further request closes the connection with code "
+        "4505.",
     ] = 16
     shed_lag_ms: Annotated[
         LagMillis,
-        "Average lag of the event loop over one second, in milliseconds, above which statistics and traces are refused. "
-        "Above twice this lag, quality reports are refused, too. Signaling is never refused because of lag. Above about "
-        "200 ms, the setup of calls becomes noticeably slower.",
+        "Average lag of the event loop over one second, in milliseconds, above which statistics and traces are refused. Above "
+        "twice this lag, quality reports are refused, too. Signaling is never refused because of lag. Lag above 200 ms "
+        "noticeably slows call setup.",
     ] = 200
     kept_messages: Annotated[
         Count, "Messages that a room stores per topic for later participants, if the sender requests storage."
     ] = 100
     kept_bytes: Annotated[
         Bytes,
-        "Maximum size of all stored messages of one room, in bytes. The oldest are removed first. Each new participant "
+        "Maximum size of all stored messages of one room, in bytes. The oldest messages are removed first. Each new participant "
         "receives all stored messages.",
     ] = 64 * 1024
     prepared: Annotated[
         Count,
-        "Maximum number of prepared rooms and invitations together. Each takes about 1 KiB plus its content, and as much "
-        "on disk. At the limit, new ones are refused until others expire or are withdrawn.",
+        "Maximum number of prepared rooms and invitations together. Each entry takes about 1 KiB plus its content, in memory and "
+        "on disk. At the limit, new entries are refused until others expire or are withdrawn.",
     ] = 100_000
 
 
 class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     grace_ms: Annotated[
         GraceMillis,
-        "How long a session is kept after its connection is lost, in milliseconds. Until then, the client can resume, "
-        "and the participant remains visible.",
+        "How long a session is kept after its connection is lost, in milliseconds. During this time, the client can resume, and "
+        "the participant remains visible.",
     ] = 10_000
     flap_ms: Annotated[
         FlapMillis,
-        "Connection losses shorter than this many milliseconds are not announced to other participants. At most grace_ms.",
+        "Connection losses shorter than this many milliseconds are not announced to other participants. Must not exceed "
+        "grace_ms.",
     ] = 2_000
     empty_seconds: Annotated[
         RoomSeconds,
         "How long a room stays open after its last participant has left, including its lock and mutes. 0: it closes at once.",
     ] = 0.0
     max_seconds: Annotated[
-        RoomSeconds, "Maximum lifetime of a room; then all participants are disconnected with 4506. 0: unlimited."
+        RoomSeconds,
+        "Maximum lifetime of a room, after which all participants are disconnected with code 4506. 0: unlimited.",
     ] = 0.0
     partition: Annotated[
         Literal["serve", "refuse"],
-        "Behaviour of nodes that see fewer than half of their cluster. serve: they keep serving their rooms, so that "
-        "everybody who reaches a node can join a call. refuse: they answer `unavailable` until the partition has healed, "
-        "so that a room is open on both sides only until the partition is detected. Use the same value on all nodes.",
+        "Behaviour of a node that reaches fewer than half of its cluster. serve: the node keeps serving its rooms, so that all "
+        "its clients can join calls. refuse: the node answers `unavailable` until the partition heals, so that a room does not "
+        "stay open on both sides. Use the same value on all nodes.",
     ] = "serve"
     call: Annotated[
         Literal["node", "p2p"],
-        "Kind of call if neither the first participant nor their token chooses one. node: through the media node, to which "
-        "each participant sends every track only once. p2p: directly between the participants, for small groups. A node "
-        "that neither has media.embedded nor reaches a node with it only offers p2p.",
+        "Kind of call if neither the first participant nor their token chooses one. node: through the media node (SFU). p2p: "
+        "directly between the participants, for small groups. Without a reachable media node, all calls are p2p.",
     ] = "node"
     agents: Annotated[
         Annotated[tuple[AgentName, ...], Meta(max_length=32)], "Names of the agents that join every room."
     ] = ()
     listed_peers: Annotated[
         Annotated[int, Meta(ge=0, le=10_000_000)],
-        "Number of listed participants from which newcomers join a room's audience, where they are only counted. A room's "
-        "`listedPeers` takes precedence. 0: everybody is listed.",
+        "Once a room has this many listed participants, newcomers join its unlisted audience. A room's `listedPeers` takes "
+        "precedence. 0: everybody is listed.",
     ] = 0
 
 
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
-    embedded: Annotated[bool, "Run the embedded media node. In a cluster, the other nodes use it, too."] = True
+    embedded: Annotated[bool, "Run the embedded media node. Other nodes of the cluster use this media node, too."] = (
+        True
+    )
     answer_seconds: Annotated[
         PositiveSeconds, "Timeout for a media node to answer an offer; then the request is refused with timeout."
     ] = 10.0
     addresses: Annotated[
         Texts,
-        "Local IP addresses at which media arrive, and for ICE candidates. Empty: all of the host except loopback.",
+        "Local IP addresses for media and ICE candidates. Empty: all addresses except loopback.",
     ] = ()
     ice_servers: Annotated[Texts, "URLs of STUN servers, and TURN servers without credentials, for clients."] = ()
     turn_servers: Annotated[
@@ -440,12 +448,12 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ()
     pipes: Annotated[
         bool,
-        "Let the native engine share rooms with the engines of other nodes, which requires UDP between their media ports. "
-        "false: a room that uses this node has all its media here.",
+        "Let the native engine exchange tracks with other media nodes, which requires UDP between their media ports. false: a "
+        "room that uses this node has all its media on this node.",
     ] = True
     max_bits_per_second: Annotated[
         BitRate,
-        "Outgoing bandwidth that the native engine may use. From 80 % of it, new calls go to other nodes of the cluster; "
+        "Outgoing bandwidth that the native engine may use. From 80 % of this rate, new calls go to other nodes of the cluster; "
         "running calls are not throttled. 0: bandwidth does not count as load.",
     ] = 0
     advertise_port: Annotated[
@@ -454,7 +462,7 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "media.port, over UDP and TCP. 0: media.port.",
     ] = 0
     turn_username: Annotated[
-        str, "Fixed user name for media.turn_servers, as rented servers have. Only without turn_secret."
+        str, "Fixed user name for media.turn_servers, as hosted TURN services use. Cannot be combined with turn_secret."
     ] = ""
     turn_password: Annotated[
         Secret, "Password of turn_username. Every participant receives the password, and can use it after the call."
@@ -464,8 +472,8 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     livekit: Annotated[
         bool,
-        "Let applications with LiveKit's SDKs join and manage rooms, and provide agents. They need the gateway's URL without "
-        "its path, and a key of auth.keys.",
+        "Let applications with LiveKit's SDKs join and manage rooms, and provide agents. These applications need the gateway's "
+        "URL without its path, and a key of auth.keys.",
     ] = False
     whip: Annotated[
         bool,
@@ -473,8 +481,8 @@ class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = False
     check_origins: Annotated[
         bool,
-        "Apply gateway.origins to LiveKit's protocol and server API, WHIP and WHEP, too. Otherwise any page that has a token "
-        "may use them, as at LiveKit's server.",
+        "Apply gateway.origins to LiveKit's protocol and server API, WHIP and WHEP, too. false: any page with a token may use "
+        "these protocols, as at LiveKit's server.",
     ] = False
 
 
@@ -486,8 +494,8 @@ class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     mix: Annotated[
         Literal["none", "grid", "speaker", "audio"],
-        "Layout of one MP4 file that is made after each recording, unless its request chooses one. grid: all cameras in "
-        "equal tiles. speaker: the current speaker large. audio: no video. none: only the files of each participant.",
+        "Default layout of the MP4 file that is mixed after each recording. grid: all cameras in equal tiles. speaker: the "
+        "current speaker in a large tile. audio: no video. none: no MP4 file.",
     ] = "none"
 
 
@@ -510,7 +518,7 @@ class EventSettings(Struct, frozen=True, forbid_unknown_fields=True):
     messages: Annotated[
         Texts,
         "Topics of messages (sendMessage) that are included in the room events for webhooks, NATS and /v1/events; '*': all "
-        "topics. This includes messages to single participants. Lossy messages are never included.",
+        "topics. Messages to single participants are included, lossy messages are not.",
     ] = ()
     message_bytes: Annotated[
         Bytes,
@@ -527,21 +535,20 @@ class WebhookSettings(Struct, frozen=True, forbid_unknown_fields=True):
     key: Annotated[str, "Key id in auth.keys whose secret (no public key) signs webhooks. Required with urls."] = ""
     queue_events: Annotated[
         Count,
-        "Number of events kept in the state directory for delivery and for /v1/events. The oldest are removed first, even "
-        "if undelivered. Each takes about 1 KiB.",
+        "Number of events kept in the state directory for delivery and for /v1/events. The oldest events are removed first, even "
+        "if undelivered. Each event takes about 1 KiB.",
     ] = 100_000
     timeout_seconds: Annotated[
         PositiveSeconds,
-        "Timeout of one delivery attempt. A receiver should answer at once and process the event afterwards.",
+        "Timeout of one delivery attempt. Receivers should answer before they process the event.",
     ] = 10.0
     deadline_seconds: Annotated[
         LifeTime,
-        "Maximum age of an event for another delivery attempt. Until then, later events of the same room wait.",
+        "Age of an event at which the node stops retrying its delivery.",
     ] = 86_400.0
     format: Annotated[
         Literal["palaver", "livekit"],
-        "With livekit, webhooks have the format of LiveKit's, for applications that read them with its SDKs, and only the "
-        "events that LiveKit has, too.",
+        "Format of webhooks. livekit: only the events that LiveKit has, in the format that its SDKs read.",
     ] = "palaver"
 
 
@@ -575,7 +582,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     enabled: Annotated[bool, "Take part in a cluster. `--join` and `palaver dev` enable this setting."] = False
     name: Annotated[
         str,
-        "Name of the cluster. Packets of clusters with another name are ignored. 1 to 64 characters without blanks.",
+        "Name of the cluster. Packets of clusters with another name are ignored. The name has 1 to 64 characters, without "
+        "spaces.",
     ] = "palaver"
     host: Annotated[
         str,
@@ -589,16 +597,16 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     seeds: Annotated[
         Texts,
-        "Nodes to contact first when joining the cluster, as host:port. A name with several addresses stands for all of "
-        "them; file:PATH is a file with one seed per line. If no seed answers, the node starts alone and keeps trying.",
+        "Nodes to contact first when joining the cluster, as host:port. A host name stands for all its addresses; file:PATH is a "
+        "file with one seed per line.",
     ] = ()
     seed_seconds: Annotated[RefreshSeconds, "Interval at which names and files among the seeds are resolved again."] = (
         30.0
     )
     zone: Annotated[
         str,
-        "Availability zone within node.region. Nodes of one zone are expected to fail together, so the replicas of this node's "
-        "rooms go to another zone: to another region if this one has no other zone. Empty: replicas stay in the region.",
+        "Availability zone within node.region. The replicas of this node's rooms go to another zone, if necessary in another "
+        "region. Empty: replicas stay in the region.",
     ] = ""
     admission: Annotated[
         Literal["open", "keys", "authorities"],
@@ -608,21 +616,21 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     keys: Annotated[Texts, "Public keys of the nodes that may join, 64 hex digits each (`palaver cluster id`)."] = ()
     authorities: Annotated[
         Texts,
-        "Public keys of the authorities whose tickets admit nodes and whose bans are enforced, 64 hex digits each. An "
-        "invitation includes them. List two while one replaces the other.",
+        "Public keys of the authorities whose tickets admit nodes and whose bans are enforced, 64 hex digits each. An invitation "
+        "includes these keys. During a key rotation, list both keys.",
     ] = ()
     invitation: Annotated[
         Secret,
-        "Join token from `palaver cluster invite`, or file:PATH of a file with one. Only needed for the first start: "
-        "delete the file afterwards, because the node stores what it needs.",
+        "Join token from `palaver cluster invite`, or file:PATH of a file with one. The token is only needed for the first "
+        "start, and should then be deleted.",
     ] = ""
     leave_seconds: Annotated[LeaveSeconds, "How long a stopping node waits until the others know of its departure."] = (
         5.0
     )
     silence_seconds: Annotated[
         SilenceSeconds,
-        "Stall of the Python event loop, in seconds, after which the node announces that it accepts no new work. Must "
-        "exceed the longest normal stall.",
+        "Stall of the Python event loop, in seconds, after which the node announces that it accepts no new clients or rooms. "
+        "Must exceed the longest normal stall.",
     ] = 5.0
     silence_leave_seconds: Annotated[
         SilenceSeconds,
@@ -631,8 +639,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     nats: Annotated[
         Secret,
         "NATS servers through which the nodes discover and reach each other, in place of gossip: nats://host:port or "
-        "tls://host:port, with user:password@ or token@ before the host, several separated by commas. For nodes that "
-        "cannot connect to each other directly. Requires the extra palaver-rtc[nats].",
+        "tls://host:port, with user:password@ or token@ before the host, several separated by commas. Requires the extra "
+        "palaver-rtc[nats].",
     ] = ""
     nats_credentials: Annotated[str, "Credentials file (.creds) for cluster.nats, if the servers require one."] = ""
     nats_ca: Annotated[
@@ -642,18 +650,22 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     weight: Annotated[
         Weight,
-        "Relative number of rooms that this node owns: a node with 2 owns twice as many as one with 1. 0: none, as long as "
-        "another node is available; with media.embedded, such a node is a pure media server.",
+        "Relative number of rooms that this node owns: weight 2 means twice as many rooms as weight 1. 0: the node owns no rooms "
+        "while another node is available, but can still forward media.",
     ] = 1
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):
     level: Annotated[Literal["debug", "info", "warning", "error"], "Lowest severity that is logged."] = "info"
-    format: Annotated[Literal["auto", "console", "json"], "auto: console on a terminal, JSON elsewhere."] = "auto"
+    format: Annotated[
+        Literal["auto", "console", "json"], "Format of log entries. auto: console on a terminal, JSON elsewhere."
+    ] = "auto"
 
 
 class DiagnosticsSettings(Struct, frozen=True, forbid_unknown_fields=True):
-    chaos: Annotated[bool, "Allow chaosInject for clients whose token grants it. Not for production."] = False
+    chaos: Annotated[
+        bool, "Allow fault injection (chaosInject) for clients whose token grants it. Not for production."
+    ] = False
 
 
 class TracingSettings(Struct, frozen=True, forbid_unknown_fields=True):
@@ -664,11 +676,12 @@ class TracingSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     ratio: Annotated[
         Share,
-        "Share of requests that get a span, selected by trace id. A request takes about 40 µs of the event loop's time "
-        "with a span, and 8 µs without one. A traceparent with the sampled flag unset is respected.",
+        "Share of requests that get a span, selected by trace id. A request takes about 40 µs of the event loop's time with a "
+        "span, and 8 µs without one. A request whose traceparent is not sampled gets no span.",
     ] = 1.0
     queue_spans: Annotated[
-        Count, "Maximum number of spans queued for a slow collector; further ones are lost. Each takes about 2 KiB."
+        Count,
+        "Maximum number of spans queued for a slow collector; further spans are lost. Each span takes about 2 KiB.",
     ] = 4096
 
 
@@ -690,11 +703,11 @@ class AgentSettings(Struct, frozen=True, forbid_unknown_fields=True):
     max_attempts: Annotated[Count, "Number of agents that may fail in a row before their job fails."] = 3
     backoff_seconds: Annotated[
         DrainSeconds,
-        "Minimum time between the starts of the second and the third agent of a job. It doubles with each further failure, "
-        "up to 30 s. The first takeover has no delay.",
+        "Minimum time between the starts of the second and the third agent of a job. The delay doubles with each further "
+        "failure, up to 30 s. The first takeover has no delay.",
     ] = 1.0
     healthy_seconds: Annotated[
-        PositiveSeconds, "Time that an agent must run until the earlier failures of its job are forgiven."
+        PositiveSeconds, "Time that an agent must run before its job's failure count is reset."
     ] = 30.0
     departure_seconds: Annotated[
         RoomSeconds,
