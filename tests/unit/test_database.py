@@ -13,7 +13,7 @@ from palaver.ledger import SqliteBanStorage
 from palaver.webhooks.journal import Journal
 
 
-def test_schemas_use_no_strict_tables(tmp_path: Path) -> None:
+def test_sqlite_schemas_avoid_strict_tables_which_older_versions_cannot_read(tmp_path: Path) -> None:
     SqliteBanStorage(tmp_path / "rulings.sqlite").close()
     Journal(tmp_path / "events.sqlite", (), 10).close()
     for file in tmp_path.glob("*.sqlite"):
@@ -23,7 +23,7 @@ def test_schemas_use_no_strict_tables(tmp_path: Path) -> None:
         assert "STRICT" not in schema
 
 
-def test_file_that_needs_a_newer_sqlite_is_not_reported_as_damaged(tmp_path: Path) -> None:
+def test_database_file_that_needs_a_newer_sqlite_is_not_reported_as_damaged(tmp_path: Path) -> None:
     """An SQLite before 3.37 fails at the word STRICT; today's does at a second one."""
     path = tmp_path / "file.sqlite"
     with contextlib.closing(sqlite3.connect(path)) as database, database:

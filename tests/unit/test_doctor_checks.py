@@ -23,7 +23,7 @@ def idle(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setitem(CHECKS, name, look)
 
 
-async def test_local_checks_finish_although_remote_checks_time_out(
+async def test_doctor_command_finishes_local_checks_although_remote_checks_time_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     given_up = asyncio.Event()
@@ -51,14 +51,14 @@ async def test_local_checks_finish_although_remote_checks_time_out(
     assert waited[0] == ["state directory", "members"]
 
 
-async def test_fast_checks_print_no_waiting_notice(tmp_path: Path) -> None:
+async def test_doctor_command_prints_no_waiting_notice_if_its_checks_are_fast(tmp_path: Path) -> None:
     waited: list[Sequence[str]] = []
     assert await run_checks(CheckTarget(node_settings(), tmp_path), waited.append) == []
     assert waited == []
 
 
 @pytest.mark.parametrize("code", [2, 62, 999])
-def test_braces_in_a_certificate_path_stay_text(code: int) -> None:
+def test_doctor_command_prints_braces_in_a_certificate_path_literally(code: int) -> None:
     path = "/etc/{site}/cert.pem"
     explanation = explain_error(code, "bad {0}", what=f"the certificate {path}", file=path, host="example.org")
     assert explanation.startswith(f"the certificate {path}: ")

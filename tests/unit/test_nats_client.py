@@ -24,7 +24,7 @@ async def carry(client: object, over: ConnectionEnd) -> None:
 
 
 @on_uvloop
-async def test_connection_attempt_can_be_cancelled_at_any_point() -> None:
+async def test_nats_connection_attempt_can_be_cancelled_at_any_point() -> None:
     access = EventSettings(nats=f"nats://{UNUSED_ADDRESS}")
     for turns in range(TURNS):
         trying = asyncio.create_task(stay_connected(access, "test", carry, lambda server, why: None))
@@ -36,7 +36,7 @@ async def test_connection_attempt_can_be_cancelled_at_any_point() -> None:
 
 
 @on_uvloop
-async def test_connection_reset_during_a_write_is_detected() -> None:
+async def test_nats_connection_reset_during_a_write_is_detected() -> None:
     """The client library has closed itself then, and tells nobody."""
     others: list[asyncio.StreamWriter] = []
 

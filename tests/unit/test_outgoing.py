@@ -27,12 +27,14 @@ PROXIES = {"HTTP_PROXY": "plain.example:3128", "HTTPS_PROXY": "http://me:sesame@
         ("http://127.example", {}, "plain.example:3128"),
     ],
 )
-def test_url_scheme_selects_the_proxy_variable(url: str, variables: dict[str, str], address: str | None) -> None:
+def test_url_scheme_of_an_outgoing_request_selects_the_proxy_environment_variable(
+    url: str, variables: dict[str, str], address: str | None
+) -> None:
     proxy = proxy_for(url, PROXIES | variables)
     assert (proxy and proxy.address) == address
 
 
-def test_local_addresses_bypass_the_proxy() -> None:
+def test_outgoing_requests_to_local_addresses_bypass_the_http_proxy() -> None:
     loopback = ("localhost", "LOCALHOST.", "a.localhost", "127.8.9.1", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::")
     for host in (*loopback, *(address for address in host_addresses() if ":" not in address)):
         assert proxy_for(f"http://{url_host(host)}:7881/", PROXIES) is None, host
@@ -52,7 +54,7 @@ def test_local_addresses_bypass_the_proxy() -> None:
         ("[2001:db8::7]:81", "[2001:db8::7]:81", "[2001:db8::7]"),
     ],
 )
-def test_no_proxy_exempts_domains_networks_and_ports(entry: str, direct: str, proxied: str) -> None:
+def test_no_proxy_variable_exempts_domains_networks_and_ports(entry: str, direct: str, proxied: str) -> None:
     for name in ("no_proxy", "NO_PROXY"):
         environ = PROXIES | {name: f"other.invalid, {entry},"}
         assert proxy_for(f"http://{direct}/", environ) is None
@@ -63,7 +65,7 @@ def test_no_proxy_exempts_domains_networks_and_ports(entry: str, direct: str, pr
 @pytest.mark.parametrize(
     "value", ["socks5://me:sesame@proxy", "http://me:sesame/@proxy", "http://me:1/sesame@proxy", "://"]
 )
-def test_an_invalid_proxy_fails_the_request_and_is_not_shown(value: str) -> None:
+def test_invalid_https_proxy_variable_fails_the_request_without_revealing_its_password(value: str) -> None:
     with pytest.raises(RequestFailed, match=r"^HTTPS_PROXY must be http://") as failed:
         proxy_for("https://app.example", {"https_proxy": value})
     assert "sesame" not in f"{failed.value} {public_proxy_variables({'https_proxy': value})}"
@@ -75,7 +77,7 @@ def test_credentials_in_a_url_become_basic_authentication() -> None:
     assert (url, authorization) == ("https://app.example/a@b?c", "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==")
 
 
-def test_a_new_password_keeps_the_queue_of_a_receiver() -> None:
+def test_webhook_receiver_keeps_its_delivery_queue_when_its_url_password_changes() -> None:
     assert queue_name("https://me:old@app.example/hook") == queue_name("https://me:n@w@app.example/hook")
     assert queue_name("https://app.example:8443/a@b") == "https://app.example:8443/a@b"
 
@@ -84,7 +86,7 @@ def test_a_new_password_keeps_the_queue_of_a_receiver() -> None:
     "url", ["htps://me:sesame@app.example", "https://me:sesame#@app.example", "https://me:sesame/@app"]
 )
 @pytest.mark.parametrize("setting", ["WEBHOOKS__URLS", "AUTH__ASK", "TRACING__ENDPOINT"])
-def test_messages_about_an_invalid_url_omit_its_password(setting: str, url: str) -> None:
+def test_settings_messages_about_an_invalid_url_omit_its_password(setting: str, url: str) -> None:
     keys = {"PALAVER_AUTH__KEYS__a": "a secret for tests, of more than 32 bytes", "PALAVER_WEBHOOKS__KEY": "a"}
     try:
         messages = list(remarks(load(environ=keys | {"PALAVER_AUTH__ASK_KEY": "a", f"PALAVER_{setting}": url})))

@@ -16,13 +16,13 @@ def secret(tmp_path: Path) -> Path:
     return path
 
 
-def test_group_readable_secret_is_read_and_made_private(secret: Path) -> None:
+def test_group_readable_secret_file_is_read_and_made_private(secret: Path) -> None:
     secret.chmod(0o660)
     assert read_private(secret) == b"hush"
     assert secret.stat().st_mode & 0o777 == 0o600
 
 
-def test_group_readable_secret_on_a_read_only_volume_gets_a_warning(
+def test_group_readable_secret_file_on_a_read_only_volume_gets_a_warning(
     secret: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def read_only(descriptor: int, mode: int) -> None:
@@ -34,7 +34,7 @@ def test_group_readable_secret_on_a_read_only_volume_gets_a_warning(
     assert f"{secret}: the file contains a secret, but its group can read it" in caplog.text
 
 
-def test_world_readable_secret_is_refused(secret: Path) -> None:
+def test_world_readable_secret_file_is_refused(secret: Path) -> None:
     secret.chmod(0o644)
     with pytest.raises(SettingsError, match="other users can read it"):
         read_private(secret)

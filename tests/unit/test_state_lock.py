@@ -18,7 +18,7 @@ from palaver.node.state_lock import StateDirectoryInUse, StateLock, explain_unus
 from palaver.signaling.administration import OPERATOR
 
 
-def test_second_lock_is_refused_and_names_the_holding_process(tmp_path: Path) -> None:
+def test_second_state_directory_lock_is_refused_and_names_the_holding_process(tmp_path: Path) -> None:
     first, second = StateLock(tmp_path / "state"), StateLock(tmp_path / "state")
     first.acquire()
     first.acquire()
@@ -29,7 +29,7 @@ def test_second_lock_is_refused_and_names_the_holding_process(tmp_path: Path) ->
     second.release(self_)
 
 
-async def test_lock_waits_for_a_stopping_node_but_not_for_a_running_one(tmp_path: Path) -> None:
+async def test_state_directory_lock_waits_for_a_stopping_node_but_not_for_a_running_one(tmp_path: Path) -> None:
     old, new = StateLock(tmp_path), StateLock(tmp_path)
     old.acquire()
     with pytest.raises(StateDirectoryInUse):
@@ -64,7 +64,7 @@ def test_permission_error_names_the_directory_owner_only_if_ownership_is_the_cau
         assert "chown" not in explain_unusable(directory, error)
 
 
-def test_each_development_node_gets_a_directory_of_its_own(tmp_path: Path) -> None:
+def test_each_development_node_gets_a_state_directory_of_its_own(tmp_path: Path) -> None:
     other = StateLock(tmp_path)
     other.acquire()
     assert [claim_state_dir(tmp_path) for _ in range(2)] == [tmp_path / "node-2", tmp_path / "node-3"]

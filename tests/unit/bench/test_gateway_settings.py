@@ -28,7 +28,7 @@ def test_load_test_settings_raise_every_connection_and_rate_limit() -> None:
             assert getattr(raised.gateway, name) > getattr(common.gateway, name), name
 
 
-def test_limits_advised_in_notes_match_the_settings_file() -> None:
+def test_limits_that_a_load_test_advises_match_its_node_settings_file() -> None:
     written = tomllib.loads(FILE.read_text())
     for name, value in HIGH_LIMITS.items():
         group, field = name.split(".")

@@ -32,7 +32,7 @@ def filled(message: Message, number: int) -> Any:
     return json.loads(b"".join(map(text, message.parts)))
 
 
-def test_an_offer_has_a_fresh_generation_and_the_other_peers_id() -> None:
+def test_load_test_sdp_offer_has_a_fresh_generation_and_addresses_the_other_peer() -> None:
     made = plan('[[stage]]\nkind = "relay"\npairs = 2\n')
     assert filled(made.flows[1].messages[0], 41) == {
         "jsonrpc": "2.0",
@@ -45,13 +45,13 @@ def test_an_offer_has_a_fresh_generation_and_the_other_peers_id() -> None:
     ]
 
 
-def test_each_request_gets_its_own_id() -> None:
+def test_load_test_fills_in_the_json_rpc_id_of_each_request() -> None:
     made = plan('[[stage]]\nkind = "relay"\npairs = 1\nreplies = true\n')
     assert filled(made.flows[0].messages[0], 7)["id"] == 7
     assert made.flows[0].reply is not None
 
 
-def test_heartbeat_reply_is_expected_at_its_sender() -> None:
+def test_load_test_expects_each_heartbeat_reply_at_the_client_that_sent_it() -> None:
     made = plan('[[stage]]\nkind = "heartbeat"\nsessions = 6\nroom-size = 4\n')
     assert [(flow.sender, flow.receivers) for flow in made.flows] == [(each, (each,)) for each in range(6)]
     assert {client.words[0].split()[1] for client in made.clients} == {b"run-1", b"run-2"}
@@ -63,7 +63,7 @@ def test_heartbeat_reply_is_expected_at_its_sender() -> None:
     }
 
 
-def test_each_relay_pair_gets_its_own_room_and_one_moderator() -> None:
+def test_load_test_gives_each_pair_of_peers_its_own_room_and_one_moderator() -> None:
     made = plan('[[stage]]\nkind = "relay"\npairs = 2\n')
     said = [filled(client.opening[0].send, 0) for client in made.clients if client.opening[0].send]
     assert [each["params"]["token"] for each in said] == ["WORD"] * 4
@@ -75,27 +75,27 @@ def test_each_relay_pair_gets_its_own_room_and_one_moderator() -> None:
     ]
 
 
-def test_joins_stage_uses_a_distinct_token_for_each_join() -> None:
+def test_load_test_of_room_joins_uses_a_distinct_token_for_each_join() -> None:
     made = plan('[[stage]]\nkind = "joins"\nclients = 64\n')
     tokens = [word for client in made.clients for word in client.words]
     assert len(set(tokens)) == len(tokens) >= JOIN_TOKENS >= 2 * CACHED_TOKENS
     assert made.clients[1].words[2] == b"run-1.2 run-2 moderator"
 
 
-def test_joins_stage_with_a_rate_has_enough_tokens_for_the_run() -> None:
+def test_load_test_with_a_fixed_join_rate_prepares_enough_tokens_for_the_run() -> None:
     made = plan('seconds = 4\nwarm-up = 1\n[[stage]]\nkind = "joins"\nclients = 10\nrate = 20\n')
     assert [len(client.words) for client in made.clients] == [21] * 10
 
 
 @pytest.mark.parametrize(("verb", "field"), [("lockRoom", "message"), ("sendMessage", "data")])
-def test_fanout_message_has_the_requested_size(verb: str, field: str) -> None:
+def test_load_test_fanout_message_has_the_requested_size(verb: str, field: str) -> None:
     made = plan(f'[[stage]]\nkind = "fanout"\nroom-size = 3\nbytes = 2000\nverb = "{verb}"\n')
     message = filled(made.flows[0].messages[0], 1234567890)["params"][field]
     assert message.startswith("1234567890") and len(message.encode()) == 2000
     assert made.flows[0].receivers == (1, 2)
 
 
-def test_clients_beyond_the_port_range_use_another_source_address() -> None:
+def test_load_test_clients_beyond_the_port_range_use_another_source_address() -> None:
     made = plan(f'[[stage]]\nkind = "idle"\nmessages = 0\nsessions = {MAX_CONNECTIONS_PER_ADDRESS + 2}\n')
     assert [
         made.clients[index].source for index in (0, MAX_CONNECTIONS_PER_ADDRESS - 1, MAX_CONNECTIONS_PER_ADDRESS)
@@ -106,7 +106,7 @@ def test_clients_beyond_the_port_range_use_another_source_address() -> None:
     ]
 
 
-def test_persistent_client_resumes_with_its_ticket_and_last_seq() -> None:
+def test_load_test_client_resumes_its_session_with_its_ticket_and_last_seq() -> None:
     made = plan('[[stage]]\nkind = "relay"\npairs = 1\n[[stage]]\nkind = "joins"\nclients = 1\n')
     *pair, visitor = (client.back for client in made.clients)
     assert visitor is None, "it comes again as somebody else"
@@ -117,7 +117,7 @@ def test_persistent_client_resumes_with_its_ticket_and_last_seq() -> None:
         assert params["resume"] == {"ticket": "t_1", "lastSeq": 7}
 
 
-def test_idle_sessions_acknowledge_their_last_seq_before_going_silent() -> None:
+def test_load_test_idle_sessions_acknowledge_their_last_seq_before_going_silent() -> None:
     made = plan('[[stage]]\nkind = "idle"\nsessions = 2\n')
     assert made.numbered == b'"seq":'
     epilogue = made.flows[0].epilogue
@@ -128,29 +128,29 @@ def test_idle_sessions_acknowledge_their_last_seq_before_going_silent() -> None:
     assert silent.flows[0].epilogue is None
 
 
-def test_a_storm_connects_all_at_once_and_measures_nothing_afterwards() -> None:
+def test_connection_storm_load_test_connects_all_clients_at_once_and_has_no_later_phase() -> None:
     made = build_plan(with_options(load_preset("storm"), "storm", sessions=30), TARGET, lambda *_: "", "run")
     assert (made.connecting, made.timing.measure, len(made.clients)) == (30, 0.0, 30)
 
 
 @pytest.mark.parametrize("size", [512, 1000, 2048, 2500, 10_000])
-def test_generated_offer_is_valid_sdp_of_the_requested_size(size: int) -> None:
+def test_load_test_generates_a_valid_sdp_offer_of_the_requested_size(size: int) -> None:
     sdp = offer(size)
     assert all(re.fullmatch(r"[a-z]=[^\r\n]+", line) for line in sdp.split("\r\n")[:-1]), "RFC 8866 § 5"
     assert len(sdp) == size
     assert sdp.count("\r\n") == LINES or size < 2048
 
 
-def test_generated_candidate_has_the_requested_size() -> None:
+def test_load_test_generates_an_ice_candidate_of_the_requested_size() -> None:
     assert [len(candidate(size)) for size in (32, 135, 200)] == [32, 135, 200]
 
 
 @pytest.mark.parametrize("url", ["http://x", "ws://", "x", "ws://x:99999", "ws://127.0.0.1:nine"])
-def test_invalid_target_url_is_refused(url: str) -> None:
+def test_load_test_invalid_target_url_is_refused(url: str) -> None:
     with pytest.raises(TargetError):
         parse_target(url)
 
 
-def test_target_url_gets_a_default_port_and_path() -> None:
+def test_load_test_target_url_gets_a_default_port_and_path() -> None:
     assert parse_target("ws://127.0.0.1") == NodeUnderTest("127.0.0.1", 80, "127.0.0.1", "/")
     assert parse_target("ws://localhost:7880/v1?x=1").path == "/v1?x=1"

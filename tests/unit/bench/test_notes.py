@@ -35,23 +35,23 @@ def figures(scenario: Scenario, stage: dict[str, Any] | None = None, **report: A
 RELAY, STORM = load_preset("relay"), load_preset("storm")
 
 
-def test_clean_run_has_no_notes_or_errors() -> None:
+def test_clean_load_test_run_reports_no_warnings_or_errors() -> None:
     assert (figures(RELAY).notes, figures(RELAY).errors) == ([], [])
 
 
-def test_busy_or_starved_load_thread_gets_a_note() -> None:
+def test_load_test_warns_if_its_generator_thread_is_saturated_or_starved_of_cpu() -> None:
     (busy,) = figures(RELAY, cpu=2 * SECOND).notes
     (waiting,) = figures(RELAY, waited=SECOND).notes
     assert "the load generator is the bottleneck: its thread used 100% of a core" in busy
     assert "waited 50% of the time for a core" in waiting
 
 
-def test_storm_measures_load_generator_cpu_during_the_join_phase() -> None:
+def test_connection_storm_load_test_measures_its_own_cpu_during_the_join_phase() -> None:
     found = figures(STORM, measured=0, entry_cpu=SECOND // 2, entry_waited=SECOND // 4)
     assert (found.load_cpu_share, found.load_waited_share) == (0.5, 0.25)
 
 
-def test_open_loop_that_falls_behind_its_rate_gets_a_note() -> None:
+def test_open_loop_load_test_warns_if_it_falls_behind_its_send_rate() -> None:
     scenario = with_options(RELAY, "relay", rate=1000.0)
     (note,) = figures(scenario, {"overdue": 500, "sent": 1500, "lateness": [(700 * MS, 1500)]}).notes
     assert "sent 1,500 of 2,000 scheduled messages, 750 per second" in note and "700 ms late" in note
@@ -59,13 +59,13 @@ def test_open_loop_that_falls_behind_its_rate_gets_a_note() -> None:
     assert "1 % of the messages at least 200 ms late" in late
 
 
-def test_skipped_joins_advise_more_clients() -> None:
+def test_load_test_advises_more_clients_if_it_had_to_skip_room_joins() -> None:
     scenario = with_options(load_preset("joins"), "joins", rate=300.0, clients=2)
     (note,) = figures(scenario, {"left_out": 90}).notes
     assert "90 joins were skipped, because all 2 clients were busy: use more (--clients)" in note
 
 
-def test_undrained_deliveries_are_reported_apart_from_dropped_ones() -> None:
+def test_load_test_reports_messages_still_in_flight_apart_from_dropped_ones() -> None:
     (undrained,) = figures(with_options(RELAY, "relay", rate=50.0), {"undrained": 7}).notes
     assert "7 deliveries or replies were still missing" in undrained
     lost, hint = figures(RELAY, {"lost": 7, "limited": (SECOND, 40)}, errors=[("rate_limited", 1, "{…}", 12)]).notes
@@ -73,40 +73,40 @@ def test_undrained_deliveries_are_reported_apart_from_dropped_ones() -> None:
     assert "start the node with --set limits.requests_per_second=1000000 --set limits.request_burst=1000000;" in hint
 
 
-def test_lost_messages_are_an_error_and_not_blamed_on_unreported_limits() -> None:
+def test_load_test_reports_lost_messages_as_an_error_without_blaming_a_rate_limit() -> None:
     results = figures(RELAY, {"lost": 11, "limited": (0, 40)})
     assert (results.notes, results.errors) == ([], ["relay: 11 deliveries or replies never arrived"])
 
 
-def test_a_loss_at_the_end_of_a_run_advises_a_longer_run() -> None:
+def test_load_test_advises_a_longer_run_if_messages_are_lost_at_its_end() -> None:
     (error,) = figures(RELAY, {"lost": 1, "limited": (2 * SECOND, 0)}).errors
     assert error.endswith("use a longer --duration")
 
 
-def test_messages_to_disconnected_clients_are_not_blamed_on_the_rate() -> None:
+def test_load_test_does_not_blame_the_rate_for_messages_to_disconnected_clients() -> None:
     results = figures(with_options(RELAY, "relay", rate=50.0), {"undrained": 7, "left_out": 3}, closes=[(1006, 1)])
     assert results.errors == ["1 clients were disconnected, and had not come back by the end"]
     assert not any("rate" in note for note in results.notes)
 
 
-def test_clients_that_have_resumed_are_no_error() -> None:
+def test_load_test_reports_no_error_for_clients_that_resumed_their_sessions() -> None:
     assert figures(RELAY, closes=[(4001, 2)], pauses=[(MS, 2)]).errors == []
 
 
-def test_rate_limit_note_includes_the_retry_delay() -> None:
+def test_load_test_warning_about_a_rate_limit_includes_the_retry_delay() -> None:
     refused = {"refused": 9, "limited": (0, 80)}
     told, _ = figures(RELAY, refused, errors=[("rate_limited", 9, "{…}", 12)]).notes
     assert told.endswith("limits were hit: 40 per second were accepted, 9 were refused (afterMs up to 12)")
 
 
 @pytest.mark.parametrize("end", ["closed by the server", "connection reset"])
-def test_connections_closed_during_the_join_point_to_the_half_open_limit(end: str) -> None:
+def test_load_test_blames_the_half_open_limit_for_sockets_closed_during_the_join(end: str) -> None:
     notes = figures(STORM, measured=0, failed=185, errors=[(end, 185, "", None)]).notes
     assert any("above gateway.max_half_open_per_address" in note for note in notes)
     assert any("start the node with --set gateway.max_half_open=" in note for note in notes)
 
 
-def test_closes_for_large_messages_point_to_the_byte_rate_limit() -> None:
+def test_load_test_blames_the_byte_rate_limit_for_disconnects_with_large_messages() -> None:
     scenario = with_options(RELAY, "relay", bytes=20_000)
     notes = figures(scenario, closes=[(4013, 3)]).notes
     assert any("--set limits.received_bytes_per_second=1000000000" in note for note in notes)

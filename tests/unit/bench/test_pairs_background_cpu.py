@@ -21,7 +21,7 @@ TICKS = 25
 """Half of what the child used, so that little else of the parent's is in doubt."""
 
 
-def test_cpu_time_of_a_reaped_child_is_not_charged_to_its_parent() -> None:
+def test_benchmark_does_not_charge_cpu_time_of_a_reaped_child_process_to_its_parent() -> None:
     others = import_program("pairs", "benches").other_processes_ticks
     with subprocess.Popen((sys.executable, "-c", PARENT), stdin=-1, stdout=-1, text=True) as parent:
         assert parent.stdin and parent.stdout

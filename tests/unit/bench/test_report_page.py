@@ -46,7 +46,9 @@ def report(manual: Path, *flags: str, rows: list[object] = ROWS, is_complete: bo
     return page.report(section, parser.parse_args(flags), is_complete=is_complete)
 
 
-def test_bars_appear_in_the_terminal_but_not_in_the_manual(manual: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_benchmark_thresholds_appear_in_the_terminal_but_not_in_the_manual(
+    manual: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     for _ in range(2):  # the second run replaces the table of the first
         report(manual, "--write")
         assert manual.read_text("utf-8") == WRITTEN
@@ -55,14 +57,16 @@ def test_bars_appear_in_the_terminal_but_not_in_the_manual(manual: Path, capsys:
     assert "| one step | 1 µs |" in output
 
 
-def test_a_missed_bar_sets_the_exit_status_unless_bars_are_ignored(manual: Path) -> None:
+def test_missed_benchmark_threshold_sets_the_exit_status_unless_thresholds_are_ignored(manual: Path) -> None:
     assert report(manual) == page.BAR_MISSED
     assert report(manual, rows=ROWS[:1]) == 0
     assert report(manual, "--ignore-bars") == 0
     assert report(manual, "--quick") == 0
 
 
-def test_only_a_complete_run_with_write_changes_the_manual(manual: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_only_a_complete_benchmark_run_with_the_write_flag_updates_the_manual(
+    manual: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     report(manual)
     report(manual, "--write", "--quick")
     report(manual, "--write", is_complete=False)
@@ -74,19 +78,21 @@ def test_only_a_complete_run_with_write_changes_the_manual(manual: Path, capsys:
     ("figure", "bars", "verdict"),
     [(1, (2, 1), "goal met"), (2, (2, 1), "met"), (3, (2, 1), "missed"), (3, (2, 4), "met"), (1, (2, 4), "missed")],
 )
-def test_the_side_of_the_goal_decides_whether_more_or_less_is_better(
+def test_benchmark_verdict_infers_from_goal_and_threshold_whether_higher_is_better(
     figure: float, bars: tuple[float, float], verdict: str
 ) -> None:
     assert page.check_bars(figure, bars).verdict == verdict
 
 
 @pytest.mark.parametrize("name", ["benchmarks.md", "gossip.md"])
-def test_the_manual_has_no_bars_or_verdicts(name: str) -> None:
+def test_manual_contains_no_benchmark_thresholds_or_verdicts(name: str) -> None:
     text = page.BENCHMARKS.with_name(name).read_text("utf-8")
     assert re.findall(r"\| \**(?:bar|goal|goal met|met|missed|miss|pass)\** \||wanted a core", text) == []
 
 
-def test_headlines_follow_the_table_that_a_benchmark_writes(manual: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_headline_figures_in_the_docs_follow_the_table_that_a_benchmark_writes(
+    manual: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     manual.write_text(f"# Benchmarks\n{WRITTEN}", "utf-8")
     monkeypatch.setattr(headlines, "PAGE", manual)
     compared = [headlines.Headline("packet", "media", "CPU per packet"), headlines.Headline("gone", "media", "skipped")]
@@ -99,14 +105,14 @@ def test_headlines_follow_the_table_that_a_benchmark_writes(manual: Path, monkey
     assert {"8 µs against floor: 2 µs", "4.00", "0.25"} <= set(texts)
 
 
-def test_every_headline_is_on_the_page_and_the_chart_is_current() -> None:
+def test_every_headline_figure_is_on_the_benchmark_page_and_its_chart_is_up_to_date() -> None:
     """To fix: `make docs`."""
     for headline in headlines.COMPARED:
         assert [row for row in headlines.measurements(headline) if row.ratio], headline
     assert headlines.CHART.read_text("utf-8") == headlines.chart()
 
 
-def test_bench_page_runs_the_command_of_every_section() -> None:
+def test_make_bench_page_runs_every_benchmark_that_the_manual_reports() -> None:
     (targets,) = re.findall(r"^PAGE_BENCHES := (.+)$", (page.ROOT / "Makefile").read_text(), re.MULTILINE)
     commands = re.findall(r"-->\n`make bench-(\w+)`", page.BENCHMARKS.read_text("utf-8"))
     assert len(commands) > 10 and set(commands) <= set(targets.split())

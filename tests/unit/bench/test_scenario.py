@@ -18,7 +18,7 @@ from palaver.bench.scenario import (
 
 
 @pytest.mark.parametrize("name", PRESETS)
-def test_every_preset_loads_and_has_a_description(name: str) -> None:
+def test_every_load_test_preset_loads_and_has_a_description(name: str) -> None:
     assert load_preset(name).about
 
 
@@ -38,13 +38,13 @@ def test_every_preset_loads_and_has_a_description(name: str) -> None:
         ("[[stage]]\npairs = 2", "a stage is one of relay, trickle,"),
     ],
 )
-def test_invalid_scenario_is_refused_with_its_file_name_and_cause(text: str, what: str) -> None:
+def test_invalid_load_test_scenario_is_refused_with_its_file_name_and_cause(text: str, what: str) -> None:
     with pytest.raises(ScenarioError, match=r"^mine\.toml:(1:)? ") as refused:
         parse_scenario(text, "mine.toml")
     assert what in str(refused.value)
 
 
-def test_scenario_file_that_is_not_utf8_is_refused(tmp_path: Path) -> None:
+def test_load_test_scenario_file_that_is_not_utf8_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "mine.toml"
     path.write_bytes(b"\xff")
     with pytest.raises(ScenarioError, match="not UTF-8"):
@@ -52,27 +52,27 @@ def test_scenario_file_that_is_not_utf8_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_scenario_file_loads_in_common_editor_encodings(encoding: str, tmp_path: Path) -> None:
+def test_load_test_scenario_file_loads_in_common_editor_encodings(encoding: str, tmp_path: Path) -> None:
     text = 'about = "größer"\r\n[[stage]]\r\nkind = "relay"\r\npairs = 7\r\n'
     path = tmp_path / "mine.toml"
     path.write_bytes(text.encode(encoding))
     assert load_scenario(path) == parse_scenario(text, "mine.toml")
 
 
-def test_options_override_every_stage_that_has_the_field() -> None:
+def test_load_test_options_override_every_scenario_stage_that_has_the_field() -> None:
     mixed = with_options(load_preset("mixed"), "mixed", pairs=7, seconds=1.5)
     assert [stage.pairs for stage in mixed.stage if hasattr(stage, "pairs")] == [7, 7]
     assert mixed.seconds == 1.5
     assert load_preset("mixed").seconds == 10.0
 
 
-def test_unused_or_out_of_range_option_is_refused() -> None:
+def test_unused_or_out_of_range_load_test_option_is_refused() -> None:
     with pytest.raises(ScenarioError, match="no stage has room-size"):
         with_options(load_preset("relay"), "relay", room_size=3)
     with pytest.raises(ScenarioError, match=r"^relay: pairs \(0\): Expected `int` >= 1$"):
         with_options(load_preset("relay"), "relay", pairs=0)
 
 
-def test_unset_options_leave_the_scenario_unchanged() -> None:
+def test_unset_load_test_options_leave_the_scenario_unchanged() -> None:
     assert with_options(load_preset("relay"), "relay", pairs=None, rate=None) == load_preset("relay")
     assert isinstance(load_preset("relay").stage[0], RelayStage)

@@ -27,7 +27,7 @@ def printed(width: int | None, rate: float = 123_456.0) -> list[str]:
 
 
 @pytest.mark.parametrize("width", range(40, 100, 5))
-def test_narrow_terminal_drops_figures_instead_of_truncating_them(width: int) -> None:
+def test_load_test_table_omits_figures_on_a_narrow_terminal_instead_of_truncating_them(width: int) -> None:
     lines = printed(width)
     assert max(map(len, lines)) <= width
     assert "…" not in "".join(lines)
@@ -35,18 +35,18 @@ def test_narrow_terminal_drops_figures_instead_of_truncating_them(width: int) ->
     assert any(line.rstrip().endswith(("243", "24,311")) for line in lines)
 
 
-def test_piped_table_prints_each_row_on_one_line() -> None:
+def test_piped_load_test_table_prints_each_row_on_one_line() -> None:
     _, _, entering, stage, late = printed(None)
     assert (entering.split()[:3], late.split()[:4]) == (["getting", "in", "12,345"], ["sent", "late", "by", "12,345"])
     assert stage.split()[-8:] == ["1,234,567", "123,456", "142", "137", "184", "243", "24,311", "24,311"]
     assert stage.startswith(NAME)
 
 
-def test_a_rate_of_less_than_one_a_second_is_not_rounded_to_one() -> None:
+def test_load_test_table_does_not_round_a_rate_below_one_per_second_up_to_one() -> None:
     assert printed(None, rate=0.5612)[3].split()[-7] == "0.561"
 
 
-def test_brackets_in_names_addresses_and_notes_are_printed_as_text() -> None:
+def test_load_test_table_prints_brackets_as_text_and_not_as_markup() -> None:
     stage = StageResults("[red]", 1, 1, 0, 0, 0, 0, 0, 0, 1.0, None, None, None, None, None)
     results = LoadTestResults("a", "ws://[fe80::1]", 1.0, 1, 0, [stage], *[None] * 2, 0.0, *[None] * 3, [], {}, {}, [])
     results = replace(results, notes=["refused: [/x]"], redirects={"ws://[fe80::2]": 1})

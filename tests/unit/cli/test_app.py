@@ -23,20 +23,20 @@ ROOT = Path(__file__).parents[3]
 
 
 @pytest.mark.parametrize("command", cli.COMMANDS)
-def test_every_command_has_help_with_an_example(command: str) -> None:
+def test_every_cli_command_has_help_with_an_example(command: str) -> None:
     shown = CliRunner().invoke(cli.build_app(), [command, "--help"], prog_name="palaver")
     assert shown.exit_code == 0
     assert f"palaver {command}" in shown.output.split("Usage:")[1].split("\n", 1)[1]
 
 
 @pytest.mark.parametrize("group", [[], ["cluster"], ["cluster", "keys"]], ids=" ".join)
-def test_command_list_in_help_truncates_no_summary(group: list[str]) -> None:
+def test_cli_command_list_in_help_truncates_no_summary(group: list[str]) -> None:
     shown = CliRunner().invoke(cli.build_app(), [*group, "--help"], prog_name="palaver", terminal_width=80)
     commands = shown.output.split("Commands:\n")[1].splitlines()
     assert [line for line in commands if line.endswith("...")] == []
 
 
-def test_version_option_matches_the_version_command() -> None:
+def test_cli_version_option_matches_the_version_command() -> None:
     asked = [CliRunner().invoke(cli.build_app(), [word]) for word in ("--version", "version")]
     assert asked[0].output == asked[1].output == f"palaver {VERSION}\n"
     assert [each.exit_code for each in asked] == [0, 0]
@@ -55,7 +55,7 @@ def test_version_is_the_same_in_module_package_and_pyproject(monkeypatch: pytest
         _ = palaver.versoin
 
 
-def test_missing_dependency_is_reported_in_one_line() -> None:
+def test_cli_reports_a_missing_python_dependency_in_one_line() -> None:
     code = "import sys; sys.modules['typer'] = None; from palaver.cli import main; main(['version'])"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert run.returncode == 1
@@ -63,7 +63,7 @@ def test_missing_dependency_is_reported_in_one_line() -> None:
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"], ids=["buffered", "unbuffered"])
-def test_os_error_on_stdout_is_reported_in_one_line(unbuffered: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_reports_a_failed_write_to_stdout_in_one_line(unbuffered: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
     with open("/dev/full", "w") as disk:
         command = [sys.executable, "-m", "palaver", "version"]
@@ -76,7 +76,7 @@ def missing(name: str) -> str:
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_shells_complete_commands_and_options(
+def test_shell_completion_suggests_the_options_of_a_cli_command(
     shell: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = {
@@ -131,7 +131,7 @@ def failing(error: Exception) -> Callable[[], typer.Typer]:
         ),
     ],
 )
-def test_an_error_is_one_sentence_on_stderr(
+def test_cli_prints_an_expected_error_as_one_sentence_on_stderr(
     error: PalaverError, code: int, sentence: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(cli, "build_app", failing(error))
@@ -141,7 +141,7 @@ def test_an_error_is_one_sentence_on_stderr(
     assert capsys.readouterr() == ("", sentence)
 
 
-def test_verbose_prints_the_traceback_of_an_error(
+def test_cli_verbose_flag_prints_the_traceback_of_an_error(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(cli, "build_app", failing(StartError("no")))
@@ -155,17 +155,17 @@ def test_verbose_prints_the_traceback_of_an_error(
     ("text", "expected"),
     [("3600", 3600), ("90s", 90), ("15m", 900), ("1h", 3600), ("1d2h3m4s", 93784), ("0.5", 0.5), ("1m2.5s", 62.5)],
 )
-def test_valid_duration_is_parsed(text: str, expected: float) -> None:
+def test_cli_parses_valid_duration_arguments(text: str, expected: float) -> None:
     assert parse_duration(text) == expected
 
 
 @pytest.mark.parametrize("text", ["", "h", "-1", ".5", "1.", "1.5h", "1h1h", "1m1h", "1w", "1 h", "9" * 10])
-def test_invalid_duration_is_refused(text: str) -> None:
+def test_cli_refuses_invalid_duration_arguments(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         parse_duration(text)
 
 
-def test_dedicated_flags_take_precedence_over_set() -> None:
+def test_dedicated_cli_flags_take_precedence_over_the_generic_set_option() -> None:
     given = overrides(["gateway.port=1", "log.level=error"], host="::1", port=2, verbose=True)
     assert [(path, value) for _, path, value in given] == [
         ("gateway.port", "1"),

@@ -29,12 +29,14 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     return seen
 
 
-def test_complete_core_is_not_rebuilt(started: list[Any]) -> None:
+def test_cli_does_not_rebuild_a_native_extension_that_has_all_features(started: list[Any]) -> None:
     ensure_complete_core()
     assert started == []
 
 
-def test_partial_core_is_rebuilt_and_the_command_restarts(started: list[Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_rebuilds_a_native_extension_that_lacks_the_simulator_and_restarts_the_command(
+    started: list[Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
     def missing() -> None:
         raise CoreError("without load client and simulator")
 

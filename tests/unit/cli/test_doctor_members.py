@@ -7,7 +7,7 @@ from typing import Any
 from palaver.doctor.members import _query_members
 
 
-async def test_doctor_queries_a_new_member_again_once_it_has_a_link() -> None:
+async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_connected() -> None:
     looks: list[str] = []
 
     def ask(path: str, **query: object) -> dict[str, Any]:

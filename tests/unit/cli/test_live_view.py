@@ -23,7 +23,7 @@ watch(look, 0.0, json=False)
 """
 
 
-def test_dumb_terminal_prints_views_one_after_another() -> None:
+def test_cli_watch_mode_prints_each_refresh_below_the_last_on_a_dumb_terminal() -> None:
     ours, terminal = pty.openpty()
     try:
         environ = os.environ | {"TERM": "dumb"}

@@ -10,7 +10,7 @@ from palaver.cli.local_node import NodeError, find_node
 from palaver.node.state_lock import StateLock
 
 
-def test_find_node_distinguishes_a_missing_admin_api_from_a_missing_node(tmp_path: Path) -> None:
+def test_cli_distinguishes_a_missing_admin_api_from_no_running_node(tmp_path: Path) -> None:
     with pytest.raises(NodeError, match="no node runs with"):
         find_node(None, None, tmp_path)
     lock = StateLock.of(tmp_path)

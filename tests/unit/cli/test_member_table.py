@@ -41,7 +41,7 @@ def shown(width: int, lines: int | None = None, members: list[dict[str, Any]] = 
         (20, "name status"),
     ],
 )
-def test_narrow_terminal_drops_member_columns_instead_of_truncating_them(width: int, headings: str) -> None:
+def test_member_table_omits_columns_on_a_narrow_terminal_instead_of_truncating_them(width: int, headings: str) -> None:
     lines = shown(width)
     assert lines[0].split() == headings.split()
     assert len(lines) == 1 + len(MEMBERS)
@@ -51,26 +51,26 @@ def test_narrow_terminal_drops_member_columns_instead_of_truncating_them(width: 
 
 
 @pytest.mark.parametrize("lines", [3, 5, 24])
-def test_members_beyond_the_terminal_height_are_summarized_as_a_count(lines: int) -> None:
+def test_cluster_members_beyond_the_terminal_height_are_summarized_as_a_count(lines: int) -> None:
     rows = shown(80, lines, [member(f"node-{number}") for number in range(24)])
     assert len(rows) == lines
     assert rows[-1].strip() == f"and {24 - (lines - 2)} more"
 
 
-def test_members_that_exactly_fill_the_terminal_are_all_shown() -> None:
+def test_member_table_shows_all_members_if_they_exactly_fill_the_terminal() -> None:
     assert len(shown(80, 4)) == 4 and "node-3" in shown(80, 4)[-1]
 
 
-def test_a_full_member_is_shown_with_the_resource_that_limits_it() -> None:
+def test_member_table_shows_the_limiting_resource_of_a_node_at_full_capacity() -> None:
     (row,) = member_rows([member("node-1", scarcestResource="media_thread", full=True)])
     assert row[-1] == "media thread, full"
 
 
-def test_markup_in_a_member_name_is_printed_as_text() -> None:
+def test_member_table_prints_markup_in_a_node_name_as_text() -> None:
     assert "[red]x[/]" in shown(80, None, [member("[red]x[/]")])[1]
 
 
-def test_rows_keep_their_order_and_by_name_puts_this_node_first() -> None:
+def test_member_table_keeps_its_row_order_and_sorting_by_name_puts_the_local_node_first() -> None:
     mixed = [member("b"), member("c", self=True), member("a")]
     assert [line.split()[0] for line in MEMBER_COLUMNS.plain(member_rows(mixed)).splitlines()] == [
         "name",
@@ -81,13 +81,13 @@ def test_rows_keep_their_order_and_by_name_puts_this_node_first() -> None:
     assert [each["name"] for each in sorted_by_name(mixed)] == ["c", "a", "b"]
 
 
-def test_headline_lists_standard_rates_first_and_omits_other_zero_rates() -> None:
+def test_member_table_header_lists_standard_rates_first_and_omits_other_zero_rates() -> None:
     line = headline({"zeta": 1.0, "alpha": 2.0, "sent": 3.0, "nothing": 0.0})
     assert line.startswith("per second: sent 3, received 0, sent bytes 0, received bytes 0, probes 0, alpha 2")
     assert "nothing" not in line
 
 
-def test_long_headline_wraps_to_the_terminal_width() -> None:
+def test_long_member_table_header_wraps_to_the_terminal_width() -> None:
     out, head = io.StringIO(), headline(dict.fromkeys("abcdefgh", 123456.5))
     Console(width=60, file=out).print(TableView(None, MEMBER_COLUMNS, member_rows(MEMBERS), head=head).rich(60))
     lines = out.getvalue().splitlines()

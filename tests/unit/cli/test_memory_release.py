@@ -33,6 +33,6 @@ def freed(call: str) -> int:
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="mallopt is glibc's")
-def test_large_freed_blocks_are_returned_to_the_os() -> None:
+def test_node_process_returns_large_freed_memory_blocks_to_the_os() -> None:
     assert freed("give_memory_back()") > 9_000_000
     assert freed("") < 1_000_000, "glibc does so by itself: give_memory_back is not needed any more"

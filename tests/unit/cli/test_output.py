@@ -7,12 +7,14 @@ import pytest
 from palaver.cli.output import print_error, print_json, print_text
 
 
-def test_control_characters_on_stderr_are_escaped(capsys: pytest.CaptureFixture[str]) -> None:
+def test_cli_escapes_control_characters_in_error_messages(capsys: pytest.CaptureFixture[str]) -> None:
     print_error("palaver: join: \u202ehsals ot\x1b[2J\nroom_locked")
     assert capsys.readouterr().err == "palaver: join: \\u202ehsals ot\\x1b[2J\nroom_locked\n"
 
 
-def test_results_on_stdout_are_escaped_and_json_keeps_its_value(capsys: pytest.CaptureFixture[str]) -> None:
+def test_cli_escapes_control_characters_on_stdout_without_changing_json_values(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     name = "a\u202eb\u2028c\x1b[2J\x9bü"
     print_text(f"{name}\nnext")
     assert capsys.readouterr().out == "a\\u202eb\\u2028c\\x1b[2J\\x9bü\nnext\n"

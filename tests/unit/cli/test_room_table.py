@@ -28,14 +28,14 @@ def shown(rooms: list[dict[str, Any]], width: int = 80, lines: int | None = None
     return out.getvalue().splitlines()
 
 
-def test_room_table_prints_one_line_per_room() -> None:
+def test_cli_room_table_prints_one_line_per_room() -> None:
     heading, line = shown([room("demo")])
     assert heading.split() == ["room", "node", "successor", "people", "term", "since", "media"]
     assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01", "-"]
 
 
 @pytest.mark.parametrize("name", ["0b9d6f5e-6c1b-4b5e-8a53-0f4a52a5a8f1", "x" * 128, "部屋" * 64])
-def test_long_room_name_does_not_displace_the_node_column(name: str) -> None:
+def test_long_room_name_does_not_push_the_node_column_out_of_the_room_table(name: str) -> None:
     heading, line = shown([room(name)])
     assert heading.split()[:2] == ["room", "node"]
     assert "node-1" in line
@@ -43,37 +43,37 @@ def test_long_room_name_does_not_displace_the_node_column(name: str) -> None:
 
 
 @pytest.mark.parametrize("evil", ["\x1b[2J", "\x9b2J", "\r\n", "\u202egnp.exe", "\x1b]0;title\x07"])
-def test_control_characters_in_room_names_are_escaped(evil: str) -> None:
+def test_room_table_escapes_control_characters_in_room_names(evil: str) -> None:
     views = [shown([room(f"a{evil}")])[1], ROOM_COLUMNS.plain([room_row(room(f"a{evil}"))]).split("\n")[1]]
     for line in views:
         assert line.startswith("a\\")
         assert not set(line) & {"\x1b", "\x9b", "\r", "\x07", "\u202e"}
 
 
-def test_markup_cjk_and_emoji_in_room_names_are_kept() -> None:
+def test_room_table_keeps_markup_cjk_and_emoji_in_room_names() -> None:
     name = "[red]x[/] 会議\u3000👩\u200d💻"
     assert name in shown([room(name)])[1]
 
 
-def test_columns_line_up_below_wide_characters() -> None:
+def test_room_table_columns_stay_aligned_with_double_width_characters() -> None:
     lines = ROOM_COLUMNS.plain([room_row(room("会議室")), room_row(room("demo"))]).split("\n")
     assert len({cell_len(line[: line.index("node")]) for line in lines}) == 1
 
 
-def test_a_room_without_a_cluster_has_no_node() -> None:
+def test_room_table_of_a_standalone_node_shows_dashes_in_the_cluster_columns() -> None:
     alone = {"id": "demo", "participants": 1, "locked": True}
     assert room_row(alone) == ("demo", "-", "-", "1", "-", "-", "-")
     assert headline(alone) == "demo: 1 in it; locked"
 
 
-def test_media_nodes_are_shown_with_their_participants_and_pipes() -> None:
+def test_room_table_shows_media_nodes_with_participant_and_inter_node_pipe_counts() -> None:
     nodes = [{**NODE, "participants": 2, "pipes": 1}, {**NODE, "name": "node-2", "participants": 1, "pipes": 2}]
     assert headline(room("demo", mediaNodes=nodes)).endswith("; media at node-1 (2), node-2 (1), 3 pipes")
     assert room_row(room("demo", mediaNodes=nodes))[-1] == "node-1 (2), node-2 (1)"
     assert room_row(room("demo", mediaNode="older"))[-1] == "older"
 
 
-def test_participants_are_shown_with_their_socket_and_media_nodes() -> None:
+def test_participant_table_shows_each_participants_signaling_node_and_media_node() -> None:
     one = {"identity": "alice", "role": "owner", "state": "joined", "node": NODE, "peer": "p_1", "mediaNode": "node-3"}
     away = {"identity": "bob", "role": "observer", "hidden": True, "state": "suspended", "peer": "p_2"}
     lines = PARTICIPANT_COLUMNS.plain([participant_row(one), participant_row(away)]).split("\n")

@@ -27,7 +27,7 @@ def called(*arguments: str) -> Result:
     return CliRunner().invoke(build_app(), ["simulate", *arguments])
 
 
-def test_simulate_prints_a_table_and_writes_a_plot(tmp_path: Path) -> None:
+def test_simulate_command_prints_a_table_and_writes_a_plot(tmp_path: Path) -> None:
     plot = tmp_path / "out.svg"
     result = called("crash-100", "--nodes", "20", "--seed", "2", "--plot", str(plot))
     assert result.exit_code == 0, result.output
@@ -38,20 +38,20 @@ def test_simulate_prints_a_table_and_writes_a_plot(tmp_path: Path) -> None:
     assert root.findall(".//{*}polyline")
 
 
-def test_every_simulator_measure_has_a_description() -> None:
+def test_every_metric_of_the_gossip_simulator_has_a_description() -> None:
     source = (Path(__file__).parents[3] / "rust/lab/sim/src/measure.rs").read_text("utf-8")
     names = re.search(r"const MEASURES: .*? = \[(.*?)\];", source, re.DOTALL)
     assert names is not None
     assert re.findall(r'"(\w+)"', names[1]) == list(MEASURES)
 
 
-def test_json_flag_prints_the_figures_as_json() -> None:
+def test_simulate_command_json_flag_prints_the_figures_as_json() -> None:
     result = called("crash-100", "--nodes", "20", "--json")
     figures = json.loads(result.stdout)
     assert (figures["nodes"], figures["seed"], figures["rules"]) == (20, 1, "palaver")
 
 
-def test_missed_bar_exits_with_status_1(tmp_path: Path) -> None:
+def test_simulate_command_exits_with_status_1_if_a_result_misses_its_threshold(tmp_path: Path) -> None:
     file = tmp_path / "mine.toml"
     file.write_text(MISSED)
     result = called(str(file))
@@ -59,7 +59,7 @@ def test_missed_bar_exits_with_status_1(tmp_path: Path) -> None:
     assert "NO" in result.output
 
 
-def test_scenarios_are_listed_and_bad_arguments_exit_with_status_2() -> None:
+def test_simulate_command_lists_scenarios_and_exits_with_status_2_on_bad_arguments() -> None:
     assert "partition" in called("list").output
     for arguments in (
         ("crush",),
@@ -77,7 +77,7 @@ def test_scenarios_are_listed_and_bad_arguments_exit_with_status_2() -> None:
         assert isinstance(result.exception, SystemExit), arguments
 
 
-def test_invalid_scenario_file_is_reported_with_its_name_and_line(tmp_path: Path) -> None:
+def test_invalid_simulation_scenario_file_is_reported_with_its_name_and_line(tmp_path: Path) -> None:
     file = tmp_path / "mine.toml"
     for text, fault in (("nodes = 5\ntitle: x\n", "mine.toml:2: is not TOML"), ("", "contains no scenario")):
         file.write_text(text)

@@ -37,7 +37,7 @@ def heard() -> Iterator[list[int]]:
         ((signal.SIGINT, signal.SIGTERM, signal.SIGINT), [GRACEFUL, IMMEDIATE, 3]),
     ],
 )
-def test_stop_request_delivered_by_two_signals_counts_once(
+def test_shutdown_request_delivered_by_two_os_signals_counts_once(
     heard: list[int], numbers: tuple[signal.Signals, ...], urgencies: list[int]
 ) -> None:
     for each in numbers:

@@ -39,7 +39,7 @@ async def supervised(program: Path, script: str, manager: str = "") -> AsyncIter
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_failed_worker_restart_is_retried_and_spares_other_workers(
+async def test_supervisor_retries_a_failed_worker_restart_and_keeps_other_workers_running(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """As while a new release is being installed, or when the system is out of processes for a moment."""
@@ -55,7 +55,7 @@ async def test_failed_worker_restart_is_retried_and_spares_other_workers(
         await wait_until(lambda: supervisor._processes[1].returncode is None)
 
 
-async def test_a_reload_waits_for_workers_that_are_starting(tmp_path: Path) -> None:
+async def test_supervisor_delays_a_settings_reload_until_its_workers_have_started(tmp_path: Path) -> None:
     """To whom SIGHUP would be the end, as they have nobody yet who hears it."""
     heard = tmp_path / "heard"
     starts = f"while ! test -e {tmp_path}/go; do sleep 0.01; done; trap 'echo >> {heard}' HUP; echo '{{}}'"

@@ -45,7 +45,7 @@ def test_notifier_reports_start_reload_and_stop_to_systemd(manager: socket.socke
 
 
 @pytest.mark.parametrize("watched", [None, str(os.getpid())], ids=["any process", "this process"])
-async def test_watchdog_gets_two_heartbeats_per_interval(manager: socket.socket, watched: str | None) -> None:
+async def test_systemd_watchdog_gets_two_heartbeats_per_interval(manager: socket.socket, watched: str | None) -> None:
     environ = {"NOTIFY_SOCKET": address(manager), "WATCHDOG_USEC": "40000"}
     service = SystemdNotifier(environ | ({"WATCHDOG_PID": watched} if watched else {}))
     beats = asyncio.create_task(service.send_heartbeat(lambda: "rooms: 1"))
@@ -60,7 +60,7 @@ async def test_watchdog_gets_two_heartbeats_per_interval(manager: socket.socket,
         await beats
 
 
-async def test_disabled_watchdog_does_not_cause_a_busy_loop() -> None:
+async def test_disabled_systemd_watchdog_does_not_cause_a_busy_loop() -> None:
     beats = []
     task = asyncio.create_task(SystemdNotifier({"WATCHDOG_USEC": "0"}).send_heartbeat(lambda: beats.append(1) or ""))
     for _ in range(10):
@@ -69,6 +69,6 @@ async def test_disabled_watchdog_does_not_cause_a_busy_loop() -> None:
     assert len(beats) == 1
 
 
-def test_notifier_tolerates_a_missing_socket(tmp_path: Path) -> None:
+def test_systemd_notifier_tolerates_a_missing_socket(tmp_path: Path) -> None:
     SystemdNotifier({}).ready()
     SystemdNotifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()

@@ -18,7 +18,7 @@ from palaver.signaling.tokens import TokenVerifier
 SETTINGS = Settings(node=NodeSettings(state_dir="/state"), auth=AuthSettings(keys={"devkey": "s" * 32}))
 
 
-def test_each_link_carries_a_token_for_the_room_in_its_fragment() -> None:
+def test_dev_server_join_links_carry_a_room_token_in_the_url_fragment() -> None:
     welcome = node_information(SETTINGS, "a b&c", ("127.0.0.1", 1), ("127.0.0.1", 2))
     verifier = TokenVerifier(SETTINGS.auth, time.time)
     for one, expected in zip(welcome["participants"], [("alice", "owner"), ("bob", "participant")], strict=True):
@@ -31,26 +31,28 @@ def test_each_link_carries_a_token_for_the_room_in_its_fragment() -> None:
         assert claims.grants.admits("a b&c")
 
 
-def test_welcome_tokens_have_the_configured_audience() -> None:
+def test_dev_server_join_tokens_have_the_configured_jwt_audience() -> None:
     settings = replace(SETTINGS, auth=replace(SETTINGS.auth, audience="calls"))
     verifier = TokenVerifier(settings.auth, time.time)
     for one in node_information(settings, "demo", ("127.0.0.1", 1), ("127.0.0.1", 2))["participants"]:
         assert verifier.verify(one["token"]).identity == one["identity"]
 
 
-def test_wildcard_and_ipv6_hosts_become_usable_urls() -> None:
+def test_dev_server_banner_turns_wildcard_and_ipv6_hosts_into_usable_urls() -> None:
     welcome = node_information(SETTINGS, "demo", ("0.0.0.0", 1), ("::1", 2))
     assert welcome["gateway"] == "ws://127.0.0.1:1/v1"
     assert welcome["http"] == "http://[::1]:2"
 
 
 @pytest.mark.parametrize(("host", "is_told"), [("127.0.0.1", False), ("::1", False), ("192.0.2.7", True)])
-def test_page_on_an_insecure_origin_advises_the_lan_flag(host: str, is_told: bool) -> None:
+def test_dev_server_banner_advises_the_lan_flag_if_the_meeting_page_is_on_an_insecure_origin(
+    host: str, is_told: bool
+) -> None:
     told = information_text(node_information(SETTINGS, "demo", (host, 1), (host, 2)))
     assert (f"block the camera on a page from {host} without HTTPS: add --lan" in told) == is_told
 
 
-def test_every_join_link_ends_its_line() -> None:
+def test_dev_server_banner_prints_each_join_link_at_the_end_of_a_line() -> None:
     welcome = node_information(SETTINGS, "demo", ("127.0.0.1", 1), ("127.0.0.1", 2))
     lines = information_text(welcome).splitlines()
     assert all(any(line.endswith(one["link"]) for line in lines) for one in welcome["participants"])
@@ -64,7 +66,7 @@ def test_every_join_link_ends_its_line() -> None:
         ("/opt/ada/palaver/cli/__main__.py", False, "palaver"),
     ],
 )
-def test_suggested_command_depends_on_whether_palaver_is_on_the_path(
+def test_dev_server_banner_suggests_a_command_that_depends_on_whether_palaver_is_on_the_path(
     run: str, on_the_path: bool, shown: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     if on_the_path:
@@ -76,7 +78,7 @@ def test_suggested_command_depends_on_whether_palaver_is_on_the_path(
     assert f"to join    {shown} dev --join 127.0.0.1:3" in information_text(welcome, own_command())
 
 
-def test_lan_mode_prints_short_links_and_a_certificate_hint() -> None:
+def test_dev_server_in_lan_mode_prints_short_links_and_a_certificate_hint() -> None:
     secure = replace(SETTINGS, http=HttpSettings(tls_certificate="own.pem", tls_key="own.pem"))
     welcome = node_information(secure, "demo", ("127.0.0.1", 1), ("192.0.2.7", 2)) | {"gossip": "127.0.0.1:3"}
     assert (welcome["http"], welcome["gateway"]) == ("https://192.0.2.7:2", "wss://192.0.2.7:2/v1")

@@ -18,7 +18,7 @@ def watch() -> WorkerWatchdog:
     return WorkerWatchdog(TICK)
 
 
-async def test_worker_stall_is_measured_from_the_last_heartbeat(watch: WorkerWatchdog) -> None:
+async def test_supervisor_measures_a_worker_stall_from_the_last_heartbeat(watch: WorkerWatchdog) -> None:
     beats = asyncio.create_task(SystemdNotifier(watch.environ).send_heartbeat(str))
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.wait({silence}, timeout=2 * MAX_MISSED_MESSAGES * TICK)
@@ -30,7 +30,7 @@ async def test_worker_stall_is_measured_from_the_last_heartbeat(watch: WorkerWat
     watch.close()
 
 
-async def test_stall_of_the_whole_machine_is_not_a_worker_stall(watch: WorkerWatchdog) -> None:
+async def test_supervisor_does_not_take_a_stall_of_the_whole_machine_for_a_worker_stall(watch: WorkerWatchdog) -> None:
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.sleep(0)
     time.sleep(2 * MAX_MISSED_MESSAGES * TICK)  # all processes stand, this one too

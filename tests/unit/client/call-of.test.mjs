@@ -15,17 +15,17 @@ class Client extends Emitter {
   }
 }
 
-test("the room says which call it is, and one of an earlier release has one over the media node", () => {
+test("callOf picks a peer-to-peer or SFU call from the room, and SFU if an older node names neither", () => {
   const kinds = ["p2p", "node", undefined].map((call) => callOf(new Client(call)).constructor);
   assert.deepEqual(kinds, [PeerToPeerCall, MediaNodeCall, MediaNodeCall]);
 });
 
-test("before the join nobody knows", () => {
+test("callOf throws wrong_state before the client has joined a room", () => {
   const client = Object.assign(new Client(), { room: null });
   assert.throws(() => callOf(client), { reason: "wrong_state" });
 });
 
-test("a room that was made anew with another call is a problem, not silence", () => {
+test("a call reports a problem if its room is recreated with SFU instead of peer-to-peer media", () => {
   const client = new Client("p2p");
   const problems = [];
   callOf(client).on("problem", ({ error }) => problems.push(error.reason));

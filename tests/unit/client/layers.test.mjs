@@ -33,7 +33,7 @@ const listener = () => {
   return { heard, call: async (method, params) => void heard.push([method, params]) };
 };
 
-test("a large picture is sent in three sizes, a smaller one in two, and a tiny one as it is", () => {
+test("simulcast sends three layers for a large video, two for a smaller one and one for a tiny one", () => {
   const scales = (source, track) => encodingsOf(source, track).map((one) => one.scaleResolutionDownBy);
   assert.deepEqual(scales("camera", camera(720)), [4, 2, 1]);
   assert.deepEqual(scales("camera", camera(360, 1080)), [2, 1]);
@@ -44,11 +44,11 @@ test("a large picture is sent in three sizes, a smaller one in two, and a tiny o
   assert.deepEqual(scales("camera", opened), [4, 2, 1]);
 });
 
-test("the smallest encoding of a screen fits a narrow line beside a camera", () => {
+test("the lowest simulcast layer of a screen share is capped at 150 kbit/s at any resolution", () => {
   for (const lines of [480, 720, 1080, 2160]) assert.equal(encodingsOf("screen", camera(lines))[0].maxBitrate, 150_000);
 });
 
-test("a camera grows where the node takes all sizes, and the room knows them", async () => {
+test("the client raises the camera resolution and announces its layers only if the SFU accepts simulcast", async () => {
   const client = listener();
   for (const [answer, height] of [["a=simulcast:recv f\r\n", 360], ["a=simulcast:recv q;h;f\r\n", 720]]) {
     const [track, layers] = [camera(360, 1080), new SimulcastState(client)];
@@ -64,7 +64,7 @@ test("a camera grows where the node takes all sizes, and the room knows them", a
   assert.deepEqual(client.heard, []);
 });
 
-test("encodings above what is watched end after a while, and the smallest never does", () => {
+test("a publisher disables unwatched simulcast layers after a delay, but never the lowest", () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const sender = new Sender([{ rid: "q" }, { rid: "h" }, { rid: "f" }]);
   const active = () => sender.encodings.map((one) => one.active !== false);
@@ -82,7 +82,7 @@ test("encodings above what is watched end after a while, and the smallest never 
   mock.timers.reset();
 });
 
-test("a receiver asks for another size once it has settled, and for nothing while a picture is hidden", () => {
+test("a subscriber requests a layer once its tile size has settled, and pauses the video while it is hidden", () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const client = listener();
   const requester = new LayerRequester(client, "c");

@@ -60,7 +60,7 @@ async function joined(WebSocket = sockets()) {
   return [client, WebSocket];
 }
 
-test("a request made while the client joins is answered when it has", async () => {
+test("a client request made during a room join is answered after the join", async () => {
   const client = new Palaver("ws://node/v1", { WebSocket: sockets() });
   const joining = client.join({ room: "r", token: "token" });
   assert.deepEqual(await client.call("echo", { x: 1 }, { timeoutMs: 1000 }), { x: 1 });
@@ -75,7 +75,7 @@ for (const [address, room, token, expected] of [
   ["ws://node/v1", undefined, tokenForRoom, "ws://node/v1?room=of%20token"],
   ["ws://node/v1?room=", "r", "token", "ws://node/v1?room="],
 ])
-  test(`the room is a hint in the address: ${expected}`, async () => {
+  test(`the client adds the room to the WebSocket URL as a routing hint: ${expected}`, async () => {
     const WebSocket = sockets();
     const client = new Palaver(address, { WebSocket });
     await (room ? client.join({ room, token }) : client.authenticate(token));
@@ -83,14 +83,14 @@ for (const [address, room, token, expected] of [
     await client.leave();
   });
 
-test("an address may begin with http", async () => {
+test("the client converts an https node URL to wss", async () => {
   const client = new Palaver("HTTPS://node/v1", { WebSocket: sockets() });
   await client.join({ room: "r", token: "token" });
   assert.equal(client.url, "wss://node/v1");
   await client.leave();
 });
 
-test("participants have an id, as in the Python client", async () => {
+test("the TypeScript client gives each participant an id property, as the Python client does", async () => {
   const [client, { made }] = await joined();
   const carol = { epoch: 1, seq: 11, prev: 10, peer: "carol", identity: "c", role: "participant" };
   made[0].onmessage({ data: JSON.stringify({ jsonrpc: "2.0", method: "peerJoined", params: carol }) });
@@ -99,7 +99,7 @@ test("participants have an id, as in the Python client", async () => {
   await client.leave();
 });
 
-test("half an emoji is sent as browsers encode it", async () => {
+test("the client sends lone UTF-16 surrogates as replacement characters", async () => {
   const [client] = await joined();
   const texts = ["see you \ud83d", "\ude00!", "\ud83d\ud83d\ude00", "\\ud83d \n\u0007"];
   const whole = ["see you \ufffd", "\ufffd!", "\ufffd\ud83d\ude00", "\\ud83d \n\u0007"];
@@ -107,7 +107,7 @@ test("half an emoji is sent as browsers encode it", async () => {
   await client.leave();
 });
 
-test("what no message can have is refused at once and costs nothing else", async () => {
+test("the client rejects unserializable message data at once and keeps its session", async () => {
   const [client, { made }] = await joined();
   const circle = {};
   circle.circle = circle;
@@ -120,7 +120,7 @@ test("what no message can have is refused at once and costs nothing else", async
   await client.leave();
 });
 
-test("whoever leaves is not kept waiting", async () => {
+test("leaving a room rejects the client's pending joins and requests at once", async () => {
   const left = { name: "ConnectionLost", reason: "closed" };
   const silent = new Palaver("ws://node/v1", { WebSocket: sockets({ open: false }) });
   const tokenless = new Palaver("ws://node/v1", { WebSocket: sockets() });
@@ -139,7 +139,7 @@ test("whoever leaves is not kept waiting", async () => {
   assert.equal(timers(), 0);
 });
 
-test("whoever leaves while the client comes back leaves no timer", async (t) => {
+test("leaving a room while the client reconnects leaves no timer running", async (t) => {
   t.mock.method(Math, "random", () => 1);
   const [client, Socket] = await joined();
   Socket.hasVideo = false;
@@ -150,13 +150,13 @@ test("whoever leaves while the client comes back leaves no timer", async (t) => 
   assert.equal(timers(), 0);
 });
 
-test("an address that is none is told by an error of ours", async () => {
+test("joining with an invalid node URL fails with a PalaverError", async () => {
   const client = new Palaver("call.example", { WebSocket: sockets() });
   await assert.rejects(client.join({ room: "r", token: "token" }), { name: "PalaverError", reason: "invalid_params" });
   assert.equal(client.state, "closed");
 });
 
-test("whoever has shown a token asks without a room, and joins over the same socket", async () => {
+test("an authenticated client sends requests without a room, and later joins over the same socket", async () => {
   const WebSocket = sockets();
   const client = new Palaver("ws://node/v1", { WebSocket });
   const shown = client.authenticate("token");
@@ -176,7 +176,7 @@ test("whoever has shown a token asks without a room, and joins over the same soc
   await assert.rejects(lost.call("echo", {}), { reason: "wrong_state", message: /^echo: the session has ended: .*4001/ });
 });
 
-test("a token that the node does not renew is replaced before it ends", async () => {
+test("the client refreshes a token before expiry if the node does not renew it", async () => {
   const WebSocket = sockets();
   const client = new Palaver("ws://node/v1", { WebSocket });
   const tokens = ["first", "second"];
@@ -218,7 +218,7 @@ test("a new token is used while the client joins, has joined or reconnects, unle
   await client.leave();
 });
 
-test("a node that falls silent is left within five seconds", async (t) => {
+test("the client reconnects within five seconds when its node stops answering", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout", "Date"] });
   t.mock.method(Math, "random", () => 0);
   const [client, { made }] = await joined();
@@ -234,7 +234,7 @@ test("a node that falls silent is left within five seconds", async (t) => {
   await client.leave();
 });
 
-test("a page that is closed leaves at once, and one that is put away does not", async () => {
+test("the client leaves its room when the page closes, but not when it enters the back/forward cache", async () => {
   const [client, { made }] = await joined();
   globalThis.dispatchEvent(Object.assign(new Event("pagehide"), { persisted: true }));
   assert.equal(client.state, "joined");
@@ -242,7 +242,7 @@ test("a page that is closed leaves at once, and one that is put away does not", 
   assert.deepEqual([client.state, made[0].asked.at(-1)], ["closed", "leave"]);
 });
 
-test("a change of the network has the node asked at once", async () => {
+test("the client sends a heartbeat at once when the browser comes online", async () => {
   const [client, { made }] = await joined();
   const before = made[0].asked.length;
   globalThis.dispatchEvent(new Event("online"));

@@ -22,7 +22,7 @@ function told(client) {
   return [call, states];
 }
 
-test("each change brings another object, in which what has not changed is the same", async () => {
+test("each room change yields a new call state object that reuses its unchanged parts", async () => {
   const client = new Room("ann", "ben");
   const [, states] = told(client);
   client.emit("changed", {});
@@ -42,7 +42,7 @@ test("each change brings another object, in which what has not changed is the sa
   assert.equal(states[2].participants[1], after.participants[2], "whoever stays is the same");
 });
 
-test("where nothing has changed the object is the same, unless a listener has changed it", async () => {
+test("the call state object is reused while the room is unchanged, unless a listener has mutated it", async () => {
   const client = new Room("ann");
   const [, states] = told(client);
   for (let time = 0; time < 3; time++) {
@@ -54,7 +54,7 @@ test("where nothing has changed the object is the same, unless a listener has ch
   assert.deepEqual(states[2].participants.map(({ peer }) => peer), ["me", "ann"]);
 });
 
-test("another track is a change", async () => {
+test("replacing a participant's track changes the call state", async () => {
   const [call, states] = told(new Room("ann"));
   for (const id of [1, 2]) {
     const track = Object.assign(new EventTarget(), { kind: "audio" });
@@ -64,7 +64,7 @@ test("another track is a change", async () => {
   assert.notEqual(states[0].participants[1].tracks.microphone, states[1].participants[1].tracks.microphone);
 });
 
-test("of several tracks of a source the newest live one is shown, and none is lost when another ends", async () => {
+test("the call state shows the newest live track of a source, and falls back to another when it ends", async () => {
   const client = new Room("ann");
   const [call] = told(client);
   const whose = (producer) => ({ peer: "ann", source: producer.slice(0, -1), producer });
@@ -89,7 +89,7 @@ test("of several tracks of a source the newest live one is shown, and none is lo
   assert.deepEqual(shown(), [undefined, "microphone1", "", false]);
 });
 
-test("whoever keeps call.state reads what is so by then", async () => {
+test("a stored reference to call.state always reads current values", async () => {
   const client = new Room("ann");
   const [call] = told(client);
   const { state } = call;
@@ -100,7 +100,7 @@ test("whoever keeps call.state reads what is so by then", async () => {
   assert.equal(state.participants.length, 1);
 });
 
-test("a video that is reduced by the line is shown once that lasts, and a missing codec at once", async () => {
+test("the call state flags a bandwidth-reduced video after a delay, and a missing codec at once", async () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const [call] = told(new Room("ann"));
   const camera = { peer: "ann", source: "camera", kind: "video", producer: "cam" };
@@ -115,7 +115,7 @@ test("a video that is reduced by the line is shown once that lasts, and a missin
   mock.timers.reset();
 });
 
-test("an encrypted track is not subscribed to, and marks its participant", async () => {
+test("the client does not subscribe to an end-to-end encrypted track, and flags its participant", async () => {
   const client = new Room("ann", "ben");
   client.call = mock.fn();
   const [call] = told(client);

@@ -17,7 +17,7 @@ function selecting(policy, producers) {
   return [selector, () => [...(received = new Set(selector.select(producers, received).map(({ id }) => id)))]];
 }
 
-test("a camera is received while one of its tiles is visible, and for a short time afterwards", () => {
+test("the client receives a camera while one of its video tiles is visible, and for a short time afterwards", () => {
   const [selector, select] = selecting("shown", [...meeting(100, "camera"), producer("screen", 0)]);
   assert.deepEqual(select(), ["screen 0"]);
   const [demand, tile, other] = [selector.demandOf("camera 7"), {}, {}];
@@ -41,7 +41,7 @@ test("a small call subscribes to cameras before their tiles are visible", () => 
   assert.deepEqual(select(), ["camera 1"]);
 });
 
-test("the policy auto receives cameras without a tile, and the policy all receives everything", () => {
+test("the subscription policy auto receives cameras without a tile, and the policy all receives every track", () => {
   const [selector, select] = selecting("auto", meeting(20, "camera"));
   assert.deepEqual(select(), []);
   for (let n = 0; n < 18; n++) selector.demandOf(`camera ${n}`).report({}, false);
@@ -50,7 +50,7 @@ test("the policy auto receives cameras without a tile, and the policy all receiv
   assert.equal(selecting("all", meeting(300, "camera", "microphone"))[1]().length, 600);
 });
 
-test("visible cameras beyond the limit are reported", () => {
+test("the client reports visible cameras beyond its subscription limit", () => {
   const [selector, select] = selecting("shown", meeting(200, "camera"));
   for (let n = 0; n <= MAX_PER_KIND; n++) {
     selector.demandOf(`camera ${n}`).report({}, true);
@@ -58,7 +58,7 @@ test("visible cameras beyond the limit are reported", () => {
   }
 });
 
-test("each speaker among hundreds of open microphones replaces a silent one", () => {
+test("with hundreds of open microphones, the client subscribes to each new speaker in place of a silent one", () => {
   const [selector, select] = selecting("shown", [...meeting(300, "microphone"), producer("screenAudio", 299)]);
   let before = select();
   for (let n = 299; n >= 0; n--) {
@@ -92,7 +92,7 @@ function place(wanted, loads, available) {
   return loads;
 }
 
-test("a camera joins the connection of its microphone, for lip sync", () => {
+test("a camera is received on the same peer connection as its microphone, for lip sync", () => {
   const [microphones, cameras] = [meeting(100, "microphone"), meeting(100, "camera")];
   const all = [...microphones, ...cameras];
   const loads = place(cameras, place(microphones, [], all), all);

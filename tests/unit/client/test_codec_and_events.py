@@ -16,12 +16,12 @@ from palaver.client.room import Room
     ("code", "reconnect"),
     [(1006, True), (1001, True), (1011, True), (4001, True), (4499, True), (4500, False), (4999, False)],
 )
-def test_close_code_determines_whether_to_reconnect(code: int, reconnect: bool) -> None:
+def test_websocket_close_code_determines_whether_the_client_reconnects(code: int, reconnect: bool) -> None:
     assert ConnectionLost(code).reconnect is reconnect
 
 
 @given(st.binary(max_size=200), st.sampled_from(["json", "msgpack"]))
-def test_codec_decodes_arbitrary_bytes_or_raises_value_error(data: bytes, encoding: str) -> None:
+def test_client_message_codec_decodes_arbitrary_bytes_or_raises_value_error(data: bytes, encoding: str) -> None:
     try:
         messages = Codec(encoding).decode(data)
     except ValueError:
@@ -30,14 +30,14 @@ def test_codec_decodes_arbitrary_bytes_or_raises_value_error(data: bytes, encodi
 
 
 @pytest.mark.parametrize("encoding", ["json", "msgpack"])
-def test_codec_round_trips_a_json_rpc_request(encoding: str) -> None:
+def test_client_message_codec_round_trips_a_json_rpc_request(encoding: str) -> None:
     codec = Codec(encoding)
     (message,) = codec.decode(codec.request(7, "join", {"room": "r"}))
     assert (message.id, message.method, message.params) == (7, "join", {"room": "r"})
 
 
 @pytest.mark.parametrize("form", [*FORMS, *ENDS], ids=str)
-def test_ice_candidates_of_every_form_are_parsed(form: object) -> None:
+def test_client_parses_ice_candidates_in_every_wire_format(form: object) -> None:
     from palaver.client.peer_call import _Candidate
     from palaver.rtc.connection import mline_of, parse_candidate
 
@@ -46,7 +46,7 @@ def test_ice_candidates_of_every_form_are_parsed(form: object) -> None:
     assert (parse_candidate(candidate.candidate) is None) == (form in ENDS)
 
 
-async def test_slow_event_reader_gets_events_dropped_with_a_count() -> None:
+async def test_client_drops_events_for_a_slow_reader_and_reports_their_count() -> None:
     stream = EventStream()
     for number in range(BACKLOG + 3):
         stream.put(Event("e", {"number": number}))

@@ -116,7 +116,9 @@ def folder(tmp_path: Path) -> Folder:
 
 
 @pytest.mark.parametrize(("codec", "suffix"), [("VP8", ".webm"), ("H264", ".mkv")])
-def test_video_that_shrinks_stays_in_the_same_file(folder: Folder, codec: str, suffix: str) -> None:
+def test_recording_stays_in_the_same_file_when_the_video_resolution_drops(
+    folder: Folder, codec: str, suffix: str
+) -> None:
     folder.record(camera(codec, 7, 40, LARGE), camera(codec, 11), camera(codec, 12, size=LARGE))
     (file,) = folder.files
     assert (file.path.suffix, file.start, file.size) == (suffix, 7, LARGE)
@@ -124,14 +126,14 @@ def test_video_that_shrinks_stays_in_the_same_file(folder: Folder, codec: str, s
     assert shown(file.path) == list(zip(times, [128] * 40 + [64] * 10 + [128] * 10, strict=True))
 
 
-def test_file_opens_in_time_while_the_video_is_stalled(folder: Folder) -> None:
+def test_recording_keeps_audio_and_video_in_one_file_if_the_video_stalls_at_the_start(folder: Folder) -> None:
     folder.record(camera("VP8", 0, 5), voice(0, 4), camera("VP8", 4))
     (file,) = folder.files
     assert len(shown(file.path)) == 15
     assert heard(file.path)[-1] == pytest.approx(4.9, abs=0.05)
 
 
-def test_file_uses_the_resolution_of_the_settled_simulcast_layer(folder: Folder) -> None:
+def test_recording_file_uses_the_resolution_of_the_settled_simulcast_layer(folder: Folder) -> None:
     folder.record(voice(1, 1), camera("VP8", 2, 15), camera("VP8", 3.5, 40, LARGE), awaits_pictures=True)
     (file,) = folder.files
     assert (file.start, file.size) == (1, LARGE)
@@ -139,13 +141,13 @@ def test_file_uses_the_resolution_of_the_settled_simulcast_layer(folder: Folder)
     assert shown(file.path)[0][0] == 2.5
 
 
-def test_lasting_rise_in_resolution_starts_a_new_file(folder: Folder) -> None:
+def test_lasting_rise_in_video_resolution_starts_a_new_recording_file(folder: Folder) -> None:
     folder.record(camera("VP8", 0, 50), camera("VP8", 5, 40, LARGE))
     assert [(file.start, file.size) for file in folder.files] == [(0, (64, 48)), (5, LARGE)]
     assert [len(shown(file.path)) for file in folder.files] == [50, 40]
 
 
-def test_brief_rise_in_resolution_stays_in_the_same_file(folder: Folder) -> None:
+def test_recording_stays_in_the_same_file_during_a_brief_rise_in_resolution(folder: Folder) -> None:
     folder.record(camera("VP8", 0, 50), camera("VP8", 5, size=LARGE), camera("VP8", 6))
     (file,) = folder.files
     assert [width for _, width in shown(file.path)] == [64] * 50 + [128] * 10 + [64] * 10
@@ -163,7 +165,7 @@ def test_telephone_codecs_are_recorded_as_opus(folder: Folder, codec: str) -> No
     assert loud[-1] == pytest.approx(5, abs=0.05)
 
 
-def test_repair_finishes_an_abandoned_file_but_not_an_open_one(folder: Folder) -> None:
+def test_recording_repair_finalizes_an_abandoned_file_but_not_one_being_written(folder: Folder) -> None:
     file = folder.open(0, "VP8", (64, 48))
     for packet in camera("VP8", 0, 100):
         file.write(packet, is_video=True)
@@ -190,26 +192,26 @@ def test_recorded_video_starts_with_a_key_frame(folder: Folder) -> None:
     assert len(shown(folder.files[0].path)) == 10
 
 
-def test_audio_is_buffered_until_announced_video_arrives(folder: Folder) -> None:
+def test_recorder_buffers_audio_until_the_announced_video_arrives(folder: Folder) -> None:
     folder.record(voice(1, 1), camera("VP8", 2), awaits_pictures=True)
     (file,) = folder.files
     assert file.start == 1
     assert shown(file.path)[0] == (1.0, 64)
 
 
-def test_late_camera_starts_a_new_file_with_audio_and_video(folder: Folder) -> None:
+def test_late_camera_starts_a_new_recording_file_with_audio_and_video(folder: Folder) -> None:
     folder.record(voice(1, 1), camera("VP8", 2), camera("H264", 3))
     assert [(file.path.name, file.start) for file in folder.files] == [("0.webm", 1), ("1.webm", 2), ("2.mkv", 3)]
 
 
-def test_gaps_in_audio_are_filled_with_silence(folder: Folder) -> None:
+def test_recorder_fills_gaps_in_audio_with_silence(folder: Folder) -> None:
     folder.record(camera("VP8", 0, 40), voice(4, 1), voice(7, 1))
     times = heard(folder.files[0].path)
     assert max(later - time for time, later in pairwise(times)) <= 0.03
     assert times[-1] == pytest.approx(7.98, abs=0.02)
 
 
-def test_audio_that_arrives_later_than_its_video_is_kept(folder: Folder) -> None:
+def test_recorder_keeps_audio_that_arrives_later_than_its_video(folder: Folder) -> None:
     """As after a stall of the recorder, which reads waiting pictures faster than audio; meanwhile the picture has grown."""
     folder.record(camera("VP8", 0, 50), camera("VP8", 5, 40, LARGE), telephone("PCMU", 0, 9))
     assert [file.start for file in folder.files] == pytest.approx([0, 5], abs=0.02)
@@ -220,7 +222,7 @@ def test_audio_that_arrives_later_than_its_video_is_kept(folder: Folder) -> None
         assert max(later - time for time, later in pairwise(loud)) < 0.05
 
 
-def test_video_waits_for_audio_only_while_audio_arrives(folder: Folder) -> None:
+def test_recorder_holds_video_back_for_audio_only_while_audio_keeps_arriving(folder: Folder) -> None:
     recorder = StreamRecorder(folder.open)
     *pictures, last = camera("VP8", 0, 100)
     for packet in pictures:
@@ -237,7 +239,7 @@ def test_video_waits_for_audio_only_while_audio_arrives(folder: Folder) -> None:
     assert len(shown(file.path)) == 100
 
 
-def test_unfinished_file_is_playable(folder: Folder) -> None:
+def test_unfinished_recording_file_is_playable(folder: Folder) -> None:
     file = folder.open(0, "VP8", (64, 48))
     for packet in camera("VP8", 0, 100):
         file.write(packet, is_video=True)
@@ -247,7 +249,7 @@ def test_unfinished_file_is_playable(folder: Folder) -> None:
     assert shown(torn)[-1][0] > 7
 
 
-def test_full_disk_raises_os_error(tmp_path: Path) -> None:
+def test_writing_a_recording_to_a_full_disk_raises_os_error(tmp_path: Path) -> None:
     (tmp_path / "full.webm").symlink_to("/dev/full")
     file = MediaFile(tmp_path / "full", 0, "VP8", (64, 48))
     pictures = camera("VP8", 0, 100)
@@ -255,13 +257,13 @@ def test_full_disk_raises_os_error(tmp_path: Path) -> None:
         deque(file.write(packet, is_video=True) for packet in pictures)
 
 
-def test_clock_offset_converges_to_the_smallest_packet_delay() -> None:
+def test_recorder_clock_offset_converges_to_the_smallest_packet_delay() -> None:
     delay = ClockOffsetEstimator("video")
     places = [delay.offset(number / 10, 5 + number / 10 + late) for number, late in enumerate([0.3, 0.2, 0.05, 0.1])]
     assert places == pytest.approx([5.3, 5.2, 5.05, 5.05])
 
 
-def test_clock_offset_follows_a_slow_sender_clock() -> None:
+def test_recorder_clock_offset_follows_a_slow_sender_clock() -> None:
     delay = ClockOffsetEstimator("video")
     ends = [second + delay.offset(second, second * 1.001) - second * 1.001 for second in range(3600)]
     assert min(ends) > -0.05

@@ -76,14 +76,14 @@ def grid(call: Path) -> Mp4:
     return mix(call)
 
 
-def test_a_mix_has_h264_and_aac_and_its_index_before_the_media(grid: Mp4) -> None:
+def test_mixed_recording_is_an_mp4_with_h264_aac_and_its_index_before_the_media(grid: Mp4) -> None:
     assert (grid.codecs, grid.size) == (["h264", "aac"], (320, 180))
     data = grid.path.read_bytes()
     assert data.index(b"moov") < data.index(b"mdat")
     assert grid.seconds == pytest.approx(6, abs=0.3), "the empty room before and after the call is left out"
 
 
-def test_the_grid_follows_people_who_join_mute_share_and_leave(grid: Mp4) -> None:
+def test_grid_layout_of_a_mixed_recording_follows_joins_mutes_screen_shares_and_leaves(grid: Mp4) -> None:
     def shares(second: float) -> list[float]:
         return [grid.share(color, second) for color in (RED, BLUE, GREEN)]
 
@@ -95,38 +95,38 @@ def test_the_grid_follows_people_who_join_mute_share_and_leave(grid: Mp4) -> Non
     assert shares(5.5) == pytest.approx([1, 0, 0], abs=0.1)
 
 
-def test_each_tile_shows_a_name(grid: Mp4) -> None:
+def test_each_video_tile_of_a_mixed_recording_shows_the_participant_name(grid: Mp4) -> None:
     white = grid.picture(1.5).min(axis=2) > 170
     assert white[124:136, :40].any() and white[124:136, 160:200].any()
     assert not white[:120].any()
 
 
-def test_each_voice_is_heard_at_its_time_and_with_its_volume(grid: Mp4) -> None:
+def test_mixed_recording_keeps_the_timing_and_volume_of_each_participants_audio(grid: Mp4) -> None:
     volumes = [[grid.volume(hertz, second, second + 0.8) for hertz in (400, 1000)] for second in (0.1, 1.1, 2.1, 4.1)]
     assert np.array(volumes) == pytest.approx(np.array([[0.3, 0], [0.3, 0.3], [0, 0.3], [0, 0]]), abs=0.03)
     assert grid.volume(1000, 0.93, 0.98) < 0.03 and grid.volume(1000, 1.03, 1.08) > 0.2, "in sync with bob's video"
 
 
-def test_the_speaker_layout_shows_the_current_speaker_large(call: Path) -> None:
+def test_speaker_layout_of_a_mixed_recording_enlarges_the_active_speaker(call: Path) -> None:
     mp4 = mix(call, "speaker")
     assert mp4.share(RED, 1.5) > 0.5 > mp4.share(BLUE, 1.5) > 0
     assert mp4.share(BLUE, 3.7) > 0.5
 
 
-def test_a_mix_can_leave_out_video_or_audio(call: Path) -> None:
+def test_mixed_recording_can_omit_video_or_audio(call: Path) -> None:
     audio = mix(call, "audio", Mp4Options(sample_rate=44100))
     assert audio.codecs == ["aac"] and audio.volume(400, 0.1, 0.9) > 0.25
     assert mix(call, "grid", Mp4Options(width=128, height=128, fps=1, audio=False, video_kbps=50)).codecs == ["h264"]
 
 
-def test_many_loud_voices_do_not_clip(tmp_path: Path) -> None:
+def test_recording_mixer_does_not_clip_with_many_loud_participants(tmp_path: Path) -> None:
     folder = RecordingFolder(tmp_path, "room", 0)
     for name in "abcdef":
         write_file(folder, LiveStream(name, name, "", "camera", False), "", [], encoded_tone(400, 0, 0.6))
     assert 0.75 < mix(finish(folder, 1), "audio").volume(400, 0.2, 0.5) < 1
 
 
-def test_overlapping_files_of_two_recorders_are_heard_once(tmp_path: Path) -> None:
+def test_recording_mixer_does_not_double_audio_that_two_recorders_both_captured(tmp_path: Path) -> None:
     folder = RecordingFolder(tmp_path, "room", 0)
     write_file(folder, ALICE, "", [], encoded_tone(400, 0, 1.5))
     write_file(folder, ALICE, "", [], encoded_tone(400, 0.5, 2))
@@ -153,7 +153,7 @@ def test_a_file_of_a_crashed_recorder_can_be_mixed_and_repaired(tmp_path: Path, 
         assert len([*repaired.decode(video=0)]) >= 20
 
 
-def test_a_recording_of_release_0_2_is_mixed_and_its_damaged_files_are_named(tmp_path: Path) -> None:
+def test_recording_mixer_reads_recordings_of_release_0_2_and_names_damaged_files(tmp_path: Path) -> None:
     folder = RecordingFolder(tmp_path, "room", 0)
     for identity, color in ("alice", RED), ("bob", BLUE), ("carol", GREEN):
         write_file(folder, LiveStream("", identity, "", "camera", True), "VP8", encoded_video("VP8", color, 0, 1), [])
@@ -163,7 +163,7 @@ def test_a_recording_of_release_0_2_is_mixed_and_its_damaged_files_are_named(tmp
     assert [message.partition(":")[0] for message in result.missing] == ["carol.webm cannot be read"]
 
 
-def test_a_failed_mix_says_why_and_leaves_no_file(tmp_path: Path, call: Path) -> None:
+def test_recording_mixer_reports_why_it_failed_and_leaves_no_output_file(tmp_path: Path, call: Path) -> None:
     folder = RecordingFolder(tmp_path, "room", 0)
     folder.add_missing("alice's camera is end-to-end encrypted and cannot be recorded")
     with pytest.raises(NothingRecorded, match="no media; alice's camera is end-to-end encrypted"):
@@ -173,7 +173,7 @@ def test_a_failed_mix_says_why_and_leaves_no_file(tmp_path: Path, call: Path) ->
     assert not [*tmp_path.glob("*.mp4"), *tmp_path.glob(".*.part")]
 
 
-def test_the_command_reports_progress_and_overwrites_nothing(
+def test_recording_mix_command_reports_progress_and_overwrites_no_file(
     tmp_path: Path, call: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     niceness: list[int] = []
@@ -187,7 +187,7 @@ def test_the_command_reports_progress_and_overwrites_nothing(
 
 
 @pytest.mark.parametrize("size", [(1280, 720), (720, 1280), (128, 128), (128, 3840)])
-def test_tiles_stay_inside_the_picture_and_do_not_overlap(size: tuple[int, int]) -> None:
+def test_video_tiles_of_a_mixed_recording_stay_inside_the_frame_and_do_not_overlap(size: tuple[int, int]) -> None:
     for count in range(1, 30):
         cameras = [LiveStream(str(number), "", "", "camera", True) for number in range(count)]
         assert len(arrange(cameras, None, *size)) == min(count, MAX_TILES)
@@ -200,5 +200,5 @@ def test_tiles_stay_inside_the_picture_and_do_not_overlap(size: tuple[int, int])
 
 
 @pytest.mark.parametrize(("name", "label"), [("Zoë Weiß", "ZOE WEISS"), ("", "USER-7"), ("山田 太郎", "USER-7")])
-def test_a_label_falls_back_to_the_identity_if_the_font_lacks_the_name(name: str, label: str) -> None:
+def test_video_tile_label_shows_the_user_id_if_the_font_cannot_render_the_name(name: str, label: str) -> None:
     assert label_text(name, "user-7") == label

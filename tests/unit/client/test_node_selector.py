@@ -23,25 +23,25 @@ def tries(route: NodeSelector, count: int) -> list[str]:
         (" ".join([B] * 20), HOME, [B] * MAX_URLS),
     ],
 )
-def test_redirect_urls_are_extracted_from_a_close_reason(reason: str, home: str, found: list[str]) -> None:
+def test_client_extracts_redirect_urls_from_a_websocket_close_reason(reason: str, home: str, found: list[str]) -> None:
     assert redirect_urls(reason, home) == found
 
 
 @pytest.mark.parametrize("home", ["https://a.example/v1", "HTTPS://a.example/v1"])
-def test_home_url_may_use_an_http_scheme_and_keeps_requiring_tls(home: str) -> None:
+def test_client_accepts_an_https_node_url_and_then_ignores_redirects_without_tls(home: str) -> None:
     route = NodeSelector(home)
     assert (route.home, route.next()) == (HOME, HOME)
     route.lost(ConnectionLost(4001, "go to ws://plain.example/v1"))
     assert tries(route, 2) == [HOME, HOME], "no address without TLS"
 
 
-def test_redirect_targets_are_tried_before_home_in_a_cycle() -> None:
+def test_reconnecting_client_cycles_through_redirect_targets_before_its_configured_url() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B} {C}"))
     assert tries(route, 5) == [B, C, HOME, B, C]
 
 
-def test_current_node_is_tried_first_after_a_loss_without_redirect() -> None:
+def test_client_retries_its_current_node_first_after_a_disconnect_without_a_redirect() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B}"))
     assert route.next() == B
@@ -51,7 +51,7 @@ def test_current_node_is_tried_first_after_a_loss_without_redirect() -> None:
     assert C not in tries(route, 3)
 
 
-def test_redirect_target_that_drains_is_tried_last() -> None:
+def test_reconnecting_client_tries_a_draining_redirect_target_last() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B}"))
     route.next()
@@ -59,7 +59,7 @@ def test_redirect_target_that_drains_is_tried_last() -> None:
     assert tries(route, 4) == [C, HOME, B, C]
 
 
-def test_refusing_urls_are_dropped_until_none_is_left() -> None:
+def test_reconnecting_client_drops_nodes_that_refuse_it_until_none_is_left() -> None:
     route = NodeSelector(HOME)
     route.lost(ConnectionLost(4001, f"go to {B} {C}"))
     assert route.next() == B
@@ -70,20 +70,20 @@ def test_refusing_urls_are_dropped_until_none_is_left() -> None:
     assert not route.refused()
 
 
-def test_redirect_before_the_join_is_tried_first() -> None:
+def test_client_redirected_before_joining_tries_the_redirect_target_first() -> None:
     route = NodeSelector(HOME)
     assert route.sent(ConnectionLost(4001, f"go to {B}"))
     assert tries(route, 3) == [B, HOME, B]
 
 
-def test_close_without_a_redirect_keeps_the_current_node() -> None:
+def test_client_keeps_its_current_node_after_a_close_without_a_redirect() -> None:
     route = NodeSelector(HOME)
     assert not route.sent(ConnectionLost(4001, "the node shuts down"))
     assert not route.sent(ConnectionLost(1006, f"go to {B}"))
     assert route.current == HOME
 
 
-def test_cluster_urls_are_tried_after_the_current_node() -> None:
+def test_reconnecting_client_tries_other_cluster_nodes_after_its_current_node() -> None:
     route = NodeSelector(HOME)
     route.set_cluster_urls([B, "ws://plain.example/v1", C])
     route.lost(ConnectionLost(1006))
@@ -92,7 +92,7 @@ def test_cluster_urls_are_tried_after_the_current_node() -> None:
     assert tries(route, 3) == [C, HOME, B]
 
 
-def test_refusal_is_final_for_the_cluster_unless_the_node_is_only_full() -> None:
+def test_client_takes_a_refusal_as_final_for_the_cluster_unless_the_node_is_only_full() -> None:
     route = NodeSelector(HOME)
     route.set_cluster_urls([B, C])
     route.lost(ConnectionLost(1006))
@@ -102,7 +102,7 @@ def test_refusal_is_final_for_the_cluster_unless_the_node_is_only_full() -> None
     assert not route.refused()
 
 
-def test_refusal_by_a_node_outside_the_cluster_is_not_final() -> None:
+def test_client_keeps_reconnecting_after_a_refusal_by_a_node_outside_the_cluster() -> None:
     stranger = "wss://other.example/v1"
     route = NodeSelector(HOME)
     route.set_cluster_urls([B])

@@ -41,7 +41,7 @@ class Wire:
         return asked
 
 
-async def test_peer_request_accepts_only_the_answer_of_the_asked_peer() -> None:
+async def test_rpc_between_participants_accepts_only_the_answer_of_the_addressed_peer() -> None:
     wire = Wire()
     asked = await wire.ask()
     ((topic, question),) = wire.sent
@@ -66,7 +66,7 @@ async def test_peer_request_accepts_only_the_answer_of_the_asked_peer() -> None:
         (lambda wire: wire.asking.close(ConnectionLost(1000)), ConnectionLost),
     ],
 )
-async def test_unanswered_peer_request_fails_instead_of_hanging(
+async def test_unanswered_rpc_between_participants_fails_instead_of_hanging(
     happens: Callable[[Wire], object], error: type[Exception]
 ) -> None:
     wire = Wire()
@@ -78,7 +78,7 @@ async def test_unanswered_peer_request_fails_instead_of_hanging(
         await asked
 
 
-async def test_peer_requests_above_the_concurrency_limit_are_refused() -> None:
+async def test_client_refuses_rpcs_from_other_participants_above_its_concurrency_limit() -> None:
     wire, over = Wire(), asyncio.Event()
     wire.asking.handlers["wait"] = lambda params, peer: over.wait()
     for number in range(MAX_CONCURRENT_ANSWERS + 2):

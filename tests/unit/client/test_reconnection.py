@@ -164,7 +164,7 @@ async def play(case: dict[str, Any], client: Driver) -> None:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["case"])
-async def test_python_client_follows_the_reconnection_cases(
+async def test_python_client_passes_the_shared_reconnection_scenarios(
     case: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 10.0)  # as in js_client.mjs
@@ -172,7 +172,7 @@ async def test_python_client_follows_the_reconnection_cases(
 
 
 @needs_websocket
-async def test_typescript_client_follows_the_reconnection_cases(subtests: pytest.Subtests) -> None:
+async def test_typescript_client_passes_the_shared_reconnection_scenarios(subtests: pytest.Subtests) -> None:
     async with typescript_clients() as client:
         for case in CASES:
             with subtests.test(case["case"]):

@@ -33,14 +33,16 @@ async def succeed(text: str) -> str:
     return text
 
 
-async def test_hanging_attempt_delays_the_next_only_by_the_stagger(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hanging_connection_attempt_delays_the_next_only_by_the_stagger_interval(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
     dropped: list[str] = []
     assert await first_success(iter([hang(), fail("a"), hang(), succeed("b")]), dropped.append) == "b"
     assert dropped == []
 
 
-async def test_busy_event_loop_does_not_start_an_extra_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_busy_event_loop_does_not_start_an_extra_connection_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.05)
 
     async def busy() -> str:
@@ -54,12 +56,12 @@ async def test_busy_event_loop_does_not_start_an_extra_attempt(monkeypatch: pyte
     assert list(more) == ["b"], "nobody else was asked"
 
 
-async def test_last_error_is_raised_when_all_attempts_fail() -> None:
+async def test_last_error_is_raised_when_all_staggered_connection_attempts_fail() -> None:
     with pytest.raises(OSError, match="b"):
         await first_success(iter([fail("a"), fail("b")]), lambda late: None)
 
 
-async def test_late_result_of_a_slower_attempt_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_late_result_of_a_slower_connection_attempt_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
 
     async def stubborn() -> str:
@@ -73,7 +75,9 @@ async def test_late_result_of_a_slower_attempt_is_discarded(monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("code", [4001, 4010])
-async def test_close_without_a_redirect_reconnects_without_backoff(node: ScriptedNode, code: int) -> None:
+async def test_client_reconnects_without_backoff_after_a_close_without_a_redirect(
+    node: ScriptedNode, code: int
+) -> None:
     pauses = NoWait()
     async with node.client(chance=pauses) as client:
         await client.join("r")
@@ -83,7 +87,7 @@ async def test_close_without_a_redirect_reconnects_without_backoff(node: Scripte
     assert pauses.longest == [0.1]
 
 
-async def test_backoff_starts_and_grows_after_all_nodes_were_tried(node: ScriptedNode) -> None:
+async def test_client_reconnect_backoff_starts_and_grows_after_all_nodes_were_tried(node: ScriptedNode) -> None:
     others = [refusing_address(), refusing_address()]
     unavailable = Refusal("unavailable", "same")
     node.answers["join"] = lambda _: unavailable if len(node.sockets) in (2, 3) else node.join(nodes=others)
@@ -98,7 +102,7 @@ async def test_backoff_starts_and_grows_after_all_nodes_were_tried(node: Scripte
     assert pauses.longest == [0.1, 0.5, 1.0]
 
 
-async def test_heartbeat_reply_updates_the_list_of_cluster_nodes(node: ScriptedNode) -> None:
+async def test_heartbeat_reply_updates_the_clients_list_of_cluster_nodes(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20, "graceMs": 10_000}}
     other = refusing_address()
     node.answers["heartbeat"] = lambda params: {"t": params["t"], "serverTime": 0, "seq": 0, "nodes": [other]}
@@ -114,7 +118,7 @@ async def test_heartbeat_reply_updates_the_list_of_cluster_nodes(node: ScriptedN
     assert [event["url"] for event in attempts[:2]] == [node.url, other]
 
 
-async def test_permanent_refusal_by_one_node_ends_the_session(node: ScriptedNode) -> None:
+async def test_client_stops_reconnecting_after_a_permanent_refusal_by_one_node(node: ScriptedNode) -> None:
     attempts: list[Event] = []
     async with node.client() as client:
         client.on("reconnecting", attempts.append)
@@ -147,7 +151,7 @@ async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_ne
 
 
 @pytest.mark.parametrize("rounds", [10, 1_025, 1_000_000])
-async def test_backoff_stays_within_its_limit_after_a_long_outage(rounds: int) -> None:
+async def test_client_reconnect_backoff_stays_within_its_limit_after_a_long_outage(rounds: int) -> None:
     attempts = asyncio.Queue()
     reconnector = Reconnector(NodeSelector("ws://node"), None, attempts.put_nowait, random.Random(1), rounds=rounds)
     opening = asyncio.create_task(reconnector.open(ConnectionLost("gone")))

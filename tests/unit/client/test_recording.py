@@ -43,7 +43,7 @@ def content(path: Path) -> tuple[int, tuple[int, int], float]:
 
 
 @pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".webm"])
-async def test_audio_before_the_first_video_frame_is_kept(suffix: str, tmp_path: Path) -> None:
+async def test_client_recording_keeps_audio_from_before_the_first_video_frame(suffix: str, tmp_path: Path) -> None:
     file = Recording(tmp_path / f"call{suffix}", ["audio", "video"])
     for number in range(50):
         await file.write(sound(number))
@@ -57,7 +57,7 @@ async def test_audio_before_the_first_video_frame_is_kept(suffix: str, tmp_path:
 
 
 @pytest.mark.parametrize("wait_seconds", [0.2, 60.0])
-async def test_audio_is_recorded_although_no_video_arrives(
+async def test_client_recording_contains_the_audio_even_if_no_video_arrives(
     wait_seconds: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(recording, "EARLY_AUDIO_SECONDS", wait_seconds)

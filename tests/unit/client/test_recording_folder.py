@@ -10,7 +10,9 @@ from palaver.client.recording_folder import RecordingFolder, read_index
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)], ids=["replaced recorder first", "new recorder first"])
-def test_the_earlier_file_comes_first_whichever_recorder_saves_first(order: tuple[int, int], tmp_path: Path) -> None:
+def test_recording_index_lists_files_by_start_time_whichever_recorder_saves_first(
+    order: tuple[int, int], tmp_path: Path
+) -> None:
     folders = [RecordingFolder(tmp_path, "r", now=0.0) for _ in range(2)]
     files = [
         folder.open_file("alice", "", ["camera", "microphone"], start, "VP8", (320, 240))

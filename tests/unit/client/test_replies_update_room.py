@@ -131,7 +131,7 @@ def test_typescript_client_applies_replies_to_its_room_state() -> None:
     assert views == [BEFORE | changes for *_, changes in CASES]
 
 
-def test_own_lock_mode_and_participant_limit_are_applied() -> None:
+def test_client_applies_its_own_changes_of_room_lock_and_participant_limit_to_its_state() -> None:
     room, result = Room(JOINED), {"version": 2, "changed": True}
     room.replied("lockRoom", {"mode": "knock"}, result)
     room.replied("updateRoom", {"maxPeers": 5}, result)

@@ -23,7 +23,9 @@ def names(seen: list[Event]) -> list[str]:
 
 
 @pytest.mark.parametrize("encoding", ["json", "msgpack"])
-async def test_join_gives_the_room_and_events_keep_it_up_to_date(node: ScriptedNode, encoding: str) -> None:
+async def test_client_join_returns_the_room_state_and_events_keep_it_up_to_date(
+    node: ScriptedNode, encoding: str
+) -> None:
     async with node.client(encoding=encoding) as client:
         room = await client.join("r", name="Alice")
         socket = await node.socket(0)
@@ -46,7 +48,7 @@ async def test_join_gives_the_room_and_events_keep_it_up_to_date(node: ScriptedN
         assert set(room.peers) == {"carol"}
 
 
-async def test_an_event_in_the_same_batch_as_the_join_reply_is_no_gap(node: ScriptedNode) -> None:
+async def test_client_sees_no_sequence_gap_for_an_event_batched_with_the_join_reply(node: ScriptedNode) -> None:
     def join(params: Params) -> None:
         head = {"epoch": 1, "seq": 11, "prev": 10}
         event = {"jsonrpc": "2.0", "method": "peerLeft", "params": {**head, "peer": "bob"}}
@@ -59,7 +61,7 @@ async def test_an_event_in_the_same_batch_as_the_join_reply_is_no_gap(node: Scri
         assert client.state == "joined"
 
 
-async def test_leave_notifies_the_node_and_ends_the_event_stream(node: ScriptedNode) -> None:
+async def test_client_leave_notifies_the_node_and_ends_the_event_stream(node: ScriptedNode) -> None:
     async with node.client() as client:
         await client.join("r")
     assert node.sockets[0].methods() == ["join", "leave"]
@@ -70,7 +72,9 @@ async def test_leave_notifies_the_node_and_ends_the_event_stream(node: ScriptedN
         await client.call("echo")
 
 
-async def test_a_refused_request_raises_with_its_reason(node: ScriptedNode, client: Client) -> None:
+async def test_client_raises_an_error_with_the_reason_when_the_node_refuses_a_request(
+    node: ScriptedNode, client: Client
+) -> None:
     node.answers["kickUser"] = lambda params: Refusal("forbidden", need="roomAdmin")
     with pytest.raises(RequestRefused) as caught:
         await client.call("kickUser", peer="bob")
@@ -81,7 +85,7 @@ async def test_a_refused_request_raises_with_its_reason(node: ScriptedNode, clie
     assert await client.call("echo", x=1, left_out=None) == {"x": 1}
 
 
-async def test_a_refused_join_raises_and_the_client_can_try_again(node: ScriptedNode) -> None:
+async def test_refused_room_join_raises_and_the_client_can_try_again(node: ScriptedNode) -> None:
     good, node.answers["join"] = node.answers["join"], lambda params: Refusal("room_locked")
     async with node.client() as client:
         with pytest.raises(RequestRefused):
@@ -90,7 +94,7 @@ async def test_a_refused_join_raises_and_the_client_can_try_again(node: Scripted
         await client.join("r")
 
 
-async def test_rate_limited_request_is_retried_after_the_given_delay(node: ScriptedNode) -> None:
+async def test_client_retries_a_rate_limited_request_after_the_delay_given_by_the_node(node: ScriptedNode) -> None:
     asked: list[float] = []
 
     def answer(params: Params) -> Answer:
@@ -103,7 +107,9 @@ async def test_rate_limited_request_is_retried_after_the_given_delay(node: Scrip
     assert asked[1] - asked[0] >= 0.04
 
 
-async def test_unanswered_request_times_out_and_late_replies_are_ignored(node: ScriptedNode, client: Client) -> None:
+async def test_unanswered_client_request_times_out_and_late_replies_are_ignored(
+    node: ScriptedNode, client: Client
+) -> None:
     node.answers["slow"] = lambda params: None
     with pytest.raises(RequestTimeout):
         await client.call("slow", seconds=0.01)
@@ -112,7 +118,9 @@ async def test_unanswered_request_times_out_and_late_replies_are_ignored(node: S
     assert await client.call("echo", x=1) == {"x": 1}
 
 
-async def test_gap_in_event_numbers_triggers_a_resume_that_fills_the_gap(node: ScriptedNode, client: Client) -> None:
+async def test_client_resumes_its_session_to_fill_a_gap_in_event_sequence_numbers(
+    node: ScriptedNode, client: Client
+) -> None:
     first = await node.socket(0)
     first.event("peerJoined", 11, peer="carol", identity="c")
     missed = [
@@ -132,7 +140,9 @@ async def test_gap_in_event_numbers_triggers_a_resume_that_fills_the_gap(node: S
     assert set(client.room.peers) == {"bob"}
 
 
-async def test_own_producer_missing_from_a_snapshot_is_reported_as_closed(node: ScriptedNode, client: Client) -> None:
+async def test_client_reports_its_own_producer_as_closed_if_a_room_snapshot_lacks_it(
+    node: ScriptedNode, client: Client
+) -> None:
     node.answers["createProducer"] = lambda params: {"id": params["id"]}
     node.answers["closeProducer"] = lambda params: {"changed": True}
     room = client.room
@@ -149,7 +159,9 @@ async def test_own_producer_missing_from_a_snapshot_is_reported_as_closed(node: 
     assert room.own == {"camera"}
 
 
-async def test_a_request_made_while_reconnecting_waits_for_the_resume(node: ScriptedNode, client: Client) -> None:
+async def test_client_request_made_while_reconnecting_waits_until_the_session_has_resumed(
+    node: ScriptedNode, client: Client
+) -> None:
     node.join_reply = {"resumed": True, "missed": []}
     made: list[asyncio.Task[object]] = []
     client.on("reconnecting", lambda event: made.append(asyncio.create_task(client.call("echo", x=2))))
@@ -161,7 +173,9 @@ async def test_a_request_made_while_reconnecting_waits_for_the_resume(node: Scri
 
 
 @pytest.mark.parametrize("encoding", ["json", "msgpack"])
-async def test_unencodable_params_fail_at_once_and_keep_the_session(node: ScriptedNode, encoding: str) -> None:
+async def test_client_request_with_unencodable_params_fails_at_once_and_keeps_the_session(
+    node: ScriptedNode, encoding: str
+) -> None:
     node.answers["join"] = lambda params: node.join(resumed="resume" in params, missed=[])
     async with node.client(encoding=encoding) as client:
         await client.join("r")
@@ -175,7 +189,7 @@ async def test_unencodable_params_fail_at_once_and_keep_the_session(node: Script
         assert len(node.sockets) == 2
 
 
-async def test_reconnect_uses_the_newest_token(node: ScriptedNode, client: Client) -> None:
+async def test_client_reconnect_uses_the_newest_token(node: ScriptedNode, client: Client) -> None:
     node.answers["refreshToken"] = lambda params: {"expiresAt": 0, "iceServers": [{"urls": ["stun:new"]}]}
     node.sockets[0].event("youToken", 11, expiresAt=0, token="pushed")
     node.sockets[0].event("youToken", 12, expiresAt=0)
@@ -189,7 +203,7 @@ async def test_reconnect_uses_the_newest_token(node: ScriptedNode, client: Clien
     assert (await node.socket(2)).params("join")["token"] == "brought"
 
 
-async def test_token_that_the_node_does_not_renew_is_refreshed_before_expiry(node: ScriptedNode) -> None:
+async def test_client_refreshes_a_token_before_expiry_if_the_node_does_not_renew_it(node: ScriptedNode) -> None:
     tokens = iter("abcdef")
 
     async def token() -> str:
@@ -205,7 +219,7 @@ async def test_token_that_the_node_does_not_renew_is_refreshed_before_expiry(nod
         assert node.sockets[0].params("refreshToken") == {"token": "b"}
 
 
-async def test_each_reconnect_attempt_fetches_a_new_token(node: ScriptedNode) -> None:
+async def test_client_fetches_a_new_token_for_each_reconnect_attempt(node: ScriptedNode) -> None:
     tokens = iter("abcdef")
 
     def join(params: Params) -> Answer:
@@ -228,7 +242,9 @@ async def test_each_reconnect_attempt_fetches_a_new_token(node: ScriptedNode) ->
 
 
 @pytest.mark.parametrize(("code", "reason"), [(4502, "kicked by mod"), (4504, ""), (1000, ""), (1009, "")])
-async def test_a_final_close_ends_the_session(node: ScriptedNode, code: int, reason: str) -> None:
+async def test_client_ends_the_session_on_a_close_code_that_forbids_reconnecting(
+    node: ScriptedNode, code: int, reason: str
+) -> None:
     async with node.client() as client:
         await client.join("r")
         node.answers["slow"] = lambda params: None
@@ -245,7 +261,7 @@ async def test_a_final_close_ends_the_session(node: ScriptedNode, code: int, rea
     assert len(node.sockets) == 1
 
 
-async def test_client_with_reconnect_disabled_raises_connection_lost(node: ScriptedNode) -> None:
+async def test_client_with_reconnect_disabled_raises_connection_lost_when_its_socket_drops(node: ScriptedNode) -> None:
     async with node.client(reconnect=False) as client:
         await client.join("r")
         node.sockets[0].cut()
@@ -255,7 +271,7 @@ async def test_client_with_reconnect_disabled_raises_connection_lost(node: Scrip
     assert len(node.sockets) == 1
 
 
-async def test_unanswered_heartbeats_close_the_socket_and_reconnect(node: ScriptedNode) -> None:
+async def test_client_closes_its_socket_and_reconnects_when_heartbeats_go_unanswered(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20, "graceMs": 10_000}}
     async with node.client() as client:
         await client.join("r")
@@ -264,7 +280,7 @@ async def test_unanswered_heartbeats_close_the_socket_and_reconnect(node: Script
         await eventually(lambda: node.sockets[0].close_code == 4003, "the socket is closed with the reason")
 
 
-async def test_heartbeats_report_seq_seen_and_round_trip_time(node: ScriptedNode) -> None:
+async def test_client_heartbeats_report_the_last_seen_event_number_and_the_round_trip_time(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 50, "graceMs": 10_000}}
     async with node.client() as client:
         await client.join("r")
@@ -278,21 +294,23 @@ async def test_heartbeats_report_seq_seen_and_round_trip_time(node: ScriptedNode
     "junk",
     [b"hello", b"[1]", b'{"method": 7}', b'{"method": "peerLeft", "params": {"peer": []}}', b"\xff", b"[" * 5000],
 )
-async def test_undecodable_message_ends_the_session_with_1002(node: ScriptedNode, client: Client, junk: bytes) -> None:
+async def test_client_ends_the_session_with_close_code_1002_on_an_undecodable_message(
+    node: ScriptedNode, client: Client, junk: bytes
+) -> None:
     node.sockets[0].raw(junk)
     with pytest.raises(ConnectionLost) as caught:
         await events(client, 1)
     assert caught.value.code == 1002
 
 
-async def test_a_join_reply_that_breaks_the_protocol_does_not_hang(node: ScriptedNode) -> None:
+async def test_client_raises_instead_of_hanging_on_a_malformed_join_reply(node: ScriptedNode) -> None:
     node.answers["join"] = lambda params: {"session": {}}
     async with node.client() as client:
         with pytest.raises(Exception, match="breaks the protocol"):
             await client.join("r")
 
 
-async def test_websocket_fragments_are_reassembled(node: ScriptedNode, client: Client) -> None:
+async def test_client_reassembles_fragmented_websocket_messages(node: ScriptedNode, client: Client) -> None:
     socket = node.sockets[0]
     message = b'{"method":"peerLeft","params":{"epoch":1,"seq":11,"prev":10,"peer":"bob"}}'
     socket.raw(message[:20], WSMsgType.TEXT, fin=False)
@@ -303,7 +321,7 @@ async def test_websocket_fragments_are_reassembled(node: ScriptedNode, client: C
 
 
 @pytest.mark.parametrize("frames", [[(WSMsgType.CONTINUATION, True)], [(WSMsgType.TEXT, False)] * 2])
-async def test_fragments_out_of_order_are_refused(
+async def test_client_closes_with_1002_on_websocket_fragments_out_of_order(
     node: ScriptedNode, client: Client, frames: list[tuple[WSMsgType, bool]]
 ) -> None:
     for kind, fin in frames:
@@ -311,12 +329,14 @@ async def test_fragments_out_of_order_are_refused(
     await eventually(lambda: node.sockets[0].close_code == 1002, "the client closes")
 
 
-async def test_reserved_bits_are_refused(node: ScriptedNode, client: Client) -> None:
+async def test_client_disconnects_on_a_websocket_frame_with_reserved_bits(node: ScriptedNode, client: Client) -> None:
     node.sockets[0].raw(b"{}", rsv1=True)
     await eventually(lambda: node.sockets[0].disconnected.is_set(), "the client closes")
 
 
-async def test_listener_gets_events_until_removed_although_another_raises(node: ScriptedNode, client: Client) -> None:
+async def test_client_event_listener_is_called_until_removed_even_if_another_listener_raises(
+    node: ScriptedNode, client: Client
+) -> None:
     heard: list[str] = []
 
     def bad(event: Event) -> None:
@@ -333,7 +353,7 @@ async def test_listener_gets_events_until_removed_although_another_raises(node: 
 
 
 @pytest.mark.parametrize("path", ["/nothing-here", ":1"])
-async def test_unreachable_node_raises_connection_lost_with_the_url(node: ScriptedNode, path: str) -> None:
+async def test_client_raises_connection_lost_with_the_url_of_an_unreachable_node(node: ScriptedNode, path: str) -> None:
     url = node.url.removesuffix("/v1") + path if path != ":1" else f"ws://{UNUSED_ADDRESS}/v1"
     with pytest.raises(ConnectionLost) as caught:
         await Client(url, "token")

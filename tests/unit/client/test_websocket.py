@@ -35,7 +35,7 @@ async def why(url: str, seconds: float = 10) -> str:
     return str(lost.value).removesuffix(" (1006)")
 
 
-async def test_failed_connect_reports_its_cause() -> None:
+async def test_client_reports_why_its_websocket_connection_could_not_be_opened() -> None:
     refusing = refusing_address()
     assert await why(refusing) == f"cannot connect to {refusing}: Connection refused"
     assert await why("ws://[bad/v1") == "cannot connect to ws://[bad/v1: Invalid IPv6 URL"
@@ -51,7 +51,7 @@ console.log(JSON.stringify(await Promise.all(process.argv.slice(1).map(why))));
 
 
 @needs_websocket
-async def test_both_clients_explain_an_http_response_without_upgrade() -> None:
+async def test_python_and_typescript_clients_explain_an_http_response_without_websocket_upgrade() -> None:
     async def answer(request: web.Request) -> web.Response:
         headers = {"Server": "nginx"}
         if request.path == "/moved":
@@ -78,6 +78,6 @@ async def test_both_clients_explain_an_http_response_without_upgrade() -> None:
         assert "ECONNREFUSED" in refused
 
 
-async def test_connect_to_a_silent_address_times_out() -> None:
+async def test_client_connection_to_an_unresponsive_address_times_out() -> None:
     with silent_address() as silent:
         assert await why(silent, 0.05) == f"cannot connect to {silent}: no answer in time"

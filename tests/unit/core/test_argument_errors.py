@@ -35,7 +35,7 @@ CAPACITY: list[Callable[[], object]] = [
 
 
 @pytest.mark.parametrize("call", CAPACITY)
-def test_a_capacity_out_of_range_is_refused(call: Callable[[], object]) -> None:
+def test_gossip_core_containers_refuse_a_capacity_out_of_range(call: Callable[[], object]) -> None:
     with pytest.raises(ArgumentError, match=r"the capacity of a .* must be from 1 to \d+; nothing was changed"):
         call()
 
@@ -48,18 +48,20 @@ def test_a_capacity_out_of_range_is_refused(call: Callable[[], object]) -> None:
         (FailureDetector, {"threshold": 0.0}),
     ],
 )
-def test_non_positive_argument_is_refused_with_its_rule(kind: Callable[..., object], setting: dict[str, float]) -> None:
+def test_gossip_core_refuses_a_non_positive_value_for_a_setting_that_must_be_above_zero(
+    kind: Callable[..., object], setting: dict[str, float]
+) -> None:
     with pytest.raises(ArgumentError, match="above zero"):
         kind(**setting)
 
 
 @pytest.mark.parametrize("value", [10**400, -1, 2**100])
-def test_integer_setting_out_of_range_is_refused_by_name(value: int) -> None:
+def test_gossip_node_refuses_an_integer_setting_out_of_range_and_names_it(value: int) -> None:
     with pytest.raises(ArgumentError, match=r"max_members.*; nothing was changed"):
         ProductionNode("a", settings={"max_members": value})
 
 
-def test_time_argument_must_be_a_number() -> None:
+def test_gossip_core_refuses_a_time_argument_that_is_not_a_finite_number() -> None:
     with pytest.raises(ArgumentError, match="a time must be a finite, non-negative number of seconds, not -inf"):
         ClusterDriver(KEYS).leave(-(10**400))
     with pytest.raises(TypeError, match="this must be a number, not str; nothing was changed"):

@@ -171,7 +171,9 @@ def strangers(annotation: ast.expr) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("argument", ARGUMENTS, ids=str)
-def test_argument_of_the_wrong_type_is_refused_with_its_rule(argument: Argument, tmp_path: Path) -> None:
+def test_gossip_core_api_raises_an_explanatory_type_error_for_any_argument_of_the_wrong_type(
+    argument: Argument, tmp_path: Path
+) -> None:
     for value in strangers(argument.annotation):
         call = called(argument, value, tmp_path)
         with pytest.raises(TypeError) as raised:
@@ -180,7 +182,9 @@ def test_argument_of_the_wrong_type_is_refused_with_its_rule(argument: Argument,
 
 
 @pytest.mark.parametrize("argument", WHOLE, ids=str)
-def test_integer_out_of_range_is_refused_with_its_name_and_range(argument: Argument, tmp_path: Path) -> None:
+def test_gossip_core_api_refuses_an_integer_out_of_range_and_states_its_name_and_range(
+    argument: Argument, tmp_path: Path
+) -> None:
     name = argument.call.name if argument.name == "value" else argument.name  # a setter's is the property's
     most = 2 ** BITS.get(name, 64) - 1
     what = rf"^((an )?{name}|the number of [a-z ]+)"
@@ -198,7 +202,7 @@ def test_integer_out_of_range_is_refused_with_its_name_and_range(argument: Argum
 
 
 @pytest.mark.parametrize("argument", TEXTS, ids=str)
-def test_a_text_with_lone_surrogates_is_refused(argument: Argument, tmp_path: Path) -> None:
+def test_gossip_core_api_refuses_strings_with_lone_surrogates(argument: Argument, tmp_path: Path) -> None:
     odd: Any = "\ud800"
     match kind_of(argument.annotation):
         case "Members":
@@ -212,7 +216,7 @@ def test_a_text_with_lone_surrogates_is_refused(argument: Argument, tmp_path: Pa
 
 
 @pytest.mark.parametrize("argument", FLOATS, ids=str)
-def test_number_arguments_must_be_finite_and_not_negative(argument: Argument, tmp_path: Path) -> None:
+def test_gossip_core_api_refuses_negative_or_non_finite_numbers(argument: Argument, tmp_path: Path) -> None:
     rule = r"(finite, non-negative number of seconds|finite number above zero|no scenario).*; nothing was changed"
     for value in (math.nan, -1.0, -(10**400), math.inf, 10**400):  # no float can hold 10**400
         call = called(argument, value, tmp_path)
@@ -223,5 +227,5 @@ def test_number_arguments_must_be_finite_and_not_negative(argument: Argument, tm
             call()
 
 
-def test_hot_path_names_left_out_of_the_manual_are_exported() -> None:
+def test_native_extension_exports_its_undocumented_hot_path_names() -> None:
     assert set(_native.__all__) >= HOT

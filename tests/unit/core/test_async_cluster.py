@@ -83,7 +83,7 @@ class StalledHandler:
             self.was_cancelled.set()
 
 
-async def test_entering_joins_and_peers_are_selected_by_tags(join: Join) -> None:
+async def test_async_cluster_joins_on_entering_its_context_and_filters_peers_by_tags(join: Join) -> None:
     cache = await join(name="cache", tags={"role": "cache", "zone": "a"})
     web = await join(cache, name="web", tags={"role": "web", "zone": "a"})
     member = await join(cache, tags={"role": "cache"})
@@ -97,13 +97,13 @@ async def test_entering_joins_and_peers_are_selected_by_tags(join: Join) -> None
         await anext(member)
 
 
-async def test_entering_ends_at_the_join_timeout_and_the_member_keeps_running(silent_seed: str) -> None:
+async def test_async_cluster_stops_waiting_at_the_join_timeout_and_keeps_asking_its_seeds(silent_seed: str) -> None:
     async with AsyncCluster(seeds=[silent_seed], join_timeout=0.01, settings={"leave_timeout": 0.05}) as member:
         assert not member.has_joined
         assert member.driver.reachability().seeds == "asking"
 
 
-async def test_a_sender_waits_for_a_slow_reader_and_nothing_is_lost(join: Join) -> None:
+async def test_async_cluster_broadcast_waits_for_a_slow_reader_and_loses_nothing(join: Join) -> None:
     reader = await join(queue=64)
     sender = await join(reader)
     payloads = [bytes([number]) * len(LARGEST) for number in range(80)]
@@ -120,7 +120,7 @@ async def test_a_sender_waits_for_a_slow_reader_and_nothing_is_lost(join: Join) 
     await sending
 
 
-async def test_a_cancelled_broadcast_sends_nothing(join: Join, silent_seed: str) -> None:
+async def test_cancelled_async_cluster_broadcast_sends_nothing(join: Join, silent_seed: str) -> None:
     """Before the join, the log keeps all broadcasts, so its room does not depend on a reader."""
     reader, count = await join(), 0
     async with AsyncCluster(seeds=[silent_seed], join_timeout=0) as sender:
@@ -138,7 +138,7 @@ async def test_a_cancelled_broadcast_sends_nothing(join: Join, silent_seed: str)
         assert [event.payload for event in received] == [LARGEST] * count + [b"last"]
 
 
-async def test_a_stop_ends_a_broadcast_that_waits_for_room(silent_seed: str) -> None:
+async def test_leaving_the_cluster_fails_a_broadcast_that_waits_for_buffer_space(silent_seed: str) -> None:
     async def send_for_ever() -> None:
         while True:
             await sender.broadcast(LARGEST)
@@ -151,7 +151,7 @@ async def test_a_stop_ends_a_broadcast_that_waits_for_room(silent_seed: str) -> 
             await sending
 
 
-async def test_the_end_of_the_block_flushes_and_leaves(join: Join) -> None:
+async def test_async_cluster_flushes_messages_and_leaves_on_exiting_its_context(join: Join) -> None:
     reader = await join()
     async with AsyncCluster(seeds=[reader.address], join_timeout=DEADLINE) as sender:
         await sender.broadcast(b"to all")
@@ -164,7 +164,7 @@ async def test_the_end_of_the_block_flushes_and_leaves(join: Join) -> None:
     assert events[-1] == Stopped(0, "left")
 
 
-async def test_the_end_of_the_block_warns_of_unconfirmed_messages(
+async def test_async_cluster_warns_of_unacknowledged_messages_on_exiting_its_context(
     silent_seed: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with AsyncCluster(seeds=[silent_seed], join_timeout=0, settings={"leave_timeout": 0.05}) as sender:
@@ -173,7 +173,7 @@ async def test_the_end_of_the_block_warns_of_unconfirmed_messages(
     assert not await sender.leave()
 
 
-async def test_iteration_in_another_task_ends_with_the_member(join: Join) -> None:
+async def test_async_cluster_event_iteration_in_another_task_ends_when_the_member_leaves(join: Join) -> None:
     member = await join()
 
     async def read_all() -> list[object]:
@@ -186,7 +186,7 @@ async def test_iteration_in_another_task_ends_with_the_member(join: Join) -> Non
         await member.broadcast(b"")
 
 
-async def test_concurrent_requests_get_their_own_replies_without_an_event_reader(join: Join) -> None:
+async def test_async_cluster_matches_replies_to_concurrent_requests_while_its_events_go_unread(join: Join) -> None:
     server = await join(on_request=echo, queue=8)
     client = await join(server, queue=8, settings={"leave_timeout": 0.05})
     for _ in range(20):
@@ -197,7 +197,7 @@ async def test_concurrent_requests_get_their_own_replies_without_an_event_reader
     assert replies == payloads
 
 
-async def test_a_failing_handler_refuses_its_request_and_is_logged(
+async def test_async_cluster_refuses_a_request_and_logs_the_error_if_its_handler_fails(
     join: Join, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def answer(origin: str, payload: bytes) -> Any:
@@ -213,7 +213,7 @@ async def test_a_failing_handler_refuses_its_request_and_is_logged(
     assert caplog.text.count("on_request has failed") == 3
 
 
-async def test_a_member_without_a_handler_refuses_and_an_unknown_one_is_an_error(join: Join) -> None:
+async def test_async_cluster_request_fails_for_a_member_without_a_handler_or_an_unknown_member(join: Join) -> None:
     server = await join()
     client = await join(server)
     with pytest.raises(RequestError, match="has no on_request"):
@@ -222,7 +222,7 @@ async def test_a_member_without_a_handler_refuses_and_an_unknown_one_is_an_error
         await client.request(KeyManager().node_id, b"")
 
 
-async def test_a_stalled_handler_leads_to_a_timeout_and_counts_against_the_limit(
+async def test_stalled_async_cluster_handler_times_out_and_counts_against_the_concurrency_limit(
     join: Join, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(async_cluster, "MAX_HANDLERS", 1)
@@ -235,7 +235,9 @@ async def test_a_stalled_handler_leads_to_a_timeout_and_counts_against_the_limit
 
 
 @pytest.mark.parametrize(("leaver", "error"), [("server", RequestError), ("client", StoppedError)])
-async def test_a_request_fails_when_either_member_leaves(join: Join, leaver: str, error: type[Exception]) -> None:
+async def test_async_cluster_request_fails_when_either_member_leaves(
+    join: Join, leaver: str, error: type[Exception]
+) -> None:
     handler = StalledHandler()
     server = await join(on_request=handler)
     client = await join(server)
@@ -248,14 +250,14 @@ async def test_a_request_fails_when_either_member_leaves(join: Join, leaver: str
     assert handler.was_cancelled.is_set()
 
 
-async def test_a_failed_start_frees_the_state_directory(join: Join, tmp_path: Path) -> None:
+async def test_failed_async_cluster_start_frees_the_state_directory(join: Join, tmp_path: Path) -> None:
     first, keys = await join(), KeyManager()
     with pytest.raises(OSError, match="cannot listen on"):
         await join(bind=first.address, keys=keys, state_dir=tmp_path)
     assert (await join(first, keys=keys, state_dir=tmp_path)).node_id == keys.node_id
 
 
-async def test_a_cancelled_start_frees_the_port_and_the_state_directory(
+async def test_cancelled_async_cluster_start_frees_the_port_and_the_state_directory(
     join: Join, silent_seed: str, tmp_path: Path
 ) -> None:
     keys = KeyManager()
@@ -267,7 +269,7 @@ async def test_a_cancelled_start_frees_the_port_and_the_state_directory(
     await join(bind=member.address, keys=keys, state_dir=tmp_path)
 
 
-async def test_member_used_outside_its_with_block_raises() -> None:
+async def test_async_cluster_used_before_entering_its_context_raises_stopped_error() -> None:
     member, other = AsyncCluster(), KeyManager().node_id
     calls = member.broadcast(b""), member.send(other, b""), member.request(other, b""), member.flush(), member.leave()
     for call in (*calls, anext(member)):

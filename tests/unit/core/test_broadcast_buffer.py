@@ -3,11 +3,11 @@ import pytest
 from palaver.core import ArgumentError, BroadcastBuffer, DecodeError, KeyManager, MembershipTable, NodeRecord
 
 
-def test_retransmission_count_depends_on_the_cluster_size() -> None:
+def test_gossip_retransmission_count_depends_on_the_cluster_size() -> None:
     assert BroadcastBuffer(members=50).transmit_limit == 8
 
 
-def test_update_priority_depends_on_its_content() -> None:
+def test_gossip_buffer_prioritizes_membership_updates_by_their_content() -> None:
     keys = KeyManager(bytes(32))
     table, buffer = MembershipTable(keys.node_id), BroadcastBuffer()
     source = MembershipTable("b")
@@ -23,14 +23,14 @@ def test_update_priority_depends_on_its_content() -> None:
     assert spread.merge_bytes(fourth).changed == {"b": (0, "alive", 0.0)}
 
 
-def test_malformed_updates_are_refused_as_a_whole() -> None:
+def test_gossip_buffer_refuses_a_malformed_batch_of_updates_as_a_whole() -> None:
     buffer = BroadcastBuffer()
     with pytest.raises(DecodeError):
         buffer.add_news(MembershipTable("a").snapshot_bytes() + b"?", "b")
     assert len(buffer) == 0
 
 
-def test_withdrawn_change_is_not_gossiped() -> None:
+def test_change_withdrawn_from_the_broadcast_buffer_is_not_gossiped() -> None:
     buffer = BroadcastBuffer()
     buffer.add_change("a", b"a")
     assert buffer.withdraw("a")
@@ -38,6 +38,6 @@ def test_withdrawn_change_is_not_gossiped() -> None:
     assert buffer.next_batch() == []
 
 
-def test_unknown_priority_is_refused() -> None:
+def test_gossip_buffer_refuses_an_unknown_priority() -> None:
     with pytest.raises(ArgumentError, match="a priority must be one of"):
         BroadcastBuffer().add_change("a", b"", "now")  # type: ignore[arg-type]

@@ -45,7 +45,7 @@ def see(*drivers):
 """
 
 
-def test_an_incarnation_that_cannot_be_reserved_is_not_used(disk: FailingDisk) -> None:
+def test_cluster_node_stops_if_it_cannot_reserve_its_incarnation_number_on_disk(disk: FailingDisk) -> None:
     """A disk that fails at the start is an error of the start; where only the reservation fails, the node ends before it has
     told anybody anything, and says why."""
     said = disk.run(

@@ -37,7 +37,7 @@ from palaver.core import (
 from .conftest import DEADLINE, Make, Node
 
 
-def test_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: Make) -> None:
+def test_cluster_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: Make) -> None:
     first = node(name="first", metadata=NodeMetadata("eu", "eu-1")).start()
     second, third = node(name="second").start(first), node().start(first)
     for each in (first, second, third):
@@ -58,7 +58,7 @@ def test_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: Make) -> 
     assert first.await_event(ViewChanged).changes
 
 
-def test_broadcast_reaches_each_member_once_and_vitals_spread(node: Make) -> None:
+def test_cluster_broadcast_and_load_figures_of_a_node_reach_another_member(node: Make) -> None:
     first = node().start()
     second = node().start(first)
     second.await_(lambda: second.sees(first) and first.sees(second))
@@ -74,7 +74,7 @@ def test_broadcast_reaches_each_member_once_and_vitals_spread(node: Make) -> Non
     first.await_(told_vitals)
 
 
-def test_silent_seeds_are_reported_and_retried(node: Make) -> None:
+def test_unresponsive_seed_nodes_are_reported_and_retried(node: Make) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as nobody:
         nobody.bind(("127.0.0.1", 0))
         lonely = node()
@@ -87,7 +87,7 @@ def test_silent_seeds_are_reported_and_retried(node: Make) -> None:
         lonely.await_event(Joined)
 
 
-def test_saved_state_lets_a_node_rejoin_without_seeds(node: Make, tmp_path: Path) -> None:
+def test_saved_state_lets_a_node_rejoin_its_cluster_without_seeds(node: Make, tmp_path: Path) -> None:
     first = node().start()
     keys = KeyManager()
     second = node(keys, state_dir=tmp_path / "b").start(first)
@@ -104,7 +104,7 @@ def test_saved_state_lets_a_node_rejoin_without_seeds(node: Make, tmp_path: Path
     first.await_(lambda: first.sees(again) and first.known(again).incarnation >= again.driver.incarnation)
 
 
-def test_open_admission_binds_only_to_loopback(node: Make) -> None:
+def test_cluster_node_without_admission_rules_binds_only_to_loopback(node: Make) -> None:
     for bind in ("0.0.0.0:0", "[::]:0", "192.0.2.1:0"):
         with pytest.raises(ArgumentError, match=r"anybody could join|set the address to advertise"):
             node().start(bind=bind)
@@ -120,7 +120,7 @@ def test_open_admission_binds_only_to_loopback(node: Make) -> None:
         node(authorities=[KeyManager().public_key], allowed_keys=[])
 
 
-def test_authorities_admit_ticket_holders_and_bans_are_permanent(node: Make) -> None:
+def test_cluster_admits_nodes_with_a_ticket_from_its_authority_and_bans_are_permanent(node: Make) -> None:
     authority, old, new = KeyManager(), KeyManager(), KeyManager()
     rules = {"cluster": "c", "authorities": [authority.public_key]}
 
@@ -148,7 +148,7 @@ def test_authorities_admit_ticket_holders_and_bans_are_permanent(node: Make) -> 
     first.await_(lambda: first.sees(second, status="banned"))
 
 
-def test_stalled_event_loop_is_reported_and_finally_makes_the_node_leave(node: Make) -> None:
+def test_stalled_event_loop_is_reported_and_finally_makes_the_node_leave_its_cluster(node: Make) -> None:
     first = node().start()
     second = node(blocked_after=0.6, leave_after=3.0).start(first)
     second.await_(lambda: second.sees(first) and first.sees(second))
@@ -167,7 +167,7 @@ def connected(node: Node) -> socket.socket:
     return socket.create_connection((host, int(port)), timeout=DEADLINE)
 
 
-def test_unauthenticated_connections_to_the_stream_port_are_bounded(node: Make) -> None:
+def test_unauthenticated_connections_to_the_gossip_tcp_port_are_bounded(node: Make) -> None:
     first = node().start()
     counters = first.driver.counters
     for begins in (struct.pack("<I", 1 << 30), struct.pack("<I", 5) + b"hello"):
@@ -184,7 +184,7 @@ def test_unauthenticated_connections_to_the_stream_port_are_bounded(node: Make) 
         second.await_(lambda: second.sees(first) and first.sees(second))
 
 
-def test_driver_calls_before_start_or_after_close_raise(node: Make) -> None:
+def test_gossip_driver_calls_before_start_or_after_close_raise(node: Make) -> None:
     one = node()
     with pytest.raises(StoppedError, match="not been started"):
         one.driver.members()
@@ -200,7 +200,7 @@ def test_driver_calls_before_start_or_after_close_raise(node: Make) -> None:
     assert one.driver.counters()["cpu_seconds"] > 0
 
 
-def test_close_waits_until_the_state_files_are_released(node: Make, tmp_path: Path) -> None:
+def test_closing_the_gossip_driver_waits_until_its_state_files_are_released(node: Make, tmp_path: Path) -> None:
     for _ in range(20):
         one = node(state_dir=tmp_path / "state").start()
         together = threading.Barrier(4)
@@ -216,14 +216,14 @@ def test_close_waits_until_the_state_files_are_released(node: Make, tmp_path: Pa
             assert all(each.result() for each in [threads.submit(close) for _ in range(4)])
 
 
-def test_port_in_use_raises_os_error(node: Make) -> None:
+def test_gossip_driver_raises_os_error_if_its_port_is_in_use(node: Make) -> None:
     first = node().start()
     with pytest.raises(OSError, match="cannot listen on") as caught:
         node().start(bind=first.driver.address)
     assert caught.value.errno is not None
 
 
-def test_settings_that_cannot_work_are_refused_by_name(node: Make) -> None:
+def test_gossip_driver_refuses_invalid_settings_and_names_them(node: Make) -> None:
     with pytest.raises(ArgumentError, match="there is no setting"):
         node(settings={"speed": 1.0})
     with pytest.raises(ArgumentError, match="probe_interval"):
@@ -236,7 +236,7 @@ def test_settings_that_cannot_work_are_refused_by_name(node: Make) -> None:
         node(ticket=b"short")
 
 
-def test_driver_is_unusable_in_a_forked_child(node: Make) -> None:
+def test_gossip_driver_is_unusable_in_a_forked_child(node: Make) -> None:
     first = node().start()
     read, write = os.pipe()
     child = os.fork()
@@ -260,7 +260,7 @@ def knocking(node: Node) -> socket.socket:
     return connection
 
 
-def test_incoming_link_is_dropped_unless_python_accepts_links(node: Make) -> None:
+def test_gossip_driver_drops_an_incoming_inter_node_link_unless_the_application_accepts_links(node: Make) -> None:
     first = node().start()
     with knocking(first) as connection, pytest.raises(ConnectionResetError):  # what it had to say lay unread
         connection.recv(1)
@@ -278,7 +278,7 @@ def test_incoming_link_is_dropped_unless_python_accepts_links(node: Make) -> Non
     assert first.driver.counters()["connections_dropped"] == 2
 
 
-def test_unclaimed_link_is_closed_with_the_driver(node: Make) -> None:
+def test_closing_the_gossip_driver_closes_an_inter_node_link_that_was_never_accepted(node: Make) -> None:
     first = node().start()
     first.driver.take_links()
     with knocking(first) as connection:

@@ -23,7 +23,7 @@ def garbage() -> Iterator[bytes]:
         yield b"PV\x01\x00" + chance.randbytes(max(0, length - 4))
 
 
-def test_invalid_datagrams_are_counted_and_not_answered(node: Make) -> None:
+def test_invalid_gossip_datagrams_are_counted_and_not_answered(node: Make) -> None:
     one = node().start()
     driver = one.driver
     host, _, port = driver.address.rpartition(":")
@@ -38,7 +38,7 @@ def test_invalid_datagrams_are_counted_and_not_answered(node: Make) -> None:
     assert (driver.root(), len(driver.members())) == (root, 1)
 
 
-def test_duplicate_node_key_is_accepted_once_and_reported_to_the_other_process(node: Make) -> None:
+def test_cluster_accepts_one_of_two_processes_with_the_same_node_key_and_warns_the_other(node: Make) -> None:
     """The process that has started later is taken for a restart."""
     keys, first = KeyManager(), node().start()
     one = node(keys).start(first)

@@ -69,7 +69,7 @@ print(tried(log.append, b"later"), tried(log.sync), tried(log.reset), tried(log.
     assert said == ["5", "9 9 9 9"]  # EIO, then EBADF: open it again
 
 
-def test_entries_replayed_after_a_failed_fsync_are_durable(disk: FailingDisk, run: Run) -> None:
+def test_wal_entries_replayed_after_a_failed_fsync_are_durable(disk: FailingDisk, run: Run) -> None:
     run("""
 log = WriteAheadLog(here / "log", policy="always")
 log.append(b"durable")
@@ -89,7 +89,7 @@ with WriteAheadLog(here / "log") as log:
     assert held.read_bytes() == log.read_bytes()
 
 
-def test_failed_background_fsync_is_raised_by_the_next_append(run: Run) -> None:
+def test_failed_background_fsync_of_the_wal_is_raised_by_the_next_append(run: Run) -> None:
     said = run("""
 log = WriteAheadLog(here / "log", policy="interval", interval=0.0)
 fails("fdatasync")
@@ -100,7 +100,7 @@ with WriteAheadLog(here / "quiet", policy="interval", interval=1000.0) as quiet:
     assert said == ["5 acknowledged", "acknowledged 5 9"]
 
 
-def test_appends_continue_during_a_slow_fsync(run: Run) -> None:
+def test_wal_appends_continue_during_a_slow_fsync(run: Run) -> None:
     said = run("""
 log, sync = log_that_is_being_synced()
 print(log.append(b"two"), log.is_synced)
@@ -129,7 +129,7 @@ print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
     assert said == ["7"]
 
 
-def test_child_forked_during_an_append_gets_an_error_instead_of_hanging(run: Run) -> None:
+def test_child_forked_during_a_wal_append_gets_an_error_instead_of_hanging(run: Run) -> None:
     said = run("""
 import os, signal
 log = WriteAheadLog(here / "log", policy="always")
@@ -190,7 +190,7 @@ print(tried(log.append, b"into a file without a name"))
         assert [change for _, _, change in log.replay()] in ([], [b"old"])
 
 
-def test_failed_view_save_keeps_the_earlier_views(run: Run) -> None:
+def test_failed_save_of_the_membership_view_keeps_the_earlier_saved_views(run: Run) -> None:
     said = run("""
 table, store = MembershipTable("self"), StateStore(here / "state")
 for seq in (1, 2):
@@ -205,7 +205,7 @@ print(state.seq, state.is_previous)
     assert said == ["5", "5", "2 False"]
 
 
-def test_an_incarnation_that_could_not_be_reserved_is_not_handed_out(run: Run) -> None:
+def test_state_store_returns_no_incarnation_number_that_it_failed_to_reserve_on_disk(run: Run) -> None:
     said = run("""
 store = StateStore(here / "state")
 first = store.first_incarnation(unix_time=1.0)
@@ -235,7 +235,7 @@ print(len(again.replay()) == kept, again.torn_bytes)
 """
 
 
-def test_a_full_disk_is_an_error_and_loses_nothing(tmp_path: Path) -> None:
+def test_wal_and_state_store_raise_on_a_full_disk_and_lose_no_data(tmp_path: Path) -> None:
     inside = 'mount -t tmpfs -o size=64k none "$1" && exec "$0" -c "$2" "$1" "$1"'
     namespace = ["unshare", "--mount", "sh", "-c"]
     if (

@@ -5,7 +5,7 @@ from palaver.core import DecodeError, GossipEnvelope, GossipMessage, KeyManager,
 KEYS = KeyManager(bytes(32))
 
 
-def test_envelope_round_trips_within_its_cluster() -> None:
+def test_gossip_envelope_round_trips_within_its_cluster() -> None:
     sent = GossipEnvelope(7, b"payload", KEYS, cluster="prod", epoch=3, seq=4)
     read = GossipEnvelope.decode(sent.encode(), cluster="prod")
     assert read == sent
@@ -15,7 +15,7 @@ def test_envelope_round_trips_within_its_cluster() -> None:
         GossipEnvelope.decode(sent.encode(), cluster="test")
 
 
-def test_tampered_packet_fails_verification() -> None:
+def test_tampered_gossip_packet_fails_signature_verification() -> None:
     packet = bytearray(GossipEnvelope(7, b"payload", KEYS).encode())
     packet[81] ^= 1
     with pytest.raises(SignatureError):
@@ -23,7 +23,7 @@ def test_tampered_packet_fails_verification() -> None:
     assert not GossipEnvelope.decode(bytes(packet), verify=False).verify()
 
 
-def test_a_message_carries_a_view_to_another_table() -> None:
+def test_gossip_message_carries_a_membership_snapshot_to_another_nodes_table() -> None:
     sender, receiver = MembershipTable(KEYS.node_id), MembershipTable("b")
     sender.update("c", 4, "suspect")
     message = GossipMessage.decode(GossipMessage(sender.snapshot(), KEYS, seq=1).encode())
@@ -33,6 +33,6 @@ def test_a_message_carries_a_view_to_another_table() -> None:
     assert receiver.get("c") == (4, "suspect", 0.0)
 
 
-def test_an_envelope_of_another_type_holds_no_message() -> None:
+def test_decoding_a_gossip_message_refuses_an_envelope_of_another_type() -> None:
     with pytest.raises(DecodeError, match="holds no gossip message"):
         GossipMessage.decode(GossipEnvelope(2, b"", KEYS).encode())

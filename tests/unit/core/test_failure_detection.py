@@ -29,7 +29,7 @@ def reported_status(observer: Node, member: str) -> str | None:
     return {change.node_id: change.after for change in changes}.get(member)
 
 
-def test_the_only_survivor_of_three_reports_the_others_as_unreachable(node: Make) -> None:
+def test_only_survivor_of_three_cluster_nodes_reports_the_others_as_unreachable(node: Make) -> None:
     # With a timeout for deaths, the first crash could be proven and leave a cluster of two, in which one accuser is a quorum.
     settings = FAST | {"dead_factor": 10_000.0}
     survivor = node(settings=settings).start()
@@ -52,7 +52,7 @@ def test_the_only_survivor_of_three_reports_the_others_as_unreachable(node: Make
 
 
 @pytest.mark.slow
-def test_identities_from_a_crash_loop_die_and_the_next_crash_is_proven(node: Make) -> None:
+def test_node_ids_left_by_a_crash_loop_are_declared_dead_and_the_next_crash_is_still_confirmed(node: Make) -> None:
     # The long timeout for deaths lets the old identities pile up, as they do at the default intervals.
     settings = FAST | {"dead_factor": 8.0}
     first = node(settings=settings).start()

@@ -1,7 +1,7 @@
 from palaver.core import FailureDetector
 
 
-def test_local_stall_causes_no_suspicion_of_other_nodes() -> None:
+def test_failure_detector_suspects_no_other_node_after_a_stall_of_its_own_process() -> None:
     detector = FailureDetector()
     detector.record_heartbeat("a", now=1.0)
     assert detector.check_suspicion("a", now=61.0)

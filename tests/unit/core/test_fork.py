@@ -73,14 +73,16 @@ def descriptors() -> dict[str, str]:
     return targets
 
 
-def test_a_closed_driver_starts_again_beside_an_idle_pool(node: Make, tmp_path: Path) -> None:
+def test_closed_gossip_driver_restarts_on_its_port_while_a_forked_process_pool_is_alive(
+    node: Make, tmp_path: Path
+) -> None:
     first = node(state_dir=tmp_path).start()
     with multiprocessing.get_context("fork").Pool(2):
         first.driver.close()
         assert node(first.keys, state_dir=tmp_path).start(bind=first.driver.address).driver.members()
 
 
-def test_a_child_inherits_no_socket_poller_or_lock_of_a_driver(node: Make, tmp_path: Path) -> None:
+def test_forked_child_inherits_no_socket_poller_or_lock_of_the_gossip_driver(node: Make, tmp_path: Path) -> None:
     with socket.socket() as client:
         before = descriptors().items()
         first = node(state_dir=tmp_path).start()
@@ -91,7 +93,7 @@ def test_a_child_inherits_no_socket_poller_or_lock_of_a_driver(node: Make, tmp_p
             assert run() == "{'/dev/null'}"
 
 
-def test_every_method_of_a_driver_names_the_fork_in_a_child_and_the_parent_keeps_its_events(node: Make) -> None:
+def test_gossip_driver_raises_a_fork_error_in_a_child_process_and_the_parent_keeps_its_events(node: Make) -> None:
     seed = node().start()
     driver = node().start(seed).driver
     arguments: dict[str, tuple[object, ...]] = {
@@ -125,7 +127,7 @@ def test_every_method_of_a_driver_names_the_fork_in_a_child_and_the_parent_keeps
         events += driver.drain()
 
 
-def test_the_end_of_a_with_block_in_a_child_leaves_the_parent_running(node: Make) -> None:
+def test_exiting_the_gossip_driver_context_in_a_forked_child_leaves_the_parent_running(node: Make) -> None:
     origin, reader = cluster_of(node(), node())
     origin.driver.broadcast(b"before")
     with forked(lambda: origin.driver.__exit__(None, None, None)) as run:
@@ -135,7 +137,7 @@ def test_the_end_of_a_with_block_in_a_child_leaves_the_parent_running(node: Make
     assert reader.payloads(BroadcastReceived) == [b"before", b"after"]
 
 
-def test_a_child_can_drop_the_inherited_driver_and_join_with_its_own() -> None:
+def test_forked_child_can_drop_the_inherited_gossip_driver_and_join_with_its_own() -> None:
     drivers = [ClusterDriver(KeyManager())]
     drivers[0].start("127.0.0.1:0")
 
@@ -152,7 +154,7 @@ def test_a_child_can_drop_the_inherited_driver_and_join_with_its_own() -> None:
     drivers[0].close()
 
 
-def test_reopened_wal_refuses_the_forked_child(tmp_path: Path) -> None:
+def test_forked_child_cannot_append_to_a_wal_that_the_parent_has_reopened(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log")
     with forked(lambda: log.append(b"child")) as run:
         log.close()
@@ -162,7 +164,7 @@ def test_reopened_wal_refuses_the_forked_child(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("change", [lambda log: log.append(b"child"), WriteAheadLog.reset], ids=["append", "reset"])
-def test_a_child_cannot_change_a_log_that_the_parent_has_continued(
+def test_forked_child_cannot_change_a_wal_that_the_parent_has_since_appended_to(
     tmp_path: Path, change: Callable[[WriteAheadLog], object]
 ) -> None:
     with WriteAheadLog(tmp_path / "log", policy="never") as log, forked(lambda: change(log)) as run:
@@ -173,13 +175,13 @@ def test_a_child_cannot_change_a_log_that_the_parent_has_continued(
         assert [entry[2] for entry in log.replay()] == [b"one", b"two"]
 
 
-def test_a_child_cannot_change_a_store_that_the_parent_has_open(tmp_path: Path) -> None:
+def test_forked_child_cannot_change_a_state_store_that_the_parent_has_open(tmp_path: Path) -> None:
     with StateStore(tmp_path) as store, forked(lambda: store.save_membership(MembershipTable("child"))) as run:
         assert "this process was forked, and another one still has it open" in run()
         assert store.load_state() is None
 
 
-def test_a_daemonized_child_takes_over_the_store_and_the_log_with_their_locks(tmp_path: Path) -> None:
+def test_daemonized_child_takes_over_the_state_store_and_the_wal_with_their_locks(tmp_path: Path) -> None:
     store, log = StateStore(tmp_path), WriteAheadLog(tmp_path / "log", policy="never")
 
     def take_over() -> tuple[object, ...]:

@@ -55,7 +55,7 @@ def cluster() -> list[Member]:
     return members
 
 
-def test_a_rumour_reaches_all_in_a_few_rounds_and_then_dies_out() -> None:
+def test_gossiped_update_reaches_all_members_in_a_few_rounds_and_then_stops_spreading() -> None:
     members = cluster()
     members[0].announce(address="10.0.0.1:7946")
     rounds = 0
@@ -70,7 +70,7 @@ def test_a_rumour_reaches_all_in_a_few_rounds_and_then_dies_out() -> None:
         assert rounds <= 20
 
 
-def test_a_false_suspicion_is_refuted_everywhere() -> None:
+def test_false_suspicion_of_a_cluster_member_is_refuted_at_every_node() -> None:
     members = cluster()
     accused = members[7].keys.node_id
     members[0].table.update(accused, status="suspect", now=1.0)
@@ -80,7 +80,7 @@ def test_a_false_suspicion_is_refuted_everywhere() -> None:
     assert {member.table.get(accused) for member in members} == {(1, "alive", 0.0)}
 
 
-def test_a_replayed_packet_changes_nothing() -> None:
+def test_replayed_gossip_packet_is_not_gossiped_again() -> None:
     members = cluster()
     members[0].announce(name="alpha")
     packet = members[0].packet()

@@ -21,7 +21,7 @@ def survived(title: str, nodes: int, seconds: float, faults: str, quality: str =
 
 @pytest.mark.parametrize("seconds", [10, 300, 3_600])
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
-def test_a_partition_heals_without_an_operator(seconds: int, seed: int) -> None:
+def test_gossip_cluster_converges_by_itself_after_a_network_partition_ends(seconds: int, seed: int) -> None:
     faults = f"[[faults]]\nkind = 'partition'\nat = 5\nnodes = '50%'\nuntil = {5 + seconds}\n"
     found = survived("partition", 20, 5 + seconds + 120, faults, seed=seed)
     assert found["one_view"] < 60
@@ -29,7 +29,7 @@ def test_a_partition_heals_without_an_operator(seconds: int, seed: int) -> None:
 
 
 @pytest.mark.parametrize("hours", [1, -1])
-def test_wall_clock_jump_of_an_hour_is_harmless(hours: int) -> None:
+def test_wall_clock_jump_of_an_hour_causes_no_false_failure_detection(hours: int) -> None:
     faults = f"[[faults]]\nkind = 'clock'\nat = 5\nnodes = 3\nby = {hours * 3_600}\n"
     found = survived("clock", 20, 120, faults)
     assert found["one_view"] < 5
@@ -38,7 +38,9 @@ def test_wall_clock_jump_of_an_hour_is_harmless(hours: int) -> None:
 
 @pytest.mark.parametrize(("inbound", "outbound"), [(1.0, 0.0), (0.0, 1.0)])
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
-def test_one_way_link_does_not_evict_other_members(inbound: float, outbound: float, seed: int) -> None:
+def test_one_way_packet_loss_at_one_node_does_not_evict_other_cluster_members(
+    inbound: float, outbound: float, seed: int
+) -> None:
     faults = (
         "[[faults]]\nkind = 'links'\nat = 5\nnodes = 1\nuntil = 65\n"
         f"inbound_loss = {inbound}\noutbound_loss = {outbound}\n"
@@ -58,7 +60,7 @@ def test_packet_loss_reordering_and_duplication_evict_no_member(seed: int) -> No
     assert found["one_view"] < 90
 
 
-def test_two_hundred_nodes_converge_after_churn() -> None:
+def test_two_hundred_gossip_nodes_converge_after_churn() -> None:
     faults = ""
     for at in range(5, 25, 5):
         faults += f"[[faults]]\nkind = 'crash'\nat = {at}\nnodes = 10\nrestart_after = 8\n"

@@ -23,7 +23,7 @@ def free_ports() -> tuple[int, int]:
         return one.getsockname()[1], other.getsockname()[1]
 
 
-async def test_guide_program_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
+async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         members, seeds = {}, []
         for name in ("ada", "ben", "cem"):
@@ -45,7 +45,7 @@ async def test_guide_program_forms_a_cluster_of_three_and_broadcasts_typed_lines
         assert await wait_for_line("goodbye", members["ada"]) == "cem: goodbye\n"
 
 
-async def test_two_processes_converge_over_plain_sockets(tmp_path: Path) -> None:
+async def test_gossip_guide_example_converges_membership_of_two_processes_over_plain_sockets(tmp_path: Path) -> None:
     here, there = map(str, free_ports())
     async with (
         run_example(CONVERGE, "ada", here, there, folder=tmp_path) as ada,
@@ -57,7 +57,7 @@ async def test_two_processes_converge_over_plain_sockets(tmp_path: Path) -> None
     assert views[0].count("suspect") == 2
 
 
-def test_guide_examples_run_in_order() -> None:
+def test_code_examples_of_the_gossip_guide_run_in_order_without_error() -> None:
     assert len(EXAMPLES) >= 6
     code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "127.0.0.1:0").replace('["ben.example:7946"]', "[]")
     exec(code, {})

@@ -15,7 +15,7 @@ except ImportError as error:
 """
 
 
-def test_missing_extension_raises_a_one_sentence_hint() -> None:
+def test_import_without_the_native_extension_fails_with_a_one_line_build_hint() -> None:
     said = subprocess.check_output([sys.executable, "-c", WITHOUT_EXTENSION], text=True)
     assert said.count("\n") == 1
     assert "run make setup" in said
@@ -31,7 +31,7 @@ print(keys.node_id in table, ProductionNode("a").members()[0].name, find_spec("m
 """
 
 
-def test_the_core_is_imported_and_works_without_any_dependency(tmp_path: Path) -> None:
+def test_gossip_core_imports_and_works_without_third_party_packages(tmp_path: Path) -> None:
     """As after pip install --no-deps palaver-rtc: an environment with the package and nothing else."""
     venv.create(tmp_path / "bare", with_pip=False, symlinks=True)
     (packages,) = (tmp_path / "bare").glob("lib/python*/site-packages")

@@ -42,6 +42,6 @@ CALLS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
-def test_a_daemon_thread_in_the_core_causes_no_panic_at_exit(call: str) -> None:
+def test_daemon_thread_inside_the_rust_extension_causes_no_panic_at_interpreter_exit(call: str) -> None:
     ended = subprocess.run([sys.executable, "-c", PROGRAM.format(call=call)], capture_output=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, b"")

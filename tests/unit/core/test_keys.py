@@ -3,7 +3,7 @@ import pytest
 from palaver.core import ArgumentError, KeyManager
 
 
-def test_a_seed_gives_the_key_of_rfc_8032() -> None:
+def test_key_manager_derives_the_ed25519_key_of_the_rfc_8032_test_vector() -> None:
     seed = bytes.fromhex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60")
     manager = KeyManager(seed)
     assert manager.public_key.hex() == "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"
@@ -15,13 +15,13 @@ def test_each_key_manager_generates_a_distinct_key() -> None:
     assert KeyManager().public_key != KeyManager().public_key
 
 
-def test_the_key_is_not_in_the_repr() -> None:
+def test_key_manager_repr_does_not_reveal_the_private_key() -> None:
     manager = KeyManager(b"k" * 32)
     assert repr(manager) == f'KeyManager(node_id="{manager.node_id}")'
 
 
 @pytest.mark.parametrize("size", [0, 31, 33])
-def test_seed_of_the_wrong_size_is_refused(size: int) -> None:
+def test_key_manager_refuses_a_private_key_seed_of_the_wrong_size(size: int) -> None:
     with pytest.raises(ArgumentError, match=f"a key seed must have 32 bytes, not {size}"):
         KeyManager(bytes(size))
 
@@ -35,7 +35,7 @@ def test_malformed_signature_or_key_fails_verification() -> None:
     assert not manager.verify_signature(b"x", signature, bytes(32))
 
 
-def test_empty_batch_verification_returns_no_results() -> None:
+def test_batch_signature_verification_of_an_empty_list_returns_no_results() -> None:
     assert KeyManager().verify_batch([]) == []
 
 
@@ -48,7 +48,7 @@ def test_signatures_of_the_old_key_stay_valid_after_a_rotation() -> None:
     assert manager.verify_signature(b"x", manager.sign(b"x"))
 
 
-def test_a_revoked_key_is_never_trusted_again() -> None:
+def test_key_manager_never_trusts_a_revoked_key_again() -> None:
     judge, key = KeyManager(), KeyManager().public_key
     assert judge.trust(key) and judge.is_trusted(key)
     judge.revoke(key)

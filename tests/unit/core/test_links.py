@@ -21,7 +21,7 @@ def greeted() -> tuple[PairwiseLinks, PairwiseLinks]:
     return ada, ben
 
 
-def test_handshake_establishes_an_encrypted_link() -> None:
+def test_handshake_between_two_nodes_establishes_an_encrypted_link() -> None:
     ada, ben = greeted()
     packet = ada.seal(BEN.node_id, b"a secret", type=7)
     assert len(packet) == len(b"a secret") + 64
@@ -34,14 +34,14 @@ def test_handshake_establishes_an_encrypted_link() -> None:
     assert (opened.epoch, opened.seq) == (1, 0)
 
 
-def test_admission_is_checked_before_the_link_is_established() -> None:
+def test_link_handshake_reveals_the_senders_key_for_admission_and_refuses_another_cluster() -> None:
     ada = PairwiseLinks(ADA, cluster="prod")
     assert PairwiseLinks.greeter(ada.hello, cluster="prod") == ADA.public_key
     with pytest.raises(DecodeError, match="another cluster"):
         PairwiseLinks.greeter(ada.hello, cluster="test")
 
 
-def test_link_cannot_be_used_without_a_handshake() -> None:
+def test_inter_node_link_cannot_encrypt_or_decrypt_without_a_handshake() -> None:
     ada, ben = greeted()
     assert ADA.node_id in ben and KeyManager().node_id not in ben
     assert ben.forget(ADA.node_id) and len(ben) == 0
@@ -51,7 +51,7 @@ def test_link_cannot_be_used_without_a_handshake() -> None:
         ben.open(ada.seal(BEN.node_id, b"x"))
 
 
-def test_sealed_and_signed_packets_are_distinguished() -> None:
+def test_encrypted_link_packets_and_signed_gossip_packets_are_not_mistaken_for_each_other() -> None:
     ada, ben = greeted()
     with pytest.raises(DecodeError, match="another algorithm"):
         ben.open(GossipEnvelope(1, b"", ADA, cluster="prod").encode())
@@ -76,5 +76,5 @@ raise SystemExit(os.waitstatus_to_exitcode(os.wait()[1]))
 """
 
 
-def test_a_forked_process_seals_nothing_with_its_parents_key() -> None:
+def test_forked_process_cannot_encrypt_with_the_link_key_of_its_parent() -> None:
     assert subprocess.run([sys.executable, "-c", FORKED], check=False).returncode == 7

@@ -9,19 +9,19 @@ def table() -> MembershipTable:
     return MembershipTable("self")
 
 
-def test_update_without_other_arguments_is_a_heartbeat(table: MembershipTable) -> None:
+def test_membership_update_with_only_a_node_id_counts_as_a_heartbeat(table: MembershipTable) -> None:
     assert table.update("a", now=2.0)
     assert not table.update("a", now=7.0)
     assert table.get("a") == (0, "alive", 7.0)
 
 
-def test_rows_may_be_lists_and_ids_bytes(table: MembershipTable) -> None:
+def test_membership_table_accepts_lists_as_rows_and_bytes_as_node_ids(table: MembershipTable) -> None:
     table.merge({b"\x01" * 16: [0, "alive", 0]})  # type: ignore[dict-item]  # what JSON and other programs hand in
     assert "01" * 16 in table
     assert bytes([1] * 16) in table
 
 
-def test_tombstones_expire_after_their_maximum_age(table: MembershipTable) -> None:
+def test_membership_tombstones_expire_after_their_maximum_age(table: MembershipTable) -> None:
     table.merge({"a": (0, "dead", 0.0), "b": (0, "alive", 0.0)}, now=100.0)
     assert table.expire(now=100.0 + 86399) == []
     assert table.expire(now=100.0 + 86400) == ["a"]
@@ -44,20 +44,22 @@ def test_tombstones_expire_after_their_maximum_age(table: MembershipTable) -> No
         ({"a": (0, "alive", -1.0)}, "a time must be a finite"),
     ],
 )
-def test_bad_row_is_refused_and_nothing_is_merged(table: MembershipTable, incoming: dict, rule: str) -> None:
+def test_membership_table_merges_nothing_if_one_row_is_invalid(
+    table: MembershipTable, incoming: dict, rule: str
+) -> None:
     with pytest.raises(ArgumentError, match=f"{rule}.*nothing was changed"):
         table.merge({"good": (0, "alive", 0.0)} | incoming)
     assert "good" not in table
 
 
 @pytest.mark.parametrize("row", [(0, "alive"), "abc", None, (0.5, "alive", 0.0), (0, 1, 0.0), (0, "alive", "x")])
-def test_row_of_the_wrong_type_raises_type_error(table: MembershipTable, row: object) -> None:
+def test_membership_table_row_of_the_wrong_type_raises_type_error(table: MembershipTable, row: object) -> None:
     with pytest.raises(TypeError, match="nothing was changed"):
         table.merge({"good": (0, "alive", 0.0), "a": row})  # type: ignore[dict-item]
     assert "good" not in table
 
 
-def test_full_table_refuses_new_nodes_but_updates_known_members() -> None:
+def test_full_membership_table_refuses_new_nodes_but_updates_known_members() -> None:
     table = MembershipTable("self", max_members=2)
     table.update("a")
     with pytest.raises(CapacityError, match="membership table is full: its limit is 2"):
@@ -67,12 +69,12 @@ def test_full_table_refuses_new_nodes_but_updates_known_members() -> None:
     assert table.merge({"a": (1, "alive", 0.0)}).keys() == {"a"}
 
 
-def test_core_errors_share_one_base_class() -> None:
+def test_gossip_core_errors_share_one_base_class() -> None:
     assert issubclass(CapacityError, CoreError)
     assert issubclass(ArgumentError, CoreError)
     assert issubclass(CoreError, ValueError)
     assert issubclass(CoreError, PalaverError)
 
 
-def test_table_repr_shows_the_own_node(table: MembershipTable) -> None:
+def test_membership_table_repr_shows_the_own_node(table: MembershipTable) -> None:
     assert repr(table).startswith('MembershipTable("self", 1 members, 1 alive, root ')

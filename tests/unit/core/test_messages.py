@@ -55,7 +55,7 @@ def silent_seed() -> Iterator[str]:
         yield f"127.0.0.1:{silent.getsockname()[1]}"
 
 
-def test_a_burst_reaches_five_members_once_and_in_order(node: Make) -> None:
+def test_burst_of_cluster_broadcasts_reaches_every_other_member_once_and_in_order(node: Make) -> None:
     origin, *readers = cluster_of(node(), node(), node(), node(), node())
     payloads = numbered(3000, 200)
     for payload in payloads:
@@ -68,7 +68,7 @@ def test_a_burst_reaches_five_members_once_and_in_order(node: Make) -> None:
     assert origin.events(BroadcastReceived) == []
 
 
-def test_concurrent_origins_keep_their_order_through_short_queues(node: Make) -> None:
+def test_concurrent_cluster_broadcasts_keep_their_per_sender_order_through_short_queues(node: Make) -> None:
     members = cluster_of(node(queue=64), node(queue=64), node(queue=64))
     payloads = numbered(400, 800)
 
@@ -84,7 +84,7 @@ def test_concurrent_origins_keep_their_order_through_short_queues(node: Make) ->
             assert [event.payload for event in reader.events(BroadcastReceived) if event.origin == origin] == payloads
 
 
-def test_broadcasts_have_0_bytes_to_64_kib(node: Make) -> None:
+def test_cluster_broadcast_accepts_payloads_from_0_bytes_to_64_kib(node: Make) -> None:
     origin, reader = cluster_of(node(), node())
     payloads = [b"", LARGEST, *(LARGEST[:size] for size in range(800, 1100, 7)), b""]
     with pytest.raises(ArgumentError, match="at most 65536 bytes, not 65537"):
@@ -95,7 +95,7 @@ def test_broadcasts_have_0_bytes_to_64_kib(node: Make) -> None:
     assert reader.payloads(BroadcastReceived) == payloads
 
 
-def test_a_full_log_refuses_broadcasts_until_writable_and_urgent_ones_overtake(node: Make) -> None:
+def test_full_send_buffer_refuses_cluster_broadcasts_until_writable_but_urgent_ones_overtake(node: Make) -> None:
     origin, reader = cluster_of(node(), node(queue=64))
     accepted = fill(origin.driver.broadcast)
     assert 3 << 20 <= accepted * MAX_MESSAGE <= 5 << 20
@@ -110,7 +110,7 @@ def test_a_full_log_refuses_broadcasts_until_writable_and_urgent_ones_overtake(n
 
 
 @pytest.mark.slow
-def test_a_member_that_does_not_read_gets_a_named_gap_and_the_others_get_everything(node: Make) -> None:
+def test_member_that_stops_reading_is_notified_of_lost_broadcasts_and_others_receive_all(node: Make) -> None:
     origin, reader, stalled = cluster_of(node(), node(), node(queue=16))
     payloads = numbered(800, 8 << 10)
     unsent = payloads[::-1]
@@ -164,7 +164,7 @@ class NarrowPath(asyncio.DatagramProtocol):
 
 
 @pytest.mark.slow
-async def test_long_broadcasts_arrive_over_a_path_that_drops_large_datagrams(node: Make) -> None:
+async def test_large_cluster_broadcasts_arrive_over_a_path_that_drops_large_datagrams(node: Make) -> None:
     origin, reader, path = node().start(), node(), NarrowPath()
     async with await asyncio.start_server(path.forward_stream, "127.0.0.1", 0) as server:
         host, port = server.sockets[0].getsockname()
@@ -182,7 +182,9 @@ async def test_long_broadcasts_arrive_over_a_path_that_drops_large_datagrams(nod
     assert path.dropped > 0
 
 
-def test_broadcasts_wait_for_the_join_and_reach_all_members(node: Make, silent_seed: str) -> None:
+def test_broadcasts_sent_before_joining_the_cluster_reach_all_members_after_the_join(
+    node: Make, silent_seed: str
+) -> None:
     readers, origin = cluster_of(node(), node()), node()
     origin.driver.start("127.0.0.1:0", seeds=[silent_seed])
     origin.driver.broadcast(b"early")
@@ -194,7 +196,7 @@ def test_broadcasts_wait_for_the_join_and_reach_all_members(node: Make, silent_s
     assert [reader.payloads(BroadcastReceived) for reader in readers] == [[b"early", LARGEST]] * 2
 
 
-def test_a_member_that_joins_later_gets_neither_history_nor_a_gap(node: Make) -> None:
+def test_late_joining_cluster_member_gets_neither_earlier_broadcasts_nor_a_loss_event(node: Make) -> None:
     origin, reader = cluster_of(node(), node())
     origin.driver.broadcast(b"before")
     assert origin.driver.flush(DEADLINE) == []
@@ -206,7 +208,7 @@ def test_a_member_that_joins_later_gets_neither_history_nor_a_gap(node: Make) ->
     assert late.events(BroadcastsLost) == []
 
 
-def test_a_restarted_origin_numbers_its_broadcasts_from_zero(node: Make, tmp_path: Path) -> None:
+def test_restarted_cluster_member_numbers_its_broadcasts_from_zero(node: Make, tmp_path: Path) -> None:
     reader, keys = node().start(), KeyManager()
     for payload in (b"first run", b"second run"):
         with node(keys, state_dir=tmp_path).start(reader).driver as origin:
@@ -216,7 +218,7 @@ def test_a_restarted_origin_numbers_its_broadcasts_from_zero(node: Make, tmp_pat
     assert [(event.number, event.payload) for event in received] == [(0, b"first run"), (0, b"second run")]
 
 
-def test_an_origin_without_a_state_directory_can_restart_at_once(node: Make) -> None:
+def test_broadcasts_of_a_node_without_saved_state_arrive_after_an_immediate_restart(node: Make) -> None:
     reader, keys, payloads = node().start(), KeyManager(), numbered(2, 4)
     for payload in payloads:
         with node(keys).start(reader).driver as origin:
@@ -225,7 +227,7 @@ def test_an_origin_without_a_state_directory_can_restart_at_once(node: Make) -> 
     assert reader.payloads(BroadcastReceived) == payloads
 
 
-def test_flush_names_a_closed_member_and_leave_returns_false(node: Make) -> None:
+def test_broadcast_flush_names_a_member_that_never_acknowledged_and_leave_returns_false(node: Make) -> None:
     origin, reader, closed = cluster_of(node(settings={"leave_timeout": 0.3}), node(), node())
     closed.driver.close()
     origin.driver.broadcast(b"news")
@@ -235,7 +237,7 @@ def test_flush_names_a_closed_member_and_leave_returns_false(node: Make) -> None
     assert not origin.driver.leave(DEADLINE)
 
 
-def test_a_broadcast_between_start_and_leave_arrives(node: Make) -> None:
+def test_broadcast_of_a_node_that_joins_and_leaves_the_cluster_at_once_still_arrives(node: Make) -> None:
     reader, payloads = node().start(), numbered(10, 4)
     for payload in payloads:
         origin = node().start(reader).driver
@@ -246,21 +248,23 @@ def test_a_broadcast_between_start_and_leave_arrives(node: Make) -> None:
     assert reader.payloads(BroadcastReceived) == payloads
 
 
-def test_leave_returns_false_if_no_seed_has_taken_a_broadcast(node: Make, silent_seed: str) -> None:
+def test_cluster_leave_returns_false_if_a_broadcast_is_unsent_because_no_seed_answered(
+    node: Make, silent_seed: str
+) -> None:
     origin = node(settings={"leave_timeout": 0.1}).driver
     origin.start("127.0.0.1:0", seeds=[silent_seed])
     origin.broadcast(b"news")
     assert not origin.leave(DEADLINE)
 
 
-def test_the_end_of_a_with_block_flushes(node: Make) -> None:
+def test_gossip_driver_flushes_broadcasts_on_exiting_its_context(node: Make) -> None:
     reader = node().start()
     with node().start(reader).driver as origin:
         origin.broadcast(b"last words")
     assert reader.await_event(BroadcastReceived).payload == b"last words"
 
 
-def test_messages_reach_only_their_receiver_once_and_in_order(node: Make) -> None:
+def test_direct_cluster_messages_reach_only_their_receiver_once_and_in_order(node: Make) -> None:
     origin, receiver, other = cluster_of(node(), node(), node())
     payloads = [b"", LARGEST, *numbered(300, 100)]
     for payload in payloads:
@@ -270,7 +274,7 @@ def test_messages_reach_only_their_receiver_once_and_in_order(node: Make) -> Non
     assert other.events(MessageReceived) == []
 
 
-def test_a_full_log_for_one_member_leaves_room_for_another(node: Make) -> None:
+def test_full_send_buffer_for_one_cluster_member_does_not_block_messages_to_another(node: Make) -> None:
     origin, slow, other = cluster_of(node(), node(queue=1), node())
     accepted = fill(lambda payload: origin.driver.send(slow.driver.node_id, payload))
     assert 1 << 19 <= accepted * MAX_MESSAGE <= 2 << 20
@@ -281,7 +285,9 @@ def test_a_full_log_for_one_member_leaves_room_for_another(node: Make) -> None:
 
 
 @pytest.mark.parametrize("method", ["send", "request"])
-def test_a_message_needs_another_current_member_and_at_most_64_kib(node: Make, method: str) -> None:
+def test_direct_cluster_message_is_refused_above_64_kib_or_to_self_unknown_or_departed_nodes(
+    node: Make, method: str
+) -> None:
     origin, departed = cluster_of(node(), node())
     send = getattr(origin.driver, method)
     with pytest.raises(ArgumentError, match="at most 65536 bytes, not 65537"):
@@ -293,7 +299,7 @@ def test_a_message_needs_another_current_member_and_at_most_64_kib(node: Make, m
             send(node_id, b"")
 
 
-def test_a_restart_of_the_receiver_ends_its_messages_and_requests(node: Make, tmp_path: Path) -> None:
+def test_restart_of_a_cluster_member_fails_the_messages_and_requests_pending_for_it(node: Make, tmp_path: Path) -> None:
     origin, receiver = cluster_of(node(), node(state_dir=tmp_path))
     node_id = receiver.driver.node_id
     receiver.driver.close()
@@ -308,7 +314,7 @@ def test_a_restart_of_the_receiver_ends_its_messages_and_requests(node: Make, tm
     assert restarted.events(RequestReceived) == []
 
 
-def test_a_request_gets_one_reply_or_refusal(node: Make) -> None:
+def test_request_between_cluster_members_gets_exactly_one_reply_or_refusal(node: Make) -> None:
     client, server = cluster_of(node(), node())
     client_id, server_id = client.driver.node_id, server.driver.node_id
     first, second = (client.driver.request(server_id, payload, timeout=DEADLINE) for payload in (LARGEST, b""))
@@ -325,7 +331,7 @@ def test_a_request_gets_one_reply_or_refusal(node: Make) -> None:
     assert client.events(ReplyReceived) == [ReplyReceived(server_id, first, LARGEST[::-1])]
 
 
-def test_a_request_times_out_and_its_late_reply_is_dropped(node: Make) -> None:
+def test_request_between_cluster_members_times_out_and_its_late_reply_is_dropped(node: Make) -> None:
     client, server = cluster_of(node(), node())
     request_id = client.driver.request(server.driver.node_id, b"", timeout=0.01)
     assert client.await_event(RequestFailed) == RequestFailed(server.driver.node_id, request_id, "timeout")
@@ -334,7 +340,7 @@ def test_a_request_times_out_and_its_late_reply_is_dropped(node: Make) -> None:
     assert client.events(ReplyReceived) == []
 
 
-def test_a_request_fails_when_its_receiver_leaves(node: Make) -> None:
+def test_request_between_cluster_members_fails_when_its_receiver_leaves(node: Make) -> None:
     client, server = cluster_of(node(), node())
     request_id = client.driver.request(server.driver.node_id, b"", timeout=10 * DEADLINE)
     server.await_event(RequestReceived)

@@ -100,7 +100,9 @@ def visible(value: object) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_a_class_is_copied_with_all_attributes_or_has_a_reason_to_refuse(kind: type, tmp_path: Path) -> None:
+def test_every_gossip_core_class_not_exempt_from_pickling_is_copied_with_all_attributes(
+    kind: type, tmp_path: Path
+) -> None:
     if not issubclass(kind, tuple(REASONS)):
         value = example(kind, tmp_path)
         assert [visible(copier(value)) for copier in COPIERS] == [visible(value)] * len(COPIERS)
@@ -115,7 +117,9 @@ def test_objects_with_secrets_nonces_or_threads_refuse_pickling_with_a_reason(co
 
 
 @pytest.mark.parametrize("copier", COPIERS)
-def test_a_copied_table_is_independent_and_keeps_reports_limit_and_departure(copier: Callable[[Any], Any]) -> None:
+def test_copied_membership_table_is_independent_and_keeps_heartbeats_limit_and_left_status(
+    copier: Callable[[Any], Any],
+) -> None:
     original = table()
     duplicate = copier(original)
     assert duplicate.beat(ADA.node_id) == original.beat(ADA.node_id) is not None
@@ -126,18 +130,18 @@ def test_a_copied_table_is_independent_and_keeps_reports_limit_and_departure(cop
     assert original.root == table().root
 
 
-def test_a_tombstone_keeps_its_age_in_a_copy_and_never_expires_earlier_after_pickling() -> None:
+def test_membership_tombstone_keeps_its_age_when_copied_and_never_expires_early_when_pickled() -> None:
     assert copy.copy(table()).expire(100.0, now=110.0) == [LONG_NAME]
     assert [pickled(table()).expire(100.0, now=now) for now in (109.0, 120.0)] == [[], [LONG_NAME]]
 
 
-def test_another_process_shows_the_long_names_of_a_pickled_table() -> None:
+def test_pickled_membership_table_keeps_long_node_names_in_another_process() -> None:
     program = "import pickle, sys; print(pickle.load(sys.stdin.buffer).members)"
     output = subprocess.check_output([sys.executable, "-c", program], input=pickle.dumps(table()))
     assert output.decode() == f"{table().members}\n"
 
 
-def test_a_changed_pickle_does_not_yield_a_signed_record() -> None:
+def test_unpickling_a_tampered_node_record_raises_signature_error() -> None:
     data = pickle.dumps(NodeRecord(ADA, 1, 2, name="ada-1")).replace(b"ada-1", b"eve-1")
     with pytest.raises(SignatureError):
         pickle.loads(data)

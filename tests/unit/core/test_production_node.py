@@ -60,7 +60,7 @@ def joined(count: int) -> tuple[Network, list[ProductionNode]]:
     return network, nodes
 
 
-def test_production_node_exposes_name_status_membership_and_metrics() -> None:
+def test_gossip_node_exposes_name_status_membership_and_metrics() -> None:
     keys = KeyManager()
     node = ProductionNode("a", keys, metadata=NodeMetadata("eu", "eu-1"), now=START, unix_time=WALL)
     assert (node.name, node.node_id, node.status) == ("a", keys.node_id, "alive")
@@ -71,7 +71,7 @@ def test_production_node_exposes_name_status_membership_and_metrics() -> None:
     assert (member.name, member.region, member.zone, member.address) == ("a", "eu", "eu-1", node.address)
 
 
-def test_nodes_with_the_longest_names_find_each_other() -> None:
+def test_gossip_nodes_with_names_of_maximum_length_discover_each_other() -> None:
     authority = KeyManager()
 
     def longest(number: int) -> ProductionNode:
@@ -93,7 +93,7 @@ def test_nodes_with_the_longest_names_find_each_other() -> None:
     assert a.membership.keys() == b.membership.keys() == {a.node_id, b.node_id}
 
 
-def test_node_without_admission_does_not_become_a_member() -> None:
+def test_node_whose_key_is_not_on_the_allowlist_does_not_become_a_cluster_member() -> None:
     a, b = (KeyManager(bytes([number] * 32)) for number in (1, 2))
     strict = ProductionNode("a", a, allowed_keys=[a.public_key], now=START, unix_time=WALL)
     stranger = ProductionNode("b", b, now=START, unix_time=WALL)
@@ -120,7 +120,7 @@ def test_manually_relayed_packets_form_a_cluster_that_detects_a_silent_node() ->
     assert silent.metrics["refutations"] >= 1
 
 
-def test_leave_reaches_other_members_and_ends_the_node() -> None:
+def test_graceful_cluster_leave_reaches_other_members_and_stops_the_node() -> None:
     network, nodes = joined(4)
     assert nodes[3].update_status("left", now=network.now) == "left"
     network.run(2.0)
@@ -137,7 +137,7 @@ def test_leave_reaches_other_members_and_ends_the_node() -> None:
             action()
 
 
-def test_vitals_are_stored_gossiped_and_updated_per_field() -> None:
+def test_load_sessions_and_drain_flag_of_a_node_are_updated_separately_and_gossiped() -> None:
     network, nodes = joined(2)
     nodes[0].update_status(load=300, sessions=50, now=network.now)
     nodes[0].update_status(draining=True, now=network.now)
@@ -146,7 +146,7 @@ def test_vitals_are_stored_gossiped_and_updated_per_field() -> None:
     assert (seen.load, seen.sessions, seen.draining) == (300, 50, True)
 
 
-def test_heartbeat_returns_when_the_next_call_is_due() -> None:
+def test_gossip_node_heartbeat_returns_when_the_next_call_is_due() -> None:
     node = made(1)
     due = node.heartbeat(now=START)
     assert due is not None
@@ -157,19 +157,19 @@ def test_heartbeat_returns_when_the_next_call_is_due() -> None:
     assert node.heartbeat(now=START) is not None  # an earlier time counts as the latest
 
 
-def test_the_same_seeds_and_inputs_give_the_same_bytes() -> None:
+def test_gossip_nodes_send_identical_packets_for_the_same_random_seeds_and_inputs() -> None:
     first, second = joined(4)[0], joined(4)[0]
     assert first.carried
     assert first.carried == second.carried
 
 
 @pytest.mark.parametrize("status", ["suspect", "unreachable", "dead", "banned"])
-def test_node_can_set_its_own_status_only_to_alive_or_left(status: str) -> None:
+def test_gossip_node_can_set_its_own_status_only_to_alive_or_left(status: str) -> None:
     with pytest.raises(ArgumentError, match="must be alive or left"):
         made(1).update_status(status)  # type: ignore[arg-type] # any of the words, from a parameter
 
 
-def test_garbage_packets_change_nothing() -> None:
+def test_gossip_node_refuses_garbage_packets_and_keeps_its_membership() -> None:
     node = made(1)
     before = node.root
     for payload in (b"", b"x" * 1200, bytes(4000)):
@@ -179,7 +179,7 @@ def test_garbage_packets_change_nothing() -> None:
         node.receive_gossip(b"", "somewhere", now=START)
 
 
-def test_forked_node_continues_with_a_new_incarnation() -> None:
+def test_forked_gossip_node_continues_with_a_new_incarnation() -> None:
     """With the key exchange of its parent it would seal other packets with the same nonces."""
     network, nodes = joined(3)
     before = [node.incarnation for node in nodes]

@@ -86,7 +86,7 @@ def cache_with_forwarded_heartbeat(holder: HolderList) -> object:
         cache_with_forwarded_heartbeat,
     ],
 )
-def test_a_cycle_through_a_native_object_is_collected(create: Callable[[HolderList], object]) -> None:
+def test_reference_cycle_through_a_native_object_is_garbage_collected(create: Callable[[HolderList], object]) -> None:
     holder = HolderList()
     holder.native = create(holder)
     address = id(holder)

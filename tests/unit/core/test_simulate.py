@@ -28,7 +28,7 @@ at_most = 1
 """
 
 
-def test_simulation_detects_a_crash_and_checks_its_bars() -> None:
+def test_gossip_simulation_detects_a_crash_and_checks_its_thresholds() -> None:
     shares: list[float] = []
     found = simulate(CRASH, seed=3, progress=shares.append)
     assert (found["title"], found["nodes"], found["seed"], found["rules"]) == ("one crash", 12, 3, "palaver")
@@ -45,12 +45,12 @@ def test_simulation_detects_a_crash_and_checks_its_bars() -> None:
     assert found["spread"][-1][1] == 1.0
 
 
-def test_node_count_and_rules_can_be_overridden() -> None:
+def test_gossip_simulation_can_override_the_node_count_and_protocol_of_a_scenario() -> None:
     found = simulate("crash-100", 10, rules="memberlist")
     assert (found["nodes"], found["rules"]) == (10, "memberlist")
 
 
-def test_exception_in_the_progress_callback_ends_the_simulation() -> None:
+def test_exception_in_the_progress_callback_ends_the_gossip_simulation() -> None:
     calls: list[float] = []
 
     def enough(share: float) -> None:
@@ -62,7 +62,7 @@ def test_exception_in_the_progress_callback_ends_the_simulation() -> None:
     assert len(calls) == 1
 
 
-def test_bundled_scenarios_can_be_read() -> None:
+def test_bundled_gossip_simulation_scenarios_match_their_toml_files() -> None:
     scenarios = simulation_scenarios()
     files = Path(__file__).parents[3] / "rust/lab/sim/scenarios"
     assert scenarios == {file.stem: file.read_text("utf-8") for file in files.glob("*.toml")}
@@ -79,6 +79,6 @@ def test_bundled_scenarios_can_be_read() -> None:
         ({"scenario": CRASH, "sample_every": 0.0}, "sample_every"),
     ],
 )
-def test_invalid_simulation_is_refused(arguments: dict[str, object], rule: str) -> None:
+def test_invalid_gossip_simulation_is_refused(arguments: dict[str, object], rule: str) -> None:
     with pytest.raises(ArgumentError, match=rule):
         simulate(**arguments)  # type: ignore[arg-type] # wrong on purpose

@@ -28,7 +28,7 @@ def table() -> MembershipTable:
     return table
 
 
-def test_a_view_is_saved_with_its_records_and_loaded(tmp_path: Path, table: MembershipTable) -> None:
+def test_state_store_saves_and_reloads_the_membership_view(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path / "state")
     assert store.load_state() is None
     store.save_membership(table, seq=7)
@@ -41,7 +41,9 @@ def test_a_view_is_saved_with_its_records_and_loaded(tmp_path: Path, table: Memb
     assert again.root == table.root
 
 
-def test_damaged_view_falls_back_to_the_previous_view(tmp_path: Path, table: MembershipTable) -> None:
+def test_state_store_falls_back_to_the_previous_membership_view_if_the_latest_is_damaged(
+    tmp_path: Path, table: MembershipTable
+) -> None:
     store = StateStore(tmp_path)
     store.save_membership(table, seq=1)
     store.save_membership(table, seq=2)
@@ -54,7 +56,9 @@ def test_damaged_view_falls_back_to_the_previous_view(tmp_path: Path, table: Mem
     assert loaded(store) == (1, True)
 
 
-def test_crash_between_the_renames_keeps_the_previous_view(tmp_path: Path, table: MembershipTable) -> None:
+def test_state_store_keeps_the_previous_membership_view_after_a_crash_during_a_save(
+    tmp_path: Path, table: MembershipTable
+) -> None:
     store = StateStore(tmp_path)
     store.save_membership(table, seq=1)
     (tmp_path / "state").rename(tmp_path / "state.previous")
@@ -64,14 +68,14 @@ def test_crash_between_the_renames_keeps_the_previous_view(tmp_path: Path, table
     assert loaded(store) == (2, False)
 
 
-def test_load_raises_if_all_views_are_damaged(tmp_path: Path) -> None:
+def test_state_store_load_raises_if_all_saved_membership_views_are_damaged(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     (tmp_path / "state").write_bytes(b"damaged")
     with pytest.raises(DecodeError, match="a saved state is damaged"):
         store.load_state()
 
 
-def test_an_incarnation_is_reserved_on_disk_before_it_is_used(tmp_path: Path) -> None:
+def test_incarnation_number_is_reserved_on_disk_before_it_is_used(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     first = store.first_incarnation(unix_time=0.0)
     before = (tmp_path / "incarnation").read_bytes()
@@ -81,7 +85,7 @@ def test_an_incarnation_is_reserved_on_disk_before_it_is_used(tmp_path: Path) ->
     assert (tmp_path / "incarnation").read_bytes() != before
 
 
-def test_invalid_incarnation_is_not_reserved(tmp_path: Path) -> None:
+def test_state_store_refuses_to_reserve_an_incarnation_number_out_of_range(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     for beyond in (2**61, 2**64 - 1, 2**70, -1):
         with pytest.raises(ArgumentError, match=r"an incarnation must be a whole number from 0 to 2\^61 - 1"):
@@ -91,7 +95,9 @@ def test_invalid_incarnation_is_not_reserved(tmp_path: Path) -> None:
     assert not (tmp_path / "incarnation").exists()
 
 
-def test_saved_view_does_not_inherit_the_permissions_of_a_leftover_file(tmp_path: Path, table: MembershipTable) -> None:
+def test_saved_membership_view_does_not_inherit_the_permissions_of_a_leftover_file(
+    tmp_path: Path, table: MembershipTable
+) -> None:
     store = StateStore(tmp_path)
     (tmp_path / "state.new").touch(mode=0o644)
     (tmp_path / "state.new").chmod(0o644)
@@ -99,20 +105,20 @@ def test_saved_view_does_not_inherit_the_permissions_of_a_leftover_file(tmp_path
     assert (tmp_path / "state").stat().st_mode & 0o777 == 0o600
 
 
-def test_empty_store_path_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_store_refuses_an_empty_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ArgumentError, match="a path must end in a file"):
         StateStore("")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_damaged_reservation_is_not_guessed(tmp_path: Path) -> None:
+def test_state_store_refuses_to_open_with_a_damaged_incarnation_file(tmp_path: Path) -> None:
     (tmp_path / "incarnation").write_bytes(b"damaged!")
     with pytest.raises(DecodeError, match="remove it to derive the incarnation"):
         StateStore(tmp_path)
 
 
-def test_store_is_locked_to_one_owner(tmp_path: Path, table: MembershipTable) -> None:
+def test_state_store_cannot_be_opened_twice_at_the_same_time(tmp_path: Path, table: MembershipTable) -> None:
     store = StateStore(tmp_path)
     with pytest.raises(BlockingIOError):
         StateStore(tmp_path)
@@ -126,7 +132,7 @@ def test_store_is_locked_to_one_owner(tmp_path: Path, table: MembershipTable) ->
     StateStore(tmp_path).close()
 
 
-def test_store_path_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_store_path_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     store = StateStore("state")
     (tmp_path / "elsewhere").mkdir()

@@ -22,7 +22,7 @@ def await_tags(reader: Node, owner: Node, tags: dict[str, str]) -> None:
 
 
 @BOTH_SIZES
-def test_members_that_join_through_a_tagged_seed_see_its_tags(node: Make, tags: dict[str, str]) -> None:
+def test_members_that_join_through_a_tagged_seed_node_see_its_tags(node: Make, tags: dict[str, str]) -> None:
     owner = node(name="n" * 255, tags=tags).start()
     first = node().start(owner)
     second = node().start(first)
@@ -31,7 +31,7 @@ def test_members_that_join_through_a_tagged_seed_see_its_tags(node: Make, tags: 
     assert second.known(first).tags == {}
 
 
-def test_changed_tags_replace_the_previous_ones_with_an_event(node: Make) -> None:
+def test_changed_member_tags_replace_the_previous_ones_at_other_nodes_and_emit_an_event(node: Make) -> None:
     owner, reader = cluster_of(node(), node())
     for tags in (SMALL, LARGEST, {}):
         reader.events(ViewChanged)
@@ -41,7 +41,7 @@ def test_changed_tags_replace_the_previous_ones_with_an_event(node: Make) -> Non
         assert owner.driver.node_id in {change.node_id for change in reader.await_event(ViewChanged).changes}
 
 
-def test_the_last_of_many_quick_changes_is_published(node: Make) -> None:
+def test_last_of_many_rapid_tag_changes_reaches_other_cluster_members(node: Make) -> None:
     owner, reader = cluster_of(node(), node())
     for version in range(100):
         owner.driver.set_tags({"version": str(version)})
@@ -49,7 +49,7 @@ def test_the_last_of_many_quick_changes_is_published(node: Make) -> None:
 
 
 @pytest.mark.parametrize("tags", [{"": "x"}, {"n" * 256: ""}, {"a": LARGEST["a"] + "x"}], ids=["empty", "name", "size"])
-def test_invalid_tags_are_refused_and_change_nothing(node: Make, tags: dict[str, str]) -> None:
+def test_invalid_cluster_member_tags_are_refused_and_change_nothing(node: Make, tags: dict[str, str]) -> None:
     with pytest.raises(ArgumentError):
         node(tags=tags)
     owner = node(tags=SMALL).start()
@@ -70,14 +70,14 @@ def test_a_restarted_member_sees_the_tags_of_others_and_has_only_its_new_ones(
     await_tags(owner, second_run, {"run": "2"})
 
 
-def test_small_tags_of_all_members_are_known_at_the_join(node: Make) -> None:
+def test_joining_node_knows_the_small_tag_sets_of_all_members_once_it_has_joined(node: Make) -> None:
     owners = cluster_of(node(tags=SMALL), node(tags=SMALL))
     reader = node().start(owners[0])
     reader.await_event(Joined)
     assert [reader.known(owner).tags for owner in owners] == [SMALL, SMALL]
 
 
-def test_a_member_with_tags_is_an_immutable_value(node: Make) -> None:
+def test_cluster_member_with_tags_is_immutable_hashable_and_picklable(node: Make) -> None:
     (member,) = node(tags=SMALL).start().driver.members()
     assert isinstance(member.tags, Tags)
     assert {member, pickle.loads(pickle.dumps(member))} == {member}

@@ -14,7 +14,7 @@ def take(*frames: bytes, opcode: int = TEXT, most: int = 1000) -> tuple[list[byt
     return take_messages(memoryview(sent + b"of an earlier read"), len(sent), opcode, most)
 
 
-def test_take_messages_returns_all_plain_frames_and_the_consumed_length() -> None:
+def test_websocket_fast_path_returns_complete_data_frames_and_the_consumed_length() -> None:
     one, other = frame(TEXT, b"one"), frame(TEXT, b"other" * 100)
     assert take(one, other) == ([b"one", b"other" * 100], 503, len(one) + len(other))
     assert take(one, frame(PING, b""), other) == ([b"one"], 3, len(one))
@@ -34,14 +34,14 @@ def test_take_messages_returns_all_plain_frames_and_the_consumed_length() -> Non
         frame(TEXT, "ü".encode()),
     ],
 )
-def test_frames_that_need_the_slow_path_stay_in_the_buffer(strange: bytes) -> None:
+def test_websocket_frames_that_need_the_slow_path_stay_in_the_buffer(strange: bytes) -> None:
     assert take(strange, frame(TEXT, b"behind")) == ([], 0, 0)
 
 
-def test_binary_messages_may_hold_any_byte() -> None:
+def test_websocket_fast_path_accepts_non_utf8_bytes_in_binary_messages() -> None:
     assert take(frame(BINARY, b"\xff"), opcode=BINARY)[0] == [b"\xff"]
 
 
-def test_length_beyond_the_buffer_is_refused() -> None:
+def test_websocket_fast_path_refuses_a_length_beyond_the_buffer() -> None:
     with pytest.raises(ValueError, match="at least `size` bytes"):
         take_messages(bytearray(3), 4, TEXT, 10)

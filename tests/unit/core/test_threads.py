@@ -81,7 +81,7 @@ def test_message_cache_and_replay_guard_accept_each_item_once_across_threads() -
 
 
 @pytest.mark.usefixtures("switching")
-def test_concurrent_appends_get_distinct_sequence_numbers(tmp_path: Path) -> None:
+def test_concurrent_wal_appends_get_distinct_sequence_numbers(tmp_path: Path) -> None:
     with WriteAheadLog(tmp_path / "log", policy="interval", interval=0.001) as log:
         numbers: list[int] = []
         together(lambda number: numbers.extend(log.append(b"%d" % number) for _ in range(ROUNDS)))
@@ -90,7 +90,7 @@ def test_concurrent_appends_get_distinct_sequence_numbers(tmp_path: Path) -> Non
 
 
 @pytest.mark.usefixtures("switching")
-def test_every_locked_class_is_thread_safe(tmp_path: Path) -> None:
+def test_gossip_core_objects_stay_consistent_when_shared_between_threads(tmp_path: Path) -> None:
     keys, peer, store = KeyManager(bytes(32)), KeyManager(bytes([1]) * 32), StateStore(tmp_path)
     buffer, detector, backoff = BroadcastBuffer(100), FailureDetector(), GossipBackoff()
     fanout, gossip, node = FanoutStrategy(), GossipStrategy(), Node("n")
@@ -128,7 +128,7 @@ def records(count: int) -> bytes:
 
 
 @pytest.mark.parametrize("what", ["merge_bytes", "track_many", "verify_batch", "append_many"])
-def test_batch_call_releases_the_gil(what: str, tmp_path: Path) -> None:
+def test_batch_calls_into_the_native_core_release_the_gil(what: str, tmp_path: Path) -> None:
     """With a switch interval of an hour the other thread runs only when the interpreter is let go."""
     keys = KeyManager(bytes(32))
     log, many = WriteAheadLog(tmp_path / "log"), [b"%d" % n for n in range(1000)]

@@ -36,7 +36,7 @@ def test_truncated_wal_loses_only_the_torn_entry(tmp_path: Path) -> None:
             assert log.quarantined is None
 
 
-def test_corrupt_middle_frame_is_quarantined_and_earlier_entries_are_kept(tmp_path: Path) -> None:
+def test_corrupt_frame_in_the_middle_of_a_wal_is_quarantined_and_earlier_entries_are_kept(tmp_path: Path) -> None:
     path = tmp_path / "log"
     bad = bytearray(written(path))
     bad[HEAD + 17 + 3 + 4] ^= 1  # the checksum of the second frame
@@ -69,7 +69,7 @@ def test_wal_readable_by_others_is_made_private(tmp_path: Path) -> None:
     assert (tmp_path / "log").stat().st_mode & 0o777 == 0o600
 
 
-def test_memory_of_a_large_append_is_released(tmp_path: Path) -> None:
+def test_memory_of_a_large_wal_append_is_released(tmp_path: Path) -> None:
     program = """if True:
         import sys
         from palaver.core import WriteAheadLog
@@ -85,7 +85,7 @@ def test_memory_of_a_large_append_is_released(tmp_path: Path) -> None:
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "True\n"
 
 
-def test_wal_covered_by_a_saved_state_is_reset(tmp_path: Path) -> None:
+def test_wal_is_reset_if_a_saved_snapshot_already_covers_its_entries(tmp_path: Path) -> None:
     written(tmp_path / "log")
     with WriteAheadLog(tmp_path / "log", first_seq=3) as log:
         assert found(log) == CHANGES
@@ -102,7 +102,7 @@ def test_wal_has_one_writer_and_private_permissions(tmp_path: Path) -> None:
     WriteAheadLog(tmp_path / "log").close()
 
 
-def test_a_closed_log_acknowledges_nothing(tmp_path: Path) -> None:
+def test_closed_wal_raises_on_append_sync_and_reset(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log")
     log.close()
     for call in (lambda: log.append(b"x"), log.sync, log.reset):
@@ -110,7 +110,7 @@ def test_a_closed_log_acknowledges_nothing(tmp_path: Path) -> None:
             call()
 
 
-def test_bad_arguments_are_refused(tmp_path: Path) -> None:
+def test_wal_refuses_invalid_arguments(tmp_path: Path) -> None:
     with pytest.raises(ArgumentError, match="a policy must be one of always, interval, never"):
         WriteAheadLog(tmp_path / "log", policy="often")  # type: ignore[arg-type]
     with pytest.raises(ArgumentError, match="first_seq must be a whole number"):
@@ -126,7 +126,7 @@ def test_bad_arguments_are_refused(tmp_path: Path) -> None:
         WriteAheadLog(tmp_path / "no" / "log")
 
 
-def test_a_path_without_a_name_is_refused_before_any_file_is_touched(
+def test_wal_refuses_a_path_without_a_file_name_and_creates_no_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -146,7 +146,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-def test_a_killed_process_loses_nothing_and_leaves_no_lock(tmp_path: Path) -> None:
+def test_wal_of_a_killed_process_keeps_all_entries_and_is_not_left_locked(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", KILLED, str(tmp_path / "log")], check=False)
     with WriteAheadLog(tmp_path / "log") as log:
         assert found(log) == [b"%d" % n for n in range(100)]
@@ -178,7 +178,7 @@ def test_second_process_writing_to_one_wal_gets_an_error(tmp_path: Path, policy:
         assert found(log) == [b"before", b"by the child"]
 
 
-def test_child_can_close_the_wal_without_error_after_the_parent_changed_it(tmp_path: Path) -> None:
+def test_forked_child_can_close_the_wal_without_error_after_the_parent_changed_it(tmp_path: Path) -> None:
     log = WriteAheadLog(tmp_path / "log", policy="never")
     log.append(b"before")
     read, write = os.pipe()

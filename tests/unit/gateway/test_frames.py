@@ -16,20 +16,20 @@ from palaver.protocol.codec import BINARY, TEXT, frame_header
         (65536, "817f0000000000010000"),
     ],
 )
-def test_frame_length_uses_the_shortest_encoding(size: int, header: str) -> None:
+def test_websocket_frame_length_uses_the_shortest_encoding(size: int, header: str) -> None:
     assert frame_header(TEXT, size) == bytes.fromhex(header)
 
 
-def test_binary_frame_header_has_the_binary_opcode() -> None:
+def test_websocket_binary_frame_header_has_the_binary_opcode() -> None:
     assert frame_header(BINARY, 5) == bytes.fromhex("8205")
 
 
-def test_control_frame_payload_is_limited_to_125_bytes() -> None:
+def test_websocket_control_frame_payload_is_limited_to_125_bytes() -> None:
     assert control_frame(PING, b"x" * 125)[:2] == bytes.fromhex("897d")
     with pytest.raises(ValueError, match="125"):
         control_frame(PING, b"x" * 126)
 
 
-def test_a_close_without_a_code_is_empty() -> None:
+def test_websocket_close_frame_without_a_status_code_has_an_empty_payload() -> None:
     assert close_frame(1005) == bytes.fromhex("8800")
     assert close_frame(1000) == bytes.fromhex("880203e8")

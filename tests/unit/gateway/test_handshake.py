@@ -42,14 +42,14 @@ def protocols(*offered: str) -> list[tuple[str, str]]:
     return [("Sec-WebSocket-Protocol", each) for each in offered]
 
 
-def test_a_good_request_is_upgraded_with_the_accept_value_of_the_rfc() -> None:
+def test_valid_websocket_handshake_is_answered_with_the_accept_value_of_rfc_6455() -> None:
     answer = judge(request())
     assert isinstance(answer, AcceptedUpgrade)
     assert b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n" in answer.response()
     assert answer.response().endswith(b"\r\n\r\n")
 
 
-def test_upgrade_and_connection_headers_are_case_insensitive_lists() -> None:
+def test_websocket_upgrade_and_connection_headers_are_case_insensitive_lists() -> None:
     # Firefox sends "keep-alive, Upgrade".
     assert status(request(replace={"Connection": "keep-alive, Upgrade", "Upgrade": "h2c, WebSocket"})) == 101
 
@@ -102,12 +102,12 @@ def test_upgrade_and_connection_headers_are_case_insensitive_lists() -> None:
         pytest.param(b"\r\n\r\n", 400, id="nothing"),
     ],
 )
-def test_a_request_that_breaks_a_rule_is_refused(raw: bytes, expected: int) -> None:
+def test_invalid_websocket_handshake_is_refused_with_the_matching_http_status(raw: bytes, expected: int) -> None:
     assert status(raw) == expected
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
-def test_cookie_and_proxy_headers_may_contain_non_ascii_text(encoding: str) -> None:
+def test_websocket_handshake_accepts_non_ascii_text_in_cookie_and_proxy_headers(encoding: str) -> None:
     more = "\r\nCookie: name=José; theme=dark\r\nCF-IPCity: São Paulo\r\n\r\n".encode(encoding)
     answer = judge(request(extra=[("X-Forwarded-For", "203.0.113.9")])[:-4] + more, peer="10.0.0.1")
     assert isinstance(answer, AcceptedUpgrade)
@@ -122,13 +122,13 @@ def test_unsupported_websocket_version_gets_426_naming_version_13(version: str) 
     assert b"\r\nSec-WebSocket-Version: 13\r\n" in answer.response()
 
 
-def test_header_count_above_the_limit_gets_431() -> None:
+def test_websocket_handshake_with_too_many_headers_gets_431() -> None:
     good = len(request().split(b"\r\n")) - 3
     assert status(request(extra=[("X-A", "a")] * (MAX_HEADERS - good))) == 101
     assert status(request(extra=[("X-A", "a")] * (MAX_HEADERS - good + 1))) == 431
 
 
-def test_tls_client_hello_is_recognized_as_not_http() -> None:
+def test_gateway_recognizes_a_tls_client_hello_as_not_http() -> None:
     assert cannot_be_http(bytes.fromhex("16030102"))
     assert not cannot_be_http(b"G")
 
@@ -145,7 +145,7 @@ def test_tls_client_hello_is_recognized_as_not_http() -> None:
         pytest.param("bearer.a.b.c", [], "a.b.c", id="a token alone"),
     ],
 )
-def test_subprotocol_is_echoed_but_the_bearer_entry_is_not(
+def test_websocket_subprotocol_is_echoed_but_the_bearer_token_entry_is_not(
     offered: str | None, echoed: list[str], bearer: str | None
 ) -> None:
     answer = judge(request(extra=protocols(offered) if offered else []))
@@ -154,7 +154,7 @@ def test_subprotocol_is_echoed_but_the_bearer_entry_is_not(
     assert re.findall("Protocol: (.*)\r", answer.response().decode()) == echoed
 
 
-def test_a_token_in_the_query_counts_only_where_the_operator_allows_it() -> None:
+def test_gateway_reads_a_token_from_the_url_query_only_if_the_operator_allows_it() -> None:
     for allowed, bearer in ((False, None), (True, "aaa")):
         answer = judge(request("/v1?token=aaa"), HandshakePolicy("/v1", token_in_query=allowed))
         assert isinstance(answer, AcceptedUpgrade)
@@ -181,11 +181,11 @@ def test_a_token_in_the_query_counts_only_where_the_operator_allows_it() -> None
         (["https://app.example", "https://app.example"], 403),
     ],
 )
-def test_origin_must_match_the_allowlist_exactly(origins: list[str], expected: int) -> None:
+def test_websocket_origin_must_match_the_allowlist_exactly(origins: list[str], expected: int) -> None:
     assert status(request(extra=[("Origin", origin) for origin in origins])) == expected
 
 
-def test_wildcard_allows_any_origin_but_not_two_origin_headers() -> None:
+def test_wildcard_allowlist_accepts_any_websocket_origin_but_not_two_origin_headers() -> None:
     policy = HandshakePolicy("/v1", ["*"])
     assert status(request(extra=[("Origin", "http://anything")]), policy) == 101
     assert status(request(extra=[("Origin", "http://a"), ("Origin", "http://b")]), policy) == 403
@@ -209,7 +209,7 @@ def test_wildcard_allows_any_origin_but_not_two_origin_headers() -> None:
         pytest.param("file://", "", {}, 400, id="no host"),
     ],
 )
-def test_origin_of_the_nodes_own_page_is_always_allowed(
+def test_gateway_always_allows_the_origin_of_the_nodes_own_meeting_page(
     origin: str, host: str, more: dict[str, str], expected: int
 ) -> None:
     policy = HandshakePolicy("/v1", ["https://app.example"], page_ports=[7881])
@@ -248,13 +248,13 @@ def test_x_forwarded_for_entries_supplied_by_the_client_are_ignored() -> None:
         ("[]:443", "10.0.0.1"),
     ],
 )
-def test_a_proxy_may_write_an_address_with_its_port_or_in_brackets(written: str, address: str) -> None:
+def test_x_forwarded_for_address_may_have_a_port_or_brackets(written: str, address: str) -> None:
     raw = request(extra=[("X-Forwarded-For", written)])
     assert upgrade_request(raw[:-4]) is not None, "the native core reads it, and `judge` has it read here as well"
     assert forwarded("10.0.0.1", written) == address
 
 
-def test_plain_request_for_the_root_is_a_health_probe() -> None:
+def test_gateway_treats_a_plain_http_request_for_the_root_path_as_a_health_probe() -> None:
     """With one header or none, as HTTP/1.0, or for the head alone. The root as gateway.path is for clients."""
     assert judge(b"GET / HTTP/1.1\r\nHost: 10.0.0.1:7880\r\nUser-Agent: GoogleHC/1.0\r\n\r\n") == HealthProbe(True)
     assert judge(b"GET / HTTP/1.0\r\n\r\n") == HealthProbe(True)
@@ -263,7 +263,7 @@ def test_plain_request_for_the_root_is_a_health_probe() -> None:
 
 
 @pytest.mark.parametrize("without", [[], ["Upgrade"], ["Upgrade", "Connection"]])
-def test_websocket_at_the_wrong_root_path_gets_404_even_with_stripped_headers(without: list[str]) -> None:
+def test_websocket_request_for_the_root_instead_of_the_gateway_path_gets_404(without: list[str]) -> None:
     assert status(request("/", without=without)) == 404
     assert status(request("/"), HandshakePolicy("/")) == 101
 
@@ -282,5 +282,7 @@ def test_websocket_at_the_wrong_root_path_gets_404_even_with_stripped_headers(wi
         (b"", None),
     ],
 )
-def test_the_room_hint_is_a_complete_parameter_at_the_path_of_the_gateway(start: bytes, room: str | None) -> None:
+def test_gateway_reads_the_room_routing_hint_only_from_a_complete_query_parameter_at_its_path(
+    start: bytes, room: str | None
+) -> None:
     assert room_hint(start, "/v1") == room

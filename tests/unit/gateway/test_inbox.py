@@ -7,7 +7,7 @@ import pytest
 from palaver.gateway.inbox import MAX_INBOX_MESSAGES, ClosableQueue, Inbox
 
 
-async def test_queue_yields_items_in_order_and_none_after_close() -> None:
+async def test_closable_queue_yields_items_in_order_and_none_after_close() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     queue.put(1)
     queue.put(2)
@@ -15,7 +15,7 @@ async def test_queue_yields_items_in_order_and_none_after_close() -> None:
     assert [await queue.get() for _ in range(4)] == [1, 2, None, None]
 
 
-async def test_a_waiting_task_gets_the_next_item() -> None:
+async def test_closable_queue_hands_the_next_item_to_a_waiting_task() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     taker = asyncio.ensure_future(queue.get())
     await asyncio.sleep(0)
@@ -23,7 +23,7 @@ async def test_a_waiting_task_gets_the_next_item() -> None:
     assert await taker == 7
 
 
-async def test_closing_the_queue_wakes_all_waiters() -> None:
+async def test_closing_a_closable_queue_wakes_all_waiting_tasks() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     waiting = [asyncio.ensure_future(queue.get()) for _ in range(3)]
     await asyncio.sleep(0)
@@ -32,7 +32,7 @@ async def test_closing_the_queue_wakes_all_waiters() -> None:
     assert await asyncio.gather(*waiting) == [7, None, None]
 
 
-async def test_a_cancelled_wait_loses_nothing() -> None:
+async def test_closable_queue_loses_no_item_when_a_get_is_cancelled() -> None:
     queue: ClosableQueue[int] = ClosableQueue()
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.01):
@@ -41,7 +41,7 @@ async def test_a_cancelled_wait_loses_nothing() -> None:
     assert await queue.get() == 1
 
 
-async def test_a_full_inbox_pauses_and_a_half_empty_one_resumes() -> None:
+async def test_connection_inbox_pauses_socket_reads_when_full_and_resumes_when_half_empty() -> None:
     calls: list[str] = []
     inbox = Inbox(lambda: calls.append("pause"), lambda: calls.append("resume"))
     for _ in range(MAX_INBOX_MESSAGES):

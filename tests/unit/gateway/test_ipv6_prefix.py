@@ -22,7 +22,9 @@ from palaver.settings import GatewaySettings
         ("64:ff9b::192.0.2.1", "64:ff9b::192.0.2.2", 64, False),
     ],
 )
-def test_half_open_sockets_count_by_prefix(first: str, second: str, prefix: int, is_shared: bool) -> None:
+def test_half_open_connection_limit_counts_an_ipv6_prefix_as_one_address(
+    first: str, second: str, prefix: int, is_shared: bool
+) -> None:
     settings = GatewaySettings(max_half_open_per_address=1, ipv6_prefix=prefix)
     table = ConnectionTable(
         settings=settings, handler=Mock(), deliver=Mock(), clock=lambda: 0.0, close_seconds=1, linger_seconds=1

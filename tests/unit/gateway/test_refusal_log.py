@@ -6,7 +6,7 @@ from harness.clock import Clock
 from palaver.gateway.refusal import MAX_WARNINGS, WINDOW_SECONDS, RefusalLog
 
 
-def test_refusal_cause_is_logged_once_per_window(caplog: pytest.LogCaptureFixture) -> None:
+def test_gateway_logs_each_cause_of_refused_connections_once_per_time_window(caplog: pytest.LogCaptureFixture) -> None:
     clock = Clock()
     log = RefusalLog(clock)
     for _ in range(100):
@@ -18,7 +18,7 @@ def test_refusal_cause_is_logged_once_per_window(caplog: pytest.LogCaptureFixtur
     assert len(caplog.records) == 2
 
 
-def test_refusal_warnings_are_bounded_per_kind(caplog: pytest.LogCaptureFixture) -> None:
+def test_gateway_limits_warnings_about_refused_connections_per_kind_of_cause(caplog: pytest.LogCaptureFixture) -> None:
     log = RefusalLog(Clock())
     for number in range(1000):
         log.warn("path", f"a client requested the path '/{number}'", "192.0.2.1")
@@ -27,7 +27,7 @@ def test_refusal_warnings_are_bounded_per_kind(caplog: pytest.LogCaptureFixture)
     assert len(caplog.records) == MAX_WARNINGS + 1
 
 
-def test_reset_lets_a_refusal_cause_be_logged_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_gateway_logs_a_cause_of_refused_connections_again_after_a_reset(caplog: pytest.LogCaptureFixture) -> None:
     log = RefusalLog(Clock())
     log.warn("origin", "a page may not connect", "192.0.2.1")
     log.reset()

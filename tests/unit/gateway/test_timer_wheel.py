@@ -24,7 +24,7 @@ def advance(wheel: TimerWheel, start: float, end: float, step: float = 0.1) -> N
 
 
 @pytest.mark.parametrize("slots", [2, 512], ids=["in a later round", "in this round"])
-def test_a_deadline_is_met_within_a_tick_and_never_early(slots: int) -> None:
+def test_timer_wheel_fires_within_a_tick_of_the_deadline_and_never_early(slots: int) -> None:
     wheel, entry = TimerWheel(0.1, now=100.0, slots=slots), Entry()
     wheel.set(entry, 101.05)
     advance(wheel, 100.0, 101.0)
@@ -35,7 +35,7 @@ def test_a_deadline_is_met_within_a_tick_and_never_early(slots: int) -> None:
     assert len(wheel) == 0
 
 
-def test_an_entry_that_names_a_next_deadline_is_called_again() -> None:
+def test_timer_wheel_fires_an_entry_again_if_it_returns_a_next_deadline() -> None:
     wheel, entry = TimerWheel(0.1, now=0.0), Entry(following=2.0)
     wheel.set(entry, 1.0)
     advance(wheel, 0.0, 1.5)
@@ -44,7 +44,7 @@ def test_an_entry_that_names_a_next_deadline_is_called_again() -> None:
     assert len(entry.calls) == 2
 
 
-def test_rescheduling_replaces_the_old_deadline() -> None:
+def test_rescheduling_a_timer_wheel_entry_replaces_its_old_deadline() -> None:
     wheel, entry = TimerWheel(0.1, now=0.0), Entry()
     wheel.set(entry, 1.0)
     wheel.set(entry, 3.0)
@@ -55,7 +55,7 @@ def test_rescheduling_replaces_the_old_deadline() -> None:
     assert len(entry.calls) == 1
 
 
-def test_a_discarded_entry_is_not_called() -> None:
+def test_timer_wheel_does_not_fire_a_cancelled_entry() -> None:
     wheel, entry = TimerWheel(0.1, now=0.0), Entry()
     wheel.set(entry, 1.0)
     wheel.discard(entry)
@@ -64,7 +64,7 @@ def test_a_discarded_entry_is_not_called() -> None:
     assert entry.calls == []
 
 
-def test_an_entry_may_discard_another_that_is_due_too() -> None:
+def test_timer_wheel_entry_can_cancel_another_entry_that_is_due_in_the_same_tick() -> None:
     wheel = TimerWheel(0.1, now=0.0)
 
     class Rival(Entry):
@@ -82,7 +82,7 @@ def test_an_entry_may_discard_another_that_is_due_too() -> None:
     assert len(one.calls) + len(other.calls) == 1
 
 
-def test_clock_jump_fires_all_passed_deadlines() -> None:
+def test_timer_wheel_fires_all_passed_deadlines_after_a_clock_jump() -> None:
     wheel = TimerWheel(0.1, now=0.0, slots=8)
     entries = [Entry() for _ in range(50)]
     for index, entry in enumerate(entries):
@@ -91,13 +91,13 @@ def test_clock_jump_fires_all_passed_deadlines() -> None:
     assert all(len(entry.calls) == 1 for entry in entries)
 
 
-def test_a_deadline_in_the_past_is_met_at_the_next_tick() -> None:
+def test_timer_wheel_fires_a_past_deadline_at_the_next_tick() -> None:
     wheel, entry = TimerWheel(0.1, now=50.0), Entry()
     wheel.set(entry, 1.0)
     wheel.advance(50.2)
     assert len(entry.calls) == 1
 
 
-def test_a_wheel_without_a_tick_is_refused() -> None:
+def test_timer_wheel_refuses_a_tick_length_of_zero() -> None:
     with pytest.raises(ValueError, match="tick"):
         TimerWheel(0.0, now=0.0)

@@ -32,7 +32,7 @@ def invited(authority: Authority, directory: Path) -> NodeCredentialManager:
     return NodeCredentialManager(ClusterSettings(invitation=token), directory)
 
 
-def test_authority_files_are_private_and_never_overwritten(authority: Authority) -> None:
+def test_cluster_authority_files_are_private_and_never_overwritten(authority: Authority) -> None:
     for path in authority.directory.iterdir():
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert stat.S_IMODE(authority.directory.stat().st_mode) == 0o700
@@ -41,13 +41,13 @@ def test_authority_files_are_private_and_never_overwritten(authority: Authority)
     assert Authority.open(authority.directory).ledger == authority.ledger
 
 
-def test_authority_key_readable_by_others_is_refused(authority: Authority) -> None:
+def test_cluster_authority_key_readable_by_others_is_refused(authority: Authority) -> None:
     next(authority.directory.glob("*.key")).chmod(0o644)
     with pytest.raises(SettingsError, match="other users can read it"):
         authority.invite(name="a", ttl_seconds=YEAR)
 
 
-def test_corrupted_key_in_any_authority_file_is_detected(authority: Authority) -> None:
+def test_corrupted_key_in_any_cluster_authority_file_is_detected(authority: Authority) -> None:
     """Else nodes would be told a key that lets nobody in, or have tickets that nobody believes."""
     authority.invite(name="a", ttl_seconds=YEAR)
     key, node = authority.ledger.keys[0], authority.ledger.nodes[0]
@@ -66,7 +66,7 @@ def test_corrupted_key_in_any_authority_file_is_detected(authority: Authority) -
     assert Authority.open(authority.directory).notices()
 
 
-def test_invited_node_keeps_its_identity_across_restarts(authority: Authority, tmp_path: Path) -> None:
+def test_invited_cluster_node_keeps_its_identity_across_restarts(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     assert keeper.cluster == "test"
     assert keeper.seeds == ("192.0.2.1:7882",)
@@ -77,7 +77,9 @@ def test_invited_node_keeps_its_identity_across_restarts(authority: Authority, t
     assert authority.ledger.nodes[0].node_id == keeper.keys.node_id
 
 
-def test_a_token_file_may_be_deleted_once_it_was_used(authority: Authority, tmp_path: Path) -> None:
+def test_node_restarts_with_the_same_identity_after_its_invitation_file_is_deleted(
+    authority: Authority, tmp_path: Path
+) -> None:
     token, state = tmp_path / "a.token", tmp_path / "a"
     settings = ClusterSettings(invitation=f"file:{token}")
     with pytest.raises(
@@ -92,7 +94,9 @@ def test_a_token_file_may_be_deleted_once_it_was_used(authority: Authority, tmp_
         assert (again.keys.node_id, again.admission()) == (first.keys.node_id, first.admission())
 
 
-def test_expired_invitation_is_ignored_by_a_node_with_a_renewed_ticket(authority: Authority, tmp_path: Path) -> None:
+def test_expired_cluster_invitation_is_ignored_by_a_node_with_a_renewed_admission_ticket(
+    authority: Authority, tmp_path: Path
+) -> None:
     first = authority.invite(name="a", ttl_seconds=YEAR)
     keeper = NodeCredentialManager(ClusterSettings(invitation=first.token()), tmp_path)
     key = keeper.keys.public_key
@@ -101,7 +105,7 @@ def test_expired_invitation_is_ignored_by_a_node_with_a_renewed_ticket(authority
     assert again.admission() == keeper.admission()
 
 
-def test_invitation_is_bound_to_one_node_identity(authority: Authority, tmp_path: Path) -> None:
+def test_cluster_invitation_is_bound_to_one_node_identity(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     settings = ClusterSettings(invitation=token)
     first, second = (NodeCredentialManager(settings, tmp_path / name) for name in ("a", "b"))
@@ -111,7 +115,9 @@ def test_invitation_is_bound_to_one_node_identity(authority: Authority, tmp_path
         NodeCredentialManager(ClusterSettings(invitation=other), tmp_path / "a")
 
 
-def test_an_invited_public_key_needs_no_secret_in_the_token(authority: Authority, tmp_path: Path) -> None:
+def test_cluster_invitation_for_a_given_public_key_has_no_secret_and_fits_only_that_node(
+    authority: Authority, tmp_path: Path
+) -> None:
     keys = NodeCredentialManager(ClusterSettings(), tmp_path / "a").keys
     invitation = authority.invite(name="a", ttl_seconds=YEAR, public_key=keys.public_key)
     assert invitation.private_key == b""
@@ -121,12 +127,12 @@ def test_an_invited_public_key_needs_no_secret_in_the_token(authority: Authority
         NodeCredentialManager(ClusterSettings(invitation=invitation.token()), tmp_path / "b")
 
 
-def test_file_name_given_as_a_token_gets_a_hint_about_the_file_prefix(tmp_path: Path) -> None:
+def test_file_name_given_as_a_cluster_invitation_gets_a_hint_about_the_file_prefix(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="for a token in a file, write file:PATH"):
         read_invitation("a.token")
 
 
-def test_typo_in_an_invitation_token_is_detected(authority: Authority) -> None:
+def test_typo_in_a_cluster_invitation_token_is_detected(authority: Authority) -> None:
     """Else the node would start, and nobody would let it in."""
     invitation = authority.invite(name="a", ttl_seconds=YEAR)
     token = invitation.token()
@@ -138,7 +144,7 @@ def test_typo_in_an_invitation_token_is_detected(authority: Authority) -> None:
         assert replace(read, serial=invitation.serial) == invitation, place
 
 
-def test_damaged_authority_key_in_the_credentials_names_the_file(authority: Authority, tmp_path: Path) -> None:
+def test_damaged_cluster_authority_key_in_the_credentials_names_the_file(authority: Authority, tmp_path: Path) -> None:
     keeper, file = invited(authority, tmp_path), tmp_path / "credentials"
     (known,) = keeper.authorities
     file.write_bytes(file.read_bytes().replace(known, bytes(32)))
@@ -146,21 +152,23 @@ def test_damaged_authority_key_in_the_credentials_names_the_file(authority: Auth
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
-def test_expired_invitation_is_refused(authority: Authority, tmp_path: Path) -> None:
+def test_expired_cluster_invitation_is_refused(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=-1).token()
     with pytest.raises(SettingsError, match="has expired"):
         NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
 
 
 @pytest.mark.parametrize("cut", [0, 20, 100])
-def test_a_damaged_token_is_refused_and_not_shown(authority: Authority, cut: int) -> None:
+def test_damaged_cluster_invitation_token_is_refused_without_being_echoed(authority: Authority, cut: int) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()[:cut]
     with pytest.raises(SettingsError) as caught:
         read_invitation(token)
     assert len(token) < 20 or token[-10:] not in str(caught.value)
 
 
-def test_rotation_reaches_a_running_node_and_the_disk(authority: Authority, tmp_path: Path) -> None:
+def test_authority_key_rotation_is_applied_by_a_running_node_and_survives_its_restart(
+    authority: Authority, tmp_path: Path
+) -> None:
     keeper = invited(authority, tmp_path / "a")
     before, old_ticket = authority.trusted[0], keeper.admission()["ticket"]
     changed = [keeper.take(notice) for notice in authority.rotate()]
@@ -172,7 +180,7 @@ def test_rotation_reaches_a_running_node_and_the_disk(authority: Authority, tmp_
     assert again.admission() == keeper.admission()
 
 
-def test_notice_signed_with_a_revoked_key_is_refused(authority: Authority, tmp_path: Path) -> None:
+def test_cluster_authority_notice_signed_with_a_revoked_key_is_refused(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     old = authority.ledger.keys[0]
     stolen = KeyManager(bytes.fromhex((authority.directory / f"{old.id}.key").read_text().strip()))
@@ -188,7 +196,7 @@ def test_notice_signed_with_a_revoked_key_is_refused(authority: Authority, tmp_p
         authority.revoke_key(authority.ledger.keys[0].id)
 
 
-def test_node_that_missed_a_rotation_accepts_the_next_and_ignores_older_key_sets(
+def test_node_that_missed_an_authority_key_rotation_accepts_the_next_and_ignores_older_key_sets(
     authority: Authority, tmp_path: Path
 ) -> None:
     keeper = invited(authority, tmp_path / "a")
@@ -201,7 +209,7 @@ def test_node_that_missed_a_rotation_accepts_the_next_and_ignores_older_key_sets
     assert keeper.credentials.serial == 3
 
 
-def test_notice_needs_a_valid_signature_for_its_cluster(authority: Authority, tmp_path: Path) -> None:
+def test_authority_notice_needs_a_valid_signature_for_its_cluster(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     (notice, *_) = authority.notices()
     tampered = notice[:-1] + bytes([notice[-1] ^ 1])
@@ -214,7 +222,9 @@ def test_notice_needs_a_valid_signature_for_its_cluster(authority: Authority, tm
         keeper.take(foreign)
 
 
-def test_ticket_of_another_node_is_ignored(authority: Authority, tmp_path: Path) -> None:
+def test_node_ignores_renewed_admission_tickets_that_are_issued_to_other_nodes(
+    authority: Authority, tmp_path: Path
+) -> None:
     keepers = [invited(authority, tmp_path / name) for name in ("a", "b")]
     notices = authority.rotate()
     for keeper in keepers:
@@ -222,7 +232,7 @@ def test_ticket_of_another_node_is_ignored(authority: Authority, tmp_path: Path)
         assert sorted(changed) == ["", "", "authorities, set 2", "ticket"]
 
 
-def test_a_banned_node_is_not_invited_again(authority: Authority) -> None:
+def test_cluster_authority_refuses_to_invite_a_banned_node_again(authority: Authority) -> None:
     invitation = authority.invite(name="a", ttl_seconds=YEAR)
     node = authority.ledger.nodes[0].node_id
     assert len(authority.ban(node)) == 120
@@ -230,12 +240,12 @@ def test_a_banned_node_is_not_invited_again(authority: Authority) -> None:
         authority.invite(name="a", ttl_seconds=YEAR, public_key=invitation.public_key)
 
 
-def test_missing_invitation_error_shows_the_invite_command(tmp_path: Path) -> None:
+def test_missing_cluster_invitation_error_shows_the_invite_command(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match=r"palaver cluster invite --key [0-9a-f]{64}"):
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
-def test_expired_ticket_is_refused_at_start(authority: Authority, tmp_path: Path) -> None:
+def test_node_refuses_to_start_with_an_expired_cluster_admission_ticket(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     assert keeper.credentials is not None
     past = (int(time.time()) - 10).to_bytes(8, "little")
@@ -246,7 +256,9 @@ def test_expired_ticket_is_refused_at_start(authority: Authority, tmp_path: Path
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
 
 
-def test_ticket_that_arrives_before_its_signing_key_is_applied_on_retry(authority: Authority, tmp_path: Path) -> None:
+def test_admission_ticket_that_arrives_before_its_signing_key_is_applied_on_retry(
+    authority: Authority, tmp_path: Path
+) -> None:
     keeper = invited(authority, tmp_path / "a")
     *sets, ticket = authority.rotate()
     with pytest.raises(NoticeError, match="not signed by a known authority"):
@@ -256,7 +268,7 @@ def test_ticket_that_arrives_before_its_signing_key_is_applied_on_retry(authorit
     assert keeper.retry() == []
 
 
-def test_full_ledger_drops_expired_nodes_and_keeps_banned_ones(
+def test_full_cluster_authority_ledger_drops_expired_nodes_and_keeps_banned_ones(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     authority.invite(name="ended", ttl_seconds=-10)
@@ -270,7 +282,9 @@ def test_full_ledger_drops_expired_nodes_and_keeps_banned_ones(
     assert Authority.open(authority.directory).ledger == authority.ledger
 
 
-def test_ledger_is_never_written_above_its_read_limit(authority: Authority, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_authority_refuses_to_grow_its_ledger_beyond_the_size_that_it_can_read(
+    authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
     authority.invite(name="a", ttl_seconds=YEAR)
     before = authority.ledger
     monkeypatch.setattr(module, "MAX_LEDGER_BYTES", (authority.directory / module.LEDGER_FILE).stat().st_size)
@@ -280,7 +294,7 @@ def test_ledger_is_never_written_above_its_read_limit(authority: Authority, monk
     assert Authority.open(authority.directory).ledger == before
 
 
-def test_a_ledger_of_a_large_cluster_is_read_back(authority: Authority) -> None:
+def test_cluster_authority_reads_back_a_ledger_with_thousands_of_nodes(authority: Authority) -> None:
     authority.invite(name="a", ttl_seconds=YEAR)
     many = replace(authority.ledger, nodes=authority.ledger.nodes * 5_000)  # above a mebibyte
     authority._save(many)
@@ -288,7 +302,7 @@ def test_a_ledger_of_a_large_cluster_is_read_back(authority: Authority) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "two words", "x" * 65, "naïve", "tab\t"])
-def test_invalid_cluster_name_is_refused(tmp_path: Path, name: str) -> None:
+def test_creating_a_cluster_authority_refuses_an_invalid_cluster_name(tmp_path: Path, name: str) -> None:
     with pytest.raises(SettingsError, match="1 to 64 ASCII characters without blanks"):
         Authority.create(tmp_path / "authority", name)
     assert not (tmp_path / "authority").exists()
@@ -302,7 +316,7 @@ def test_invalid_cluster_name_is_refused(tmp_path: Path, name: str) -> None:
         ({"name": "a", "seeds": [f"{'x' * 240}:{port}" for port in range(1, 71)]}, "do not fit into a token"),
     ],
 )
-def test_invalid_invitation_arguments_leave_the_ledger_unchanged(
+def test_invalid_invitation_arguments_leave_the_cluster_authority_ledger_unchanged(
     authority: Authority, asked: dict[str, object], rule: str
 ) -> None:
     before = authority.ledger
@@ -311,7 +325,7 @@ def test_invalid_invitation_arguments_leave_the_ledger_unchanged(
     assert authority.ledger == before
 
 
-def test_ledger_changes_of_another_process_are_preserved(authority: Authority) -> None:
+def test_cluster_authority_preserves_ledger_changes_made_by_another_process(authority: Authority) -> None:
     other = Authority.open(authority.directory)
     authority.invite(name="a", ttl_seconds=YEAR)
     authority.ban(authority.ledger.nodes[0].node_id)
@@ -322,7 +336,7 @@ def test_ledger_changes_of_another_process_are_preserved(authority: Authority) -
     assert [(node.name, node.banned) for node in ledger.nodes] == [("a", True), ("b", False)]
 
 
-def test_concurrent_invitations_are_all_recorded(authority: Authority) -> None:
+def test_concurrent_node_invitations_are_all_recorded_in_the_authority_ledger(authority: Authority) -> None:
     def invite(name: str) -> None:
         Authority.open(authority.directory).invite(name=name, ttl_seconds=YEAR)
 
@@ -332,7 +346,7 @@ def test_concurrent_invitations_are_all_recorded(authority: Authority) -> None:
     assert {node.name for node in Authority.open(authority.directory).ledger.nodes} == names
 
 
-def test_ban_requires_a_node_id_and_ignores_its_case(authority: Authority) -> None:
+def test_cluster_ban_requires_a_hex_node_id_in_upper_or_lower_case(authority: Authority) -> None:
     invitation = authority.invite(name="ada", ttl_seconds=YEAR)
     for no_id in ("ada", "", "ab" * 15, "é" * 32):
         with pytest.raises(SettingsError, match="32 hex digits"):
@@ -342,7 +356,7 @@ def test_ban_requires_a_node_id_and_ignores_its_case(authority: Authority) -> No
     assert authority.ledger.nodes[0].banned
 
 
-def test_invitation_replaces_damaged_credentials(authority: Authority, tmp_path: Path) -> None:
+def test_cluster_invitation_replaces_damaged_node_credentials(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
     (tmp_path / "a" / "credentials").write_bytes(b"what a broken disk gives")
@@ -351,7 +365,7 @@ def test_invitation_replaces_damaged_credentials(authority: Authority, tmp_path:
     assert NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a").cluster == "test"
 
 
-def test_a_node_with_a_newer_ticket_starts_with_its_first_invitation(
+def test_node_with_a_renewed_admission_ticket_starts_although_its_invitation_has_expired(
     authority: Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = ClusterSettings(invitation=authority.invite(name="a", ttl_seconds=YEAR).token())
@@ -365,11 +379,11 @@ def test_a_node_with_a_newer_ticket_starts_with_its_first_invitation(
 
 
 @pytest.mark.parametrize("seeds", [["http://x/"], ["host:0"], "host:7882 and more"])
-def test_invitation_with_invalid_seeds_is_refused(authority: Authority, seeds: Sequence[str]) -> None:
+def test_cluster_invitation_with_invalid_seeds_is_refused(authority: Authority, seeds: Sequence[str]) -> None:
     with pytest.raises(SettingsError, match="a seed"):
         authority.invite(name="a", ttl_seconds=YEAR, seeds=seeds)
     assert authority.ledger.nodes == ()
 
 
-def test_invitation_accepts_a_single_seed_as_a_string(authority: Authority) -> None:
+def test_cluster_invitation_accepts_a_single_seed_as_a_string(authority: Authority) -> None:
     assert authority.invite(name="a", ttl_seconds=YEAR, seeds="host:7882").seeds == ("host:7882",)

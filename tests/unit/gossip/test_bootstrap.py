@@ -23,17 +23,17 @@ def dns(host: str, port: int) -> list[tuple[str, int]]:
     return [(address, port) for address in known[host]]
 
 
-def test_seed_addresses_are_used_as_given_with_a_default_port() -> None:
+def test_cluster_seed_addresses_are_used_as_given_with_a_default_port() -> None:
     config = BootstrapConfig(["192.0.2.7:7000", "192.0.2.8", "[2001:db8::1]:7001"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.7", 7000), ("192.0.2.8", 7882), ("2001:db8::1", 7001)]
 
 
-def test_seed_names_resolve_to_all_addresses_without_duplicates() -> None:
+def test_cluster_seed_names_resolve_to_all_addresses_without_duplicates() -> None:
     config = BootstrapConfig(["one.example:7000", "seeds.example:7000"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.1", 7000), ("192.0.2.2", 7000)]
 
 
-def test_seed_file_has_one_seed_per_line_and_is_reread(tmp_path: Path) -> None:
+def test_cluster_seed_file_has_one_seed_per_line_and_is_reread(tmp_path: Path) -> None:
     file = tmp_path / "seeds"
     config = BootstrapConfig([f"file:{file}"], resolver=dns)
     assert config.get_seed_nodes() == []
@@ -43,11 +43,11 @@ def test_seed_file_has_one_seed_per_line_and_is_reread(tmp_path: Path) -> None:
     assert config.problems == ()
 
 
-def test_single_string_is_one_seed() -> None:
+def test_bootstrap_config_accepts_a_single_string_as_one_seed_address() -> None:
     assert BootstrapConfig("one.example:7000", resolver=dns).get_seed_nodes() == [("192.0.2.1", 7000)]
 
 
-def test_unresolvable_seed_is_skipped_and_reported() -> None:
+def test_unresolvable_seed_host_name_is_skipped_and_reported() -> None:
     config = BootstrapConfig(["nobody.example:1", "192.0.2.7:1"], resolver=dns)
     assert config.get_seed_nodes() == [("192.0.2.7", 1)]
     assert config.problems == ("seed nobody.example:1: Name or service not known",)
@@ -62,7 +62,7 @@ def test_unresolvable_seed_is_skipped_and_reported() -> None:
     ],
     ids=["a bad line does not cost the others", "it names no file", "what is too long is not read in part"],
 )
-def test_errors_in_a_seed_file_are_reported(
+def test_errors_in_a_cluster_seed_file_are_reported(
     tmp_path: Path, text: str, seeds: list[tuple[str, int]], problem: str
 ) -> None:
     (tmp_path / "seeds").write_text(text)
@@ -72,14 +72,14 @@ def test_errors_in_a_seed_file_are_reported(
     assert told.endswith(problem)
 
 
-def test_seeds_above_the_limit_are_dropped_and_reported() -> None:
+def test_cluster_seeds_above_the_limit_are_dropped_and_reported() -> None:
     config = BootstrapConfig([f"192.0.2.{n}:{p}" for n in range(1, 65) for p in (1, 2)], resolver=dns)
     assert len(config.get_seed_nodes()) == MAX_SEEDS
     assert config.problems == ("there are 128 seeds; the first 64 are used",)
 
 
 @pytest.mark.parametrize("seed", ["", "a b", "host:0", "host:65536", "[::g]:1", "http://host", "::1:7000"])
-def test_malformed_seed_is_refused_at_construction(seed: str) -> None:
+def test_bootstrap_config_refuses_a_malformed_seed_address(seed: str) -> None:
     with pytest.raises(SettingsError):
         BootstrapConfig([seed])
 
@@ -90,19 +90,19 @@ def test_gossip_interval_must_be_positive() -> None:
         BootstrapConfig(gossip_interval=0.0)
 
 
-def test_system_resolver_resolves_localhost() -> None:
+def test_bootstrap_config_resolves_a_localhost_seed_with_the_system_resolver() -> None:
     assert ("127.0.0.1", 7000) in BootstrapConfig(["localhost:7000"]).get_seed_nodes()
 
 
 @pytest.mark.parametrize("node", ["127.0.0.1:7882", ("127.0.0.1",), ("localhost", 7882), ("127.0.0.1", 0)])
-def test_manager_join_refuses_an_invalid_address(node: object) -> None:
+def test_cluster_manager_join_refuses_an_invalid_address(node: object) -> None:
     manager = ClusterManager(ClusterDriver(KeyManager(), cluster="t"), "me")
     with pytest.raises(ArgumentError, match="an address is"):
         manager.join(node)  # type: ignore[arg-type]
     assert manager.seeds == ()
 
 
-def test_gossip_interval_is_passed_to_the_driver(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_configured_gossip_interval_is_passed_to_the_gossip_driver(monkeypatch: pytest.MonkeyPatch) -> None:
     given: dict[str, object] = {}
 
     def driver(*arguments: object, **named: object) -> None:

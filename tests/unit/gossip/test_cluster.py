@@ -30,7 +30,7 @@ def cluster_of(
 
 
 @pytest.mark.parametrize("strategy", [GossipStrategy(seed=1), FanoutStrategy(seed=1)])
-def test_gossip_rounds_converge_to_one_view(strategy: GossipStrategy | FanoutStrategy) -> None:
+def test_gossip_rounds_converge_to_one_membership_view(strategy: GossipStrategy | FanoutStrategy) -> None:
     cluster, _ = cluster_of(12, strategy=strategy, fanout=2)
     rounds = 0
     while len({each.root for each in cluster.nodes.values()}) > 1:
@@ -54,7 +54,7 @@ def test_single_node_cluster_sends_no_gossip() -> None:
 
 
 @pytest.mark.parametrize("step", [0.2, *slow(0.5, 1.0), 3.0])
-def test_healthy_nodes_are_never_marked_unreachable(step: float) -> None:
+def test_healthy_nodes_are_never_marked_unreachable_during_gossip_rounds(step: float) -> None:
     cluster, _ = cluster_of(12)
     for beat in range(60):
         cluster.gossip_round(now=beat * step)
@@ -63,7 +63,7 @@ def test_healthy_nodes_are_never_marked_unreachable(step: float) -> None:
     assert all(set(each.membership) == set(cluster.nodes) for each in cluster.nodes.values())
 
 
-def test_only_the_removed_node_is_detected_as_failed() -> None:
+def test_in_process_cluster_detects_only_the_removed_node_as_failed() -> None:
     cluster, nodes = cluster_of(12, beats=10)
     gone = cluster.remove_node(nodes[3])
     for beat in range(10, 20):
@@ -95,7 +95,7 @@ def test_gossip_round_with_a_mismatched_clock_is_refused() -> None:
     assert cluster.gossip_round(now=now) > 0
 
 
-def test_every_membership_is_printed(capfd: pytest.CaptureFixture[str]) -> None:
+def test_in_process_cluster_prints_the_membership_view_of_every_node(capfd: pytest.CaptureFixture[str]) -> None:
     cluster, nodes = cluster_of(3, beats=20)
     cluster.print_all_memberships()
     printed = capfd.readouterr().out
@@ -105,7 +105,7 @@ def test_every_membership_is_printed(capfd: pytest.CaptureFixture[str]) -> None:
     assert all(each.node_id in line and line.endswith(each.name) for each, line in zip(nodes, own, strict=True))
 
 
-def test_duplicate_nodes_unknown_ids_and_bad_arguments_are_refused() -> None:
+def test_in_process_cluster_refuses_duplicate_nodes_unknown_ids_and_bad_arguments() -> None:
     cluster, one = Cluster(), node(1)
     cluster.add_node(one)
     with pytest.raises(ArgumentError, match=r"has a node .* already"):
@@ -128,11 +128,11 @@ FOUNDING = (
 
 
 @pytest.mark.parametrize("name", FOUNDING.split())
-def test_original_classes_are_exported_from_palaver_cluster(name: str) -> None:
+def test_cluster_package_exports_the_public_gossip_classes(name: str) -> None:
     assert getattr(palaver.cluster, name).__name__ == name
 
 
-def test_last_heard_times_use_the_callers_clock_after_a_stall() -> None:
+def test_membership_last_seen_times_use_the_callers_clock_after_a_process_stall() -> None:
     """A process that stood still, as on a laptop that slept, takes that out of its own time, and out of no answer."""
     cluster, (one, two, silent) = cluster_of(3)
     for beat in range(100):

@@ -23,7 +23,7 @@ from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.settings import ClusterSettings
 
 
-async def test_notice_that_cannot_be_stored_is_not_applied_and_is_logged(
+async def test_cluster_authority_notice_that_cannot_be_stored_is_not_applied_and_is_logged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
@@ -51,7 +51,9 @@ async def running(name: str, **given: Any) -> AsyncIterator[ClusterMember]:
         await member.close()
 
 
-async def test_heartbeats_continue_after_the_vitals_callback_raises(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cluster_heartbeats_continue_after_the_load_reporting_callback_raises(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(module, "HEARTBEAT_SECONDS", 0.01)
     asked, again = count(), asyncio.Event()
 
@@ -67,7 +69,7 @@ async def test_heartbeats_continue_after_the_vitals_callback_raises(monkeypatch:
         await again.wait()
 
 
-async def test_failing_listener_does_not_keep_a_broadcast_from_other_listeners() -> None:
+async def test_failing_listener_does_not_keep_a_cluster_broadcast_from_other_listeners() -> None:
     joined, heard = asyncio.Event(), asyncio.Queue[bytes]()
 
     def fail(origin: str, payload: bytes) -> None:
@@ -82,7 +84,7 @@ async def test_failing_listener_does_not_keep_a_broadcast_from_other_listeners()
         assert await heard.get() == b"news"
 
 
-async def test_member_whose_driver_has_stopped_behaves_as_left() -> None:
+async def test_cluster_member_whose_gossip_driver_has_stopped_behaves_as_if_it_had_left() -> None:
     async with running("a") as member:
         member.driver.close()  # its last event waits
         assert member.members() == []
@@ -91,7 +93,7 @@ async def test_member_whose_driver_has_stopped_behaves_as_left() -> None:
         assert await member.leave() == 0
 
 
-async def test_node_is_alone_until_an_earlier_member_answers() -> None:
+async def test_restarted_node_reports_isolation_until_a_previously_known_member_answers() -> None:
     joined = asyncio.Event()
     async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(20):
         b.on_event(lambda event: joined.set() if isinstance(event, told.Joined) else None)
@@ -103,7 +105,7 @@ async def test_node_is_alone_until_an_earlier_member_answers() -> None:
         assert b.why_alone() is None
 
 
-async def test_unreachable_verdict_of_the_driver_does_not_change_the_member_status(
+async def test_reachability_report_lists_lost_nodes_while_their_membership_status_stays_alive(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     fast = {"probe_interval": 0.1, "probe_timeout_min": 0.05, "probe_timeout_max": 0.05}
@@ -126,13 +128,13 @@ async def test_unreachable_verdict_of_the_driver_does_not_change_the_member_stat
         assert (reachability.members, reachability.unreachable, reachability.dead) == (3, lost, ())
 
 
-async def test_node_without_earlier_members_is_not_reported_as_alone() -> None:
+async def test_node_that_never_knew_other_members_does_not_report_isolation() -> None:
     async with running("a") as member:
         member._handle(told.Alone())
         assert member.why_alone() is None
 
 
-async def test_banned_node_restarts_and_serves_alone(tmp_path: Path) -> None:
+async def test_node_banned_from_its_cluster_still_restarts_and_reports_the_ban(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     invitation = authority.invite(name="a", ttl_seconds=3600, seeds=[UNUSED_ADDRESS]).token()
     settings = ClusterSettings(enabled=True, port=0, invitation=invitation)
@@ -148,7 +150,7 @@ async def test_banned_node_restarts_and_serves_alone(tmp_path: Path) -> None:
         await member.close()
 
 
-async def test_a_revocation_right_after_a_rotation_reaches_the_other_members(tmp_path: Path) -> None:
+async def test_authority_key_revocation_right_after_a_rotation_reaches_the_other_members(tmp_path: Path) -> None:
     """Members that lack the new key drop all packets of a node with the new ticket, and so the notices in these packets."""
     authority = Authority.create(tmp_path / "authority", "garden")
     (old,) = authority.ledger.keys
@@ -173,14 +175,14 @@ async def test_a_revocation_right_after_a_rotation_reaches_the_other_members(tmp
         await eventually(lambda: b.keeper.authorities == authority.trusted, "b trusts only the new key")
 
 
-async def test_second_start_raises_and_leaves_the_member_running() -> None:
+async def test_starting_a_cluster_member_twice_raises_and_leaves_it_running() -> None:
     async with running("a") as member:
         with pytest.raises(StartError, match="started"):
             await member.start()
         assert len(member.members()) == 1
 
 
-async def test_failed_start_names_its_cause(tmp_path: Path) -> None:
+async def test_failed_start_of_a_cluster_member_names_its_cause(tmp_path: Path) -> None:
     settings = ClusterSettings(enabled=True, port=0)
     (tmp_path / "damaged" / "view").mkdir(parents=True)
     (tmp_path / "damaged" / "view" / "incarnation").write_bytes(b"what a broken disk gives")
@@ -199,7 +201,7 @@ async def test_failed_start_names_its_cause(tmp_path: Path) -> None:
                 await member.start()
 
 
-def test_member_state_directory_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_member_state_directory_is_unaffected_by_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     settings = ClusterSettings(enabled=True, invitation=authority.invite(name="a", ttl_seconds=3600).token())
     monkeypatch.chdir(tmp_path)

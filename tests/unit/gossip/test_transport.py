@@ -42,7 +42,7 @@ async def soon(what: Awaitable[bytes]) -> bytes:
         return await what
 
 
-async def test_payload_arrives_intact_from_its_sender(make: Make) -> None:
+async def test_gossip_transport_delivers_payloads_intact_in_both_directions(make: Make) -> None:
     a, b = await pair(make)
     await a.send("b", b"to b")
     await b.send("a", b"x" * MAX_PAYLOAD_BYTES)
@@ -51,14 +51,14 @@ async def test_payload_arrives_intact_from_its_sender(make: Make) -> None:
     assert (a.node_id, b.node_id) == ("a", "b")
 
 
-async def test_payloads_of_one_node_come_in_order(make: Make) -> None:
+async def test_gossip_transport_delivers_payloads_of_one_sender_in_order(make: Make) -> None:
     a, b = await pair(make)
     for payload in (b"1", b"2", b"3"):
         await a.send("b", payload)
     assert [await soon(b.receive("a")) for _ in range(3)] == [b"1", b"2", b"3"]
 
 
-async def test_payloads_are_received_per_sender(make: Make) -> None:
+async def test_gossip_transport_queues_received_payloads_per_sender(make: Make) -> None:
     a, b = await pair(make)
     c = await make("c")
     c.add_peer("b", b.address)
@@ -69,7 +69,7 @@ async def test_payloads_are_received_per_sender(make: Make) -> None:
     assert await soon(b.receive("c")) == b"from c"
 
 
-async def test_payload_of_an_unknown_sender_is_dropped_and_counted(make: Make) -> None:
+async def test_gossip_transport_drops_and_counts_payloads_of_an_unknown_sender(make: Make) -> None:
     a, b = await pair(make)
     c = await make("c")
     c.add_peer("b", b.address)
@@ -79,7 +79,7 @@ async def test_payload_of_an_unknown_sender_is_dropped_and_counted(make: Make) -
     assert b.inbox.unknown_senders == 1
 
 
-async def test_pending_receive_gets_a_later_payload(make: Make) -> None:
+async def test_gossip_transport_pending_receive_gets_a_later_payload(make: Make) -> None:
     a, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -88,14 +88,14 @@ async def test_pending_receive_gets_a_later_payload(make: Make) -> None:
 
 
 @pytest.mark.parametrize("verb", ["send", "receive"])
-async def test_send_and_receive_refuse_an_unknown_peer(make: Make, verb: str) -> None:
+async def test_gossip_transport_send_and_receive_refuse_an_unknown_peer(make: Make, verb: str) -> None:
     a, _ = await pair(make)
     with pytest.raises(TransportError, match="'z' is not a peer"):
         await (a.send("z", b"x") if verb == "send" else a.receive("z"))
 
 
 @pytest.mark.parametrize("size", [0, MAX_PAYLOAD_BYTES + 1])
-async def test_a_payload_outside_the_bounds_is_not_sent(make: Make, size: int) -> None:
+async def test_gossip_transport_refuses_to_send_an_empty_or_oversized_payload(make: Make, size: int) -> None:
     a, b = await pair(make)
     with pytest.raises(TransportError, match=f"1 to 1200 bytes, not {size}"):
         await a.send("b", b"x" * size)
@@ -103,7 +103,7 @@ async def test_a_payload_outside_the_bounds_is_not_sent(make: Make, size: int) -
     assert await soon(b.receive("a")) == b"next"
 
 
-async def test_removing_a_peer_fails_pending_receives_and_later_sends(make: Make) -> None:
+async def test_removing_a_gossip_transport_peer_fails_pending_receives_and_later_sends(make: Make) -> None:
     _, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -114,13 +114,13 @@ async def test_removing_a_peer_fails_pending_receives_and_later_sends(make: Make
         await b.send("a", b"x")
 
 
-async def test_two_peers_cannot_share_an_address(make: Make) -> None:
+async def test_two_gossip_transport_peers_cannot_share_an_address(make: Make) -> None:
     a, b = await pair(make)
     with pytest.raises(TransportError, match="is the address of 'b'"):
         a.add_peer("c", b.address)
 
 
-async def test_peer_can_change_its_address(make: Make) -> None:
+async def test_gossip_transport_peer_can_change_its_address(make: Make) -> None:
     a, _ = await pair(make)
     moved = await make("b")
     moved.add_peer("a", a.address)
@@ -131,7 +131,7 @@ async def test_peer_can_change_its_address(make: Make) -> None:
     assert await soon(a.receive("b")) == b"here"
 
 
-async def test_closed_transport_fails_pending_receives_and_sends(make: Make) -> None:
+async def test_closed_gossip_transport_fails_pending_receives_and_sends(make: Make) -> None:
     a, b = await pair(make)
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
@@ -144,7 +144,7 @@ async def test_closed_transport_fails_pending_receives_and_sends(make: Make) -> 
     await a.send("b", b"into the void")
 
 
-async def test_full_inbox_drops_the_oldest_payloads() -> None:
+async def test_full_gossip_transport_inbox_drops_the_oldest_payloads() -> None:
     network = MemoryNetwork()
     a, b = network.transport("a"), network.transport("b")
     a.add_peer("b", b.address)
@@ -155,7 +155,7 @@ async def test_full_inbox_drops_the_oldest_payloads() -> None:
     assert b.inbox.dropped == 2
 
 
-async def test_port_in_use_is_named_in_the_error() -> None:
+async def test_udp_gossip_transport_error_names_the_port_that_is_in_use() -> None:
     one = await UdpTransport.open("a")
     host, port = one.address
     with pytest.raises(TransportError, match=f"127.0.0.1 port {port} cannot be bound: it is in use"):
@@ -166,7 +166,7 @@ async def test_port_in_use_is_named_in_the_error() -> None:
 @pytest.mark.parametrize(
     "address", [("127.0.0.1", 99_999), ("127.0.0.1", 0), ("localhost", 7882), ("999.1.1.1", 7882), ("::1", 7882), "x:1"]
 )
-async def test_unusable_peer_address_is_refused(address: Any) -> None:
+async def test_udp_gossip_transport_refuses_an_unusable_peer_address(address: Any) -> None:
     one = await UdpTransport.open("a")
     with pytest.raises(TransportError, match=r"an address is|one is IPv4"):
         one.add_peer("b", address)
@@ -174,12 +174,12 @@ async def test_unusable_peer_address_is_refused(address: Any) -> None:
 
 
 @pytest.mark.parametrize(("host", "port"), [("127.0.0.1", 70_000), ("127.0.0.1", -1), ("\0", 0), ("x" * 300, 0)])
-async def test_unbindable_address_is_refused(host: str, port: int) -> None:
+async def test_udp_gossip_transport_raises_for_an_address_that_cannot_be_bound(host: str, port: int) -> None:
     with pytest.raises(TransportError, match="cannot be bound"):
         await UdpTransport.open("a", host, port)
 
 
-async def test_ipv6_peer_address_is_normalized() -> None:
+async def test_udp_gossip_transport_normalizes_ipv6_peer_addresses() -> None:
     a, b = await UdpTransport.open("a", "::1"), await UdpTransport.open("b", "::1")
     a.add_peer("b", b.address)
     b.add_peer("a", ("0:0:0:0:0:0:0:1", a.address[1]))
@@ -189,7 +189,7 @@ async def test_ipv6_peer_address_is_normalized() -> None:
     await b.close()
 
 
-async def test_memory_network_releases_closed_transports() -> None:
+async def test_in_memory_network_frees_closed_gossip_transports() -> None:
     network = MemoryNetwork()
     kept, gone = network.transport("a"), network.transport("b")
     inbox, address = ref(gone.inbox), gone.address

@@ -16,7 +16,7 @@ SOURCES = ("CAMERA", "MICROPHONE", "SCREEN_SHARE")
 
 
 @needs_node
-def test_undoing_events_restores_each_earlier_room_state() -> None:
+def test_admin_console_reconstructs_each_earlier_room_state_by_undoing_events() -> None:
     chance = random.Random(5)
     room: dict[str, set[str]] = {}
     states, events = [deepcopy(room)], []
@@ -59,7 +59,7 @@ def test_undoing_events_restores_each_earlier_room_state() -> None:
 
 
 @needs_node
-def test_console_has_a_label_for_every_track_source() -> None:
+def test_admin_console_has_a_label_for_every_track_source() -> None:
     script = """async (sources) => {
         const { sentence, SOURCE_LABELS } = await import("./console-sentences.js");
         const said = (source) => sentence({ event: "track_published", track: { source } })[1].split(": ")[1];
@@ -69,7 +69,7 @@ def test_console_has_a_label_for_every_track_source() -> None:
 
 
 @needs_node
-def test_the_console_has_a_sentence_for_every_event() -> None:
+def test_admin_console_has_a_description_for_every_event_type() -> None:
     script = """async (events) => {
         const { sentence } = await import("./console-sentences.js");
         return events.filter((event) => sentence({ event })[1] === event);
@@ -77,6 +77,6 @@ def test_the_console_has_a_sentence_for_every_event() -> None:
     assert run_in_node(script, get_args(EventName)) == []
 
 
-def test_the_console_waits_for_more_than_one_heartbeat_of_its_stream() -> None:
+def test_admin_console_event_stream_timeout_spans_at_least_two_heartbeats() -> None:
     (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (STATIC / "console-event-stream.js").read_text("utf-8"))
     assert int(timeout_ms) >= 2000 * event_feed.HEARTBEAT_SECONDS

@@ -14,7 +14,7 @@ BUNDLES = ("demo-bundle.css", "demo-bundle.js", "console-bundle.css", "console-b
 
 
 @needs_npm
-def test_bundles_are_up_to_date_with_their_modules(tmp_path: Path) -> None:
+def test_web_page_bundles_are_up_to_date_with_their_source_modules(tmp_path: Path) -> None:
     """If this fails: `make client`."""
     installed("esbuild")
     run("node", "build.js", "pages", tmp_path, cwd=CLIENT)
@@ -23,7 +23,7 @@ def test_bundles_are_up_to_date_with_their_modules(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("page", ["index.html", "console.html"])
-def test_a_page_loads_one_script_and_one_style_sheet_before_it_runs(page: str) -> None:
+def test_web_page_loads_only_its_startup_script_one_script_bundle_and_one_style_sheet(page: str) -> None:
     html = (STATIC / page).read_text("utf-8")
     starting, script = re.findall(r'<script [^>]*src="([^"]+)"', html)
     (style,) = re.findall(r'<link rel="stylesheet" href="([^"]+)"', html)

@@ -18,7 +18,7 @@ KIND = """async (cases) => {
 }"""
 
 
-def test_call_kind_follows_the_room_and_legacy_participants() -> None:
+def test_meeting_page_chooses_p2p_or_sfu_from_the_room_and_from_legacy_participants() -> None:
     """Each of the people says a kind, or not, and sends something with a label, or nothing."""
     silent, old_page, sender = (None, None), ("p2p", None), (None, "")
     cases: list[tuple[str, list[Any], str | None, str]] = [

@@ -18,7 +18,7 @@ LARGEST = """async (cases) => {
 }"""
 
 
-def test_layout_chooses_which_tile_is_large() -> None:
+def test_meeting_page_layout_chooses_which_video_tile_to_enlarge() -> None:
     """You are `a`. A screen in a capital letter is there, the others are still to come."""
     cases = [
         ("a", "", "", None, None, (None, "equal")),
@@ -42,7 +42,7 @@ def test_layout_chooses_which_tile_is_large() -> None:
     assert [(*each[:-1], tuple(one)) for each, one in zip(cases, found, strict=True)] == cases
 
 
-def test_grid_capacity_depends_on_the_available_area() -> None:
+def test_meeting_page_grid_holds_more_video_tiles_in_a_larger_area() -> None:
     script = """async (places) => {
         const { gridCapacity } = await import("./demo-layout.js");
         return places.map((place) => gridCapacity(...place));

@@ -12,14 +12,14 @@ from harness.page_modules import STATIC
 from palaver.rooms.rights import RANK
 
 
-def test_the_page_ranks_roles_as_the_node_does() -> None:
+def test_meeting_page_ranks_participant_roles_in_the_same_order_as_the_node() -> None:
     names = re.search(r"const ROLES = (\[.*\])", (STATIC / "demo-roles.js").read_text())
     assert names is not None
     assert json.loads(names[1]) == sorted(RANK, key=RANK.__getitem__)
 
 
 @needs_npm
-def test_page_modules_pass_the_type_check(tmp_path: Path) -> None:
+def test_meeting_page_and_admin_console_scripts_pass_the_typescript_check(tmp_path: Path) -> None:
     served = [
         each for each in STATIC.glob("*.js") if not each.name.startswith("palaver") and "-bundle" not in each.name
     ]

@@ -25,7 +25,7 @@ SPEAK = r"""async () => {
 }"""
 
 
-def test_each_language_has_the_same_keys_and_placeholders() -> None:
+def test_each_meeting_page_translation_has_the_same_keys_and_placeholders_as_english() -> None:
     told = run_in_node(SPEAK)
     english = told.pop("en")
     assert len(told) >= 4
@@ -33,7 +33,7 @@ def test_each_language_has_the_same_keys_and_placeholders() -> None:
         assert words == english, language
 
 
-def test_page_uses_exactly_the_defined_translation_keys() -> None:
+def test_meeting_page_uses_exactly_the_defined_translation_keys() -> None:
     known = set(run_in_node(SPEAK)["en"])
     html = (STATIC / "index.html").read_text("utf-8")
     asked = set(re.findall(r'data-(?:text|label|placeholder)="([^"]+)"', html))
@@ -49,7 +49,7 @@ def test_page_uses_exactly_the_defined_translation_keys() -> None:
     assert {key for key in unsaid if not key.startswith(tuple(families)) and not key.endswith(tuple(families))} == set()
 
 
-def test_translation_inserts_values_literally_and_selects_plurals() -> None:
+def test_meeting_page_translation_inserts_values_literally_and_selects_plurals() -> None:
     script = """async () => {
         const { translate } = await import("./demo-language.js");
         return [

@@ -52,7 +52,7 @@ async def side_port(
         await port.close()
 
 
-async def test_livez_is_ok_while_the_process_answers() -> None:
+async def test_livez_endpoint_returns_200_even_while_the_node_drains() -> None:
     node = Node()
     node.reason = "draining"
     async with side_port(node=node) as http, http.get("/livez") as answer:
@@ -72,13 +72,13 @@ async def test_readyz_says_why_a_node_is_not_ready_and_recovers() -> None:
             assert answer.status == 200
 
 
-async def test_metrics_are_prometheus_text() -> None:
+async def test_metrics_endpoint_serves_the_prometheus_text_format() -> None:
     async with side_port() as http, http.get("/metrics") as answer:
         assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
         assert "palaver_gateway_frames_total 5.0" in await answer.text()
 
 
-async def test_page_uses_relative_urls_so_a_proxy_can_add_a_prefix() -> None:
+async def test_meeting_page_uses_relative_urls_so_a_proxy_can_add_a_prefix() -> None:
     async with side_port() as http:
         for path in ("/", "/demo.js"):
             async with http.get(path) as answer:
@@ -86,7 +86,7 @@ async def test_page_uses_relative_urls_so_a_proxy_can_add_a_prefix() -> None:
             assert 'src="/' not in text and 'href="/' not in text and 'fetch("/' not in text
 
 
-async def test_config_names_the_gateway() -> None:
+async def test_meeting_page_config_lists_the_gateway_url_and_its_alternatives() -> None:
     async with side_port() as http, http.get("/config.json") as answer:
         assert answer.content_type == "application/json"
         assert await answer.json() == {"gateway": GATEWAY, "iceServers": [], "alternatives": ["wss://b.example/v1"]}
@@ -103,18 +103,18 @@ async def test_config_names_the_gateway() -> None:
         ("", None),
     ],
 )
-async def test_page_config_uses_the_host_header_for_the_gateway_url(header: str, asked: str | None) -> None:
+async def test_meeting_page_config_uses_the_host_header_for_the_gateway_url(header: str, asked: str | None) -> None:
     async with side_port(gateway="") as http, http.get("/config.json", headers={"Host": header}) as answer:
         assert (await answer.json())["gateway"] == f"ws://{asked}:7880/v1"
 
 
-def test_every_file_of_the_pages_is_served() -> None:
+def test_every_static_file_of_the_meeting_page_and_admin_console_has_an_http_route() -> None:
     served = {name for name, _ in (PAGE_FILES | CONSOLE_FILES).values()}
     assert {each.name for each in (files("palaver.http") / "static").iterdir()} == served
 
 
 @pytest.mark.parametrize("path", PAGE_FILES)
-async def test_every_file_of_the_page_has_its_type_and_is_never_sniffed(path: str) -> None:
+async def test_meeting_page_files_are_served_with_their_content_type_and_nosniff(path: str) -> None:
     async with side_port() as http, http.get(path) as answer:
         assert answer.status == 200
         assert answer.headers["Content-Type"] == PAGE_FILES[path][1]
@@ -125,7 +125,7 @@ async def test_every_file_of_the_page_has_its_type_and_is_never_sniffed(path: st
 
 
 @pytest.mark.parametrize("path", PAGE_FILES)
-async def test_unchanged_file_gets_304_with_the_same_headers(path: str) -> None:
+async def test_unchanged_static_file_gets_304_with_the_same_headers(path: str) -> None:
     def lasting(answer: aiohttp.ClientResponse) -> dict[str, str]:
         headers = {name.lower(): value for name, value in answer.headers.items()}
         return {name: headers[name] for name in headers.keys() - {"content-encoding", "content-length", "date"}}
@@ -148,7 +148,7 @@ async def test_changed_content_security_policy_invalidates_the_etag() -> None:
             assert "ws://b.example:7880" in answer.headers["Content-Security-Policy"]
 
 
-async def test_script_is_immutable_only_under_its_current_version_url() -> None:
+async def test_static_script_is_cached_as_immutable_only_under_its_current_version_url() -> None:
     async with side_port() as http:
         async with http.get("/") as answer:
             (script,) = re.findall(r'src="(demo-bundle\.js\?\w+)"', await answer.text())
@@ -169,7 +169,7 @@ async def test_script_is_immutable_only_under_its_current_version_url() -> None:
         ("", False),
     ],
 )
-async def test_file_is_compressed_if_the_client_accepts_gzip(header: str, is_compressed: bool) -> None:
+async def test_static_file_is_compressed_if_the_client_accepts_gzip(header: str, is_compressed: bool) -> None:
     async with side_port() as http, http.get("/palaver.js", headers={"Accept-Encoding": header}) as answer:
         assert (answer.headers.get("Content-Encoding") == "gzip") is is_compressed
         assert "Accept-Encoding" in answer.headers["Vary"]
@@ -188,14 +188,14 @@ async def test_file_is_compressed_if_the_client_accepts_gzip(header: str, is_com
         ("", None),
     ],
 )
-async def test_page_preloads_the_translation_for_accept_language(header: str, texts: str | None) -> None:
+async def test_meeting_page_preloads_the_translation_for_accept_language(header: str, texts: str | None) -> None:
     async with side_port() as http, http.get("/", headers={"Accept-Language": header}) as answer:
         found = re.findall(r'<link rel="modulepreload" href="demo-words-(\w+)\.js">', await answer.text())
         assert found == ([] if texts is None else [texts])
         assert "Accept-Language" in answer.headers["Vary"]
 
 
-async def test_the_page_may_connect_to_its_gateway_and_run_no_inline_code() -> None:
+async def test_meeting_page_content_security_policy_allows_the_gateway_and_no_inline_scripts() -> None:
     async with side_port() as http, http.get("/") as answer:
         rules = answer.headers["Content-Security-Policy"].split("; ")
         assert "connect-src 'self' ws://127.0.0.1:7880 http://127.0.0.1:7880 wss://b.example https://b.example" in rules
@@ -215,7 +215,7 @@ def test_content_security_policy_allows_gateway_names_and_addresses(gateway: str
     assert gateway.removesuffix("/v1") in security_headers([gateway])["Content-Security-Policy"]
 
 
-async def test_without_demo_there_is_no_page() -> None:
+async def test_meeting_page_files_get_404_when_the_demo_setting_is_off() -> None:
     async with side_port(demo=False) as http:
         for path in PAGE_FILES:
             async with http.get(path) as answer:
@@ -223,7 +223,7 @@ async def test_without_demo_there_is_no_page() -> None:
 
 
 @pytest.mark.parametrize("path", ["/nothing", "/static", "/static/", "/livez/", "/index.html", "/%00"])
-async def test_an_unknown_path_is_404_with_the_same_headers(path: str) -> None:
+async def test_http_server_answers_an_unknown_path_with_404_and_its_security_headers(path: str) -> None:
     async with side_port() as http, http.get(path) as answer:
         assert answer.status == 404
         assert answer.headers["X-Content-Type-Options"] == "nosniff"
@@ -231,7 +231,7 @@ async def test_an_unknown_path_is_404_with_the_same_headers(path: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/../pages.py", "/..%2fpages.py", "/%2e%2e/pages.py", "/static/../../side_port.py"])
-async def test_path_traversal_gets_404(path: str) -> None:
+async def test_http_server_answers_path_traversal_with_404(path: str) -> None:
     async with side_port() as http:
         host, port = http._base_url.host, http._base_url.port  # type: ignore[union-attr]
         reader, writer = await asyncio.open_connection(host, port)  # a client library would tidy the path
@@ -242,7 +242,7 @@ async def test_path_traversal_gets_404(path: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/livez", "/metrics", "/", "/palaver.js"])
-async def test_head_is_get_without_a_body(path: str) -> None:
+async def test_http_server_answers_head_like_get_without_a_body(path: str) -> None:
     as_it_is = {"Accept-Encoding": "identity"}
     async with side_port() as http:
         async with http.get(path, headers=as_it_is) as answer:
@@ -254,13 +254,13 @@ async def test_head_is_get_without_a_body(path: str) -> None:
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "OPTIONS"])
-async def test_other_methods_get_405_with_an_allow_header(method: str) -> None:
+async def test_health_endpoint_answers_unsupported_http_methods_with_405_and_an_allow_header(method: str) -> None:
     async with side_port() as http, http.request(method, "/livez") as answer:
         assert answer.status == 405
         assert answer.headers["Allow"] == "GET,HEAD"
 
 
-async def test_port_in_use_raises_start_error_and_allows_a_retry() -> None:
+async def test_http_server_port_in_use_raises_start_error_and_allows_a_retry() -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -276,7 +276,7 @@ async def test_port_in_use_raises_start_error_and_allows_a_retry() -> None:
     await port.close()
 
 
-async def test_non_local_host_raises_start_error() -> None:
+async def test_http_server_fails_to_start_on_an_address_of_another_machine() -> None:
     port = SidePortHttpServer(
         settings=HttpSettings(host="192.0.2.1", port=0),
         ready=lambda: None,
@@ -287,7 +287,7 @@ async def test_non_local_host_raises_start_error() -> None:
         await port.start()
 
 
-async def test_close_may_be_called_twice_and_before_start() -> None:
+async def test_http_server_close_may_be_called_twice_and_before_start() -> None:
     port = SidePortHttpServer(
         settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict
     )
@@ -299,7 +299,7 @@ async def test_close_may_be_called_twice_and_before_start() -> None:
         _ = port.address
 
 
-async def test_close_does_not_wait_for_idle_connections(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_http_server_close_does_not_wait_for_idle_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("palaver.http.side_port.CLOSE_SECONDS", 3600.0)
     port = SidePortHttpServer(
         settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict

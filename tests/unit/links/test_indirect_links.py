@@ -125,7 +125,7 @@ class Strict(RecordingListener):
 
 
 @pytest.mark.parametrize("seed", seeds(10, quick=3))
-def test_links_have_no_gaps_under_random_faults_and_become_direct_again(seed: int) -> None:
+def test_inter_node_links_have_no_message_gaps_under_random_faults_and_become_direct_again(seed: int) -> None:
     time, chance = VirtualTime(), random.Random(seed)
     network = MemoryNetwork(time.later, chance)
     people = [Strict(IndirectLinks(network.join(name, 1), time.later, lambda: time.now)) for name in "abcd"]
@@ -159,7 +159,7 @@ def test_links_have_no_gaps_under_random_faults_and_become_direct_again(seed: in
         assert len(each.links) == 0, "all links are direct"  # type: ignore[arg-type]
 
 
-def test_broken_direct_link_is_reported_together_with_its_indirect_replacement() -> None:
+def test_broken_direct_link_between_nodes_is_reported_and_at_once_replaced_by_a_relayed_link() -> None:
     triangle = Triangle()
     a, b = triangle.a, triangle.b
     heard: list[str] = []
@@ -172,7 +172,7 @@ def test_broken_direct_link_is_reported_together_with_its_indirect_replacement()
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_the_direct_link_takes_over_without_a_break(seed: int) -> None:
+def test_restored_direct_link_between_nodes_replaces_the_relayed_one_without_message_loss(seed: int) -> None:
     triangle = Triangle(seed)
     triangle.cut()
     a, b = triangle.a, triangle.b
@@ -195,7 +195,7 @@ def test_the_direct_link_takes_over_without_a_break(seed: int) -> None:
     assert len(a.links) == len(b.links) == 0, "nobody is in between any more"  # type: ignore[arg-type]
 
 
-def test_killed_member_is_unlinked_at_once() -> None:
+def test_inter_node_link_to_a_killed_process_closes_at_once() -> None:
     triangle = Triangle()
     triangle.network.kill(triangle.a.links.me)
     triangle.time.run(0.01)
@@ -204,7 +204,7 @@ def test_killed_member_is_unlinked_at_once() -> None:
     assert triangle.a.links.me not in triangle.b.linked_with
 
 
-def test_member_on_a_lost_machine_is_unlinked_after_the_timeout() -> None:
+def test_inter_node_link_to_a_vanished_machine_closes_after_the_silence_timeout() -> None:
     triangle = Triangle()
     triangle.network.lose_machine(triangle.a.links.me)
     triangle.time.run(SILENCE_SECONDS + SEARCH_SECONDS + 0.3)
@@ -212,7 +212,7 @@ def test_member_on_a_lost_machine_is_unlinked_after_the_timeout() -> None:
         assert each.unlinked_from == [triangle.a.links.me]
 
 
-def test_indirect_link_ends_when_its_relay_is_killed() -> None:
+def test_relayed_inter_node_link_closes_when_the_relaying_node_is_killed() -> None:
     triangle = Triangle()
     triangle.cut()
     triangle.network.kill(triangle.m.links.me)
@@ -222,7 +222,7 @@ def test_indirect_link_ends_when_its_relay_is_killed() -> None:
     assert not triangle.a.links.send(triangle.b.links.me, b"to nobody")
 
 
-def test_one_way_cut_is_bypassed_by_an_indirect_link() -> None:
+def test_one_way_partition_between_two_nodes_is_bypassed_through_a_third_node() -> None:
     triangle = Triangle()
     a, b = triangle.a, triangle.b
     triangle.network.cut(a.links.me, b.links.me, one_way=True)

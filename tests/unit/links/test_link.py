@@ -57,7 +57,7 @@ def stack() -> Iterator[ExitStack]:
         yield stack
 
 
-async def test_handshake_agrees_on_identities_and_link_numbers(stack: ExitStack) -> None:
+async def test_inter_node_link_handshake_agrees_on_identities_and_link_numbers(stack: ExitStack) -> None:
     a, b = greeter(life=7), greeter(life=9)
     for is_outgoing in (True, False):
         dialled, welcomed = await Wire(stack).greet(a, b, is_outgoing=is_outgoing)
@@ -68,13 +68,13 @@ async def test_handshake_agrees_on_identities_and_link_numbers(stack: ExitStack)
         assert dialled.link == welcomed.link == 5
 
 
-async def test_a_node_of_another_cluster_is_refused(stack: ExitStack) -> None:
+async def test_inter_node_link_handshake_refuses_a_node_of_another_cluster(stack: ExitStack) -> None:
     with pytest.raises(ExceptionGroup) as caught:
         await Wire(stack).greet(greeter(cluster="other"), greeter())
     assert caught.group_contains(CoreError)
 
 
-async def test_replayed_greeting_of_another_node_is_refused(stack: ExitStack) -> None:
+async def test_inter_node_link_handshake_refuses_a_replayed_hello_of_another_node(stack: ExitStack) -> None:
     """The greeting is no secret; only its owner can introduce itself after it."""
     a, b, wire, thief = greeter(), greeter(), Wire(stack), greeter()
     hello = with_length(encode({"hello": a.pairwise.hello, "version": 1}))
@@ -87,7 +87,7 @@ async def test_replayed_greeting_of_another_node_is_refused(stack: ExitStack) ->
         await b.accept(wire.other, admit_all)
 
 
-async def test_handshake_accepts_extra_fields_of_a_later_version(stack: ExitStack) -> None:
+async def test_inter_node_link_handshake_accepts_extra_fields_of_a_later_version(stack: ExitStack) -> None:
     a, b, wire = greeter(), greeter(), Wire(stack)
     wire.dialler.setblocking(True)
     a.pairwise.establish(b.pairwise.hello)
@@ -110,7 +110,7 @@ async def test_handshake_accepts_extra_fields_of_a_later_version(stack: ExitStac
     assert (await task).member == NodeIncarnation(a.pairwise.node_id, 3)
 
 
-async def test_node_without_admission_is_refused_before_the_key_exchange(stack: ExitStack) -> None:
+async def test_inter_node_link_refuses_an_unadmitted_node_before_the_key_exchange(stack: ExitStack) -> None:
     async def admit_nobody(node: str) -> None:
         raise HandshakeError(node)
 
@@ -140,7 +140,7 @@ class Owner:
         self.is_over.set()
 
 
-async def test_heartbeats_keep_a_link_open_and_silence_closes_it(stack: ExitStack) -> None:
+async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(stack: ExitStack) -> None:
     a, b = greeter(), greeter()
     there, back = Wire(stack), Wire(stack)
     a_out, b_in = await there.greet(a, b, is_outgoing=True)

@@ -74,7 +74,7 @@ def linked(world: MemoryWorld) -> tuple[RecordingListener, RecordingListener]:
     return a, b
 
 
-def test_lost_machine_drops_its_messages_in_flight(world: MemoryWorld) -> None:
+def test_simulated_network_drops_the_in_flight_messages_of_a_vanished_machine(world: MemoryWorld) -> None:
     a, b = linked(world)
     a.links.send(b.links.me, b"never seen")
     assert a.links.flush(b.links.me)
@@ -86,7 +86,7 @@ def test_lost_machine_drops_its_messages_in_flight(world: MemoryWorld) -> None:
     assert not b.heard
 
 
-def test_short_partition_only_delays_messages(world: MemoryWorld) -> None:
+def test_short_simulated_partition_only_delays_messages_between_nodes(world: MemoryWorld) -> None:
     a, b = linked(world)
     world.network.cut(a.links.me, b.links.me)
     a.links.send(b.links.me, b"1")
@@ -99,7 +99,7 @@ def test_short_partition_only_delays_messages(world: MemoryWorld) -> None:
     assert not a.unlinked_from + b.unlinked_from
 
 
-def test_a_cut_in_one_direction_breaks_the_link_for_both_until_it_is_healed(world: MemoryWorld) -> None:
+def test_simulated_one_way_partition_breaks_the_link_for_both_nodes_until_it_heals(world: MemoryWorld) -> None:
     a, b = linked(world)
     world.network.cut(a.links.me, b.links.me, one_way=True)
     b.links.send(a.links.me, b"still comes")
@@ -114,7 +114,7 @@ def test_a_cut_in_one_direction_breaks_the_link_for_both_until_it_is_healed(worl
     assert b.linked_with
 
 
-def test_stalled_process_is_unlinked_and_still_reads_buffered_messages(world: MemoryWorld) -> None:
+def test_stalled_node_in_the_simulated_network_loses_its_link_but_reads_buffered_messages(world: MemoryWorld) -> None:
     a, b = linked(world)
     world.network.stall(b.links.me)
     a.links.send(b.links.me, b"read late")
@@ -129,7 +129,7 @@ def test_stalled_process_is_unlinked_and_still_reads_buffered_messages(world: Me
     assert b.linked_with
 
 
-def test_rejoining_needs_a_higher_incarnation(world: MemoryWorld) -> None:
+def test_rejoining_the_simulated_network_needs_a_higher_incarnation_number(world: MemoryWorld) -> None:
     world.network.join("a", 5)
     with pytest.raises(ValueError, match="5 is no later one"):
         world.network.join("a", 5)
@@ -194,10 +194,10 @@ def history(seed: int) -> list[tuple[str, object]]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_link_invariants_hold_under_all_faults(seed: int) -> None:
+def test_simulated_inter_node_links_keep_their_invariants_under_random_faults(seed: int) -> None:
     log = history(seed)
     assert log
 
 
-def test_the_same_seed_gives_the_same_history() -> None:
+def test_simulated_network_gives_the_same_event_history_for_the_same_random_seed() -> None:
     assert history(3) == history(3) != history(4)

@@ -21,7 +21,7 @@ def invited(directory: Path, authority: Authority, name: str) -> NodeCredentialM
     return NodeCredentialManager(ClusterSettings(invitation=token), directory / name)
 
 
-def test_greeting_identifies_its_sender_within_its_cluster(tmp_path: Path) -> None:
+def test_hello_message_over_nats_identifies_its_sender_only_within_the_same_cluster(tmp_path: Path) -> None:
     admission = MemberAdmission(NodeCredentialManager(ClusterSettings(), tmp_path), 77)
     keeper = NodeCredentialManager(ClusterSettings(), tmp_path)
     assert admission.sender_of(admission.greeting) == NodeIncarnation(keeper.keys.node_id, 77)
@@ -30,7 +30,7 @@ def test_greeting_identifies_its_sender_within_its_cluster(tmp_path: Path) -> No
         admission.sender_of(other.greeting)
 
 
-def test_ticket_admission_matches_the_gossip_engine(tmp_path: Path) -> None:
+def test_nats_cluster_admits_the_same_signed_tickets_as_the_gossip_engine(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     keeper = invited(tmp_path, authority, "a")
     mine = MemberAdmission(keeper, 1)
@@ -57,7 +57,7 @@ def test_ticket_admission_matches_the_gossip_engine(tmp_path: Path) -> None:
         assert (mine.refusal_reason(Greeting(hello, ticket)) is None) == is_member == (name == "good"), name
 
 
-def test_key_admission_accepts_listed_keys_and_the_own_key(tmp_path: Path) -> None:
+def test_nats_cluster_with_a_key_allowlist_admits_only_listed_keys_and_the_nodes_own(tmp_path: Path) -> None:
     listed, stranger = (MemberAdmission(NodeCredentialManager(ClusterSettings(), None), 1) for _ in range(2))
     key = listed.greeting.hello[56:88].hex()
     admission = MemberAdmission(NodeCredentialManager(ClusterSettings(admission="keys", keys=(key,)), None), 1)
@@ -66,7 +66,7 @@ def test_key_admission_accepts_listed_keys_and_the_own_key(tmp_path: Path) -> No
     assert admission.refusal_reason(stranger.greeting) == "its key is not on the list"
 
 
-def test_cluster_name_is_escaped_to_one_subject_token() -> None:
+def test_cluster_name_is_escaped_to_one_nats_subject_token() -> None:
     for name in ("palaver", "a.b", "*", ">", "x/y%z", "all"):
         subject = NatsSubjects(name).of(NodeIncarnation("n", 5), "packet")
         assert subject.count(".") == 4

@@ -24,7 +24,7 @@ def decrees(directory: Path, cluster: str) -> AuthorityNoticeReceiver:
     return AuthorityNoticeReceiver(NodeCredentialManager(settings(cluster), directory), directory)
 
 
-def test_stored_bans_apply_only_to_their_own_cluster(tmp_path: Path) -> None:
+def test_stored_node_bans_of_a_nats_cluster_apply_only_to_that_cluster(tmp_path: Path) -> None:
     one, other = KeyManager().node_id, KeyManager().node_id
     decrees(tmp_path, "garden").apply(sign_ban(ADMINISTRATOR, "garden", one))
     elsewhere = decrees(tmp_path, "forest")
@@ -34,7 +34,7 @@ def test_stored_bans_apply_only_to_their_own_cluster(tmp_path: Path) -> None:
     assert decrees(tmp_path, "forest").bans.keys() == {other}
 
 
-def test_damaged_ban_file_is_refused_by_name(tmp_path: Path) -> None:
+def test_damaged_ban_file_of_a_nats_cluster_is_refused_with_its_file_name(tmp_path: Path) -> None:
     decrees(tmp_path, "garden").apply(sign_ban(ADMINISTRATOR, "garden", KeyManager().node_id))
     file = tmp_path / BANS
     whole = file.read_bytes()
@@ -44,7 +44,7 @@ def test_damaged_ban_file_is_refused_by_name(tmp_path: Path) -> None:
             decrees(tmp_path, "garden")
 
 
-async def test_damaged_incarnation_file_prevents_the_start(tmp_path: Path) -> None:
+async def test_damaged_incarnation_file_prevents_a_nats_cluster_member_from_starting(tmp_path: Path) -> None:
     (tmp_path / "view").mkdir()
     (tmp_path / "view" / "incarnation").write_bytes(b"what a broken disk gives")
     with pytest.raises(StartError, match="incarnation file is damaged; remove it"):

@@ -36,7 +36,7 @@ class End:
 
 
 @given(st.lists(st.binary(max_size=3_000), max_size=30), st.integers(200, 5_000), st.data())
-def test_messages_are_reassembled_for_any_packet_size(
+def test_nats_link_reassembles_messages_for_any_packet_size(
     messages: list[bytes], max_payload: int, data: st.DataObject
 ) -> None:
     here, there = End(max_payload), End(max_payload)
@@ -51,7 +51,7 @@ def test_messages_are_reassembled_for_any_packet_size(
     assert heard + here.carry(there) == messages
 
 
-def test_unacknowledged_bytes_are_limited_to_one_window() -> None:
+def test_nats_link_limits_unacknowledged_bytes_to_one_flow_control_window() -> None:
     here, there = End(), End()
     for _ in range(3):
         here.link.queue(bytes(WINDOW_BYTES - 4))
@@ -66,7 +66,7 @@ def test_unacknowledged_bytes_are_limited_to_one_window() -> None:
 
 
 @pytest.mark.parametrize("links", [16, 17, 100, 1_000])
-def test_windows_of_all_links_stay_below_the_pending_limit_of_the_server(links: int) -> None:
+def test_flow_control_windows_of_all_nats_links_stay_below_the_servers_pending_limit(links: int) -> None:
     """It drops whoever has more to read than 64 MiB, with all its links. What is small comes in packets of its own."""
     around = len(b"MSG palaver.a-long-name-of-a-cluster.%32x.1760000000000000000.packet 1 100000\r\n\r\n" % 0)
     for message in (200, 100_000):
@@ -78,7 +78,7 @@ def test_windows_of_all_links_stay_below_the_pending_limit_of_the_server(links: 
         assert links * sum(len(packet) + SEAL_BYTES + around for packet in here.packets) < 64 << 20
 
 
-def test_all_data_arrives_when_the_two_ends_use_different_windows() -> None:
+def test_nats_link_delivers_all_data_when_its_ends_use_different_flow_control_windows() -> None:
     """With a window too small for the receiver to answer at once, it goes on with the next beats."""
     few, many = End(links=1), End(links=500)
     for here, there in ((few, many), (many, few)):
@@ -92,7 +92,7 @@ def test_all_data_arrives_when_the_two_ends_use_different_windows() -> None:
         assert here.link.waiting == 0
 
 
-def test_missing_packet_raises_and_a_packet_of_an_older_link_is_ignored() -> None:
+def test_nats_link_raises_on_a_missing_packet_and_ignores_packets_of_an_older_link() -> None:
     here, there, older = End(), End(), End(number=6)
     for end in (here, older):
         for message in (b"1", b"2"):
@@ -104,7 +104,7 @@ def test_missing_packet_raises_and_a_packet_of_an_older_link_is_ignored() -> Non
         here.carry(there)
 
 
-def test_idle_link_sends_heartbeats_and_a_silent_link_times_out() -> None:
+def test_idle_nats_link_sends_heartbeats_and_a_silent_link_times_out() -> None:
     here, there = End(), End()
     for _ in range(3 * MAX_SILENT_HEARTBEATS):
         assert here.link.send_heartbeat()
@@ -116,7 +116,7 @@ def test_idle_link_sends_heartbeats_and_a_silent_link_times_out() -> None:
     assert beats == MAX_SILENT_HEARTBEATS
 
 
-def test_data_is_confirmed_only_after_the_server_has_received_it() -> None:
+def test_nats_link_data_is_confirmed_only_after_the_server_has_received_it() -> None:
     here = End()
     assert here.link.is_confirmed(0)
     here.link.send_heartbeat()

@@ -29,7 +29,7 @@ def roll_with(names: str) -> Heard:
     return roll
 
 
-def test_first_membership_event_waits_until_members_had_time_to_answer() -> None:
+def test_nats_cluster_delays_its_first_membership_event_until_members_had_time_to_answer() -> None:
     roll = Heard()
     roll.wait(10 * FIRST_REPORT_HEARTBEATS)  # no connection yet
     roll.connected()
@@ -41,7 +41,7 @@ def test_first_membership_event_waits_until_members_had_time_to_answer() -> None
     assert roll_with("").events == [told.Alone()]
 
 
-def test_departed_member_is_removed_and_a_silent_one_is_unreachable() -> None:
+def test_nats_cluster_removes_a_departed_member_and_marks_a_silent_one_unreachable() -> None:
     roll = roll_with("ab")
     roll.departed(NodeIncarnation("a", 1))
     for name in "ab":
@@ -52,7 +52,7 @@ def test_departed_member_is_removed_and_a_silent_one_is_unreachable() -> None:
     assert roll.standing() == {"b": "alive"}
 
 
-def test_only_the_majority_forgets_unreachable_members() -> None:
+def test_only_the_majority_side_of_a_partitioned_nats_cluster_forgets_unreachable_members() -> None:
     larger, smaller = roll_with("ab"), roll_with("ab")
     larger.unlinked(NodeIncarnation("b", 1))
     smaller.unlinked(NodeIncarnation("a", 1))

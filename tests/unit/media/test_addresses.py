@@ -28,7 +28,7 @@ async def gather_otherwise() -> None:
     ("function", "gather"),
     [(None, gather_candidates), (lambda family: [], gather_candidates), (get_host_addresses, gather_otherwise)],
 )
-def test_incompatible_aioice_is_refused_at_start(
+def test_startup_refuses_an_aioice_version_whose_address_gathering_cannot_be_patched(
     function: Callable[..., list[str]] | None, gather: Callable[[], object]
 ) -> None:
     changed = SimpleNamespace(get_host_addresses=function, Connection=SimpleNamespace(gather_candidates=gather))
@@ -36,5 +36,5 @@ def test_incompatible_aioice_is_refused_at_start(
         original_function(changed)
 
 
-def test_installed_aioice_is_compatible() -> None:
+def test_address_gathering_of_the_installed_aioice_can_be_patched() -> None:
     original_function(SimpleNamespace(get_host_addresses=get_host_addresses, Connection=ice.Connection))

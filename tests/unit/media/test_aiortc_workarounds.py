@@ -41,7 +41,7 @@ async def test_video_decoding_continues_after_a_padding_only_frame() -> None:
     assert decoded >= 4
 
 
-def test_tracks_with_one_payload_type_are_routed_by_mid() -> None:
+def test_rtp_tracks_with_one_payload_type_are_routed_by_mid() -> None:
     router = rtcdtlstransport.RtpRouter()
     for mid in "01":
         router.register_receiver(mid, ssrcs=[], payload_types=[96], mid=mid)
@@ -58,7 +58,9 @@ def test_tracks_with_one_payload_type_are_routed_by_mid() -> None:
     assert len(router.learned_ssrc_table) <= MAX_KNOWN_SOURCES
 
 
-async def test_a_receiver_estimates_the_bandwidth_of_all_its_videos_together(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_aiortc_receiver_estimates_the_bandwidth_of_all_its_videos_together(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """A node would take the estimate of one small video for congestion of all."""
     estimates: list[tuple[int, list[int]]] = []
 

@@ -47,7 +47,7 @@ class Line:
             yield self._now
 
 
-def test_send_rate_does_not_limit_the_bandwidth_estimate() -> None:
+def test_receiver_bandwidth_estimate_is_not_capped_by_a_low_send_rate() -> None:
     line = Line()
     for bitrate in (2e6, 1e5, 5e5, 4e6):
         line.send(bitrate, 10)
@@ -55,13 +55,13 @@ def test_send_rate_does_not_limit_the_bandwidth_estimate() -> None:
     assert set(line.estimates) == {int(MAX_ESTIMATE)}
 
 
-def test_a_busy_event_loop_is_no_congestion() -> None:
+def test_bandwidth_estimator_does_not_take_a_busy_event_loop_for_congestion() -> None:
     line = Line()
     line.send(2e6, 20, handled=lambda at: max(at, int(at) + 0.4))  # it stands still for 0.4 s of every second
     assert set(line.estimates) == {int(MAX_ESTIMATE)}
 
 
-def test_congestion_lowers_the_estimate_until_it_clears() -> None:
+def test_congestion_lowers_the_bandwidth_estimate_until_it_clears() -> None:
     line = Line()
     line.send(1e6, 5)
     line.send(2e6, 2, limit=1e6)
@@ -70,7 +70,7 @@ def test_congestion_lowers_the_estimate_until_it_clears() -> None:
     assert line.estimates[-1] > 5e6
 
 
-def test_audio_counts_toward_the_received_bitrate() -> None:
+def test_bandwidth_estimator_counts_audio_toward_the_received_bitrate() -> None:
     alone, with_audio = Line(), Line()
     for line, audio in (alone, 0), (with_audio, SIZE):
         line.send(1e6, 5, audio=audio)

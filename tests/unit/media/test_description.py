@@ -27,7 +27,7 @@ def sdp(*parts: tuple[str, ...] | str) -> str:
     return "\r\n".join(lines) + "\r\n"
 
 
-def test_sections_have_their_mid_kind_and_direction() -> None:
+def test_sdp_parser_reads_mid_kind_and_direction_of_each_media_section() -> None:
     description = Description.parse(sdp(SESSION, VIDEO, AUDIO))
     assert [(s.mid, s.kind, s.direction) for s in description.sections] == [
         ("0", "video", "sendrecv"),
@@ -36,7 +36,7 @@ def test_sections_have_their_mid_kind_and_direction() -> None:
     assert "a=sendrecv" in description.text
 
 
-def test_a_rejected_section_needs_no_transport() -> None:
+def test_sdp_parser_accepts_a_rejected_media_section_without_transport_attributes() -> None:
     rejected = "m=audio 0 UDP/TLS/RTP/SAVPF 96", "a=mid:1"
     description = Description.parse(sdp(SESSION[:-1], VIDEO, rejected))
     assert [(s.mid, s.direction, s.is_stopped) for s in description.sections] == [
@@ -45,7 +45,7 @@ def test_a_rejected_section_needs_no_transport() -> None:
     ]
 
 
-def test_candidates_are_extracted_from_the_first_section_that_has_any() -> None:
+def test_ice_candidates_are_extracted_from_the_first_sdp_section_that_has_any() -> None:
     text = sdp(SESSION, VIDEO, "a=end-of-candidates", AUDIO, HOST.format(1), HOST.format(2), "a=end-of-candidates")
     description = Description.parse(text)
     assert description.candidates == (HOST.format(1), HOST.format(2))
@@ -53,7 +53,7 @@ def test_candidates_are_extracted_from_the_first_section_that_has_any() -> None:
     assert Description.parse(sdp(SESSION, VIDEO, HOST.format(7), AUDIO, HOST.format(8))).candidates == (HOST.format(7),)
 
 
-def test_the_identity_changes_with_credentials_and_with_the_certificate() -> None:
+def test_sdp_transport_identity_changes_with_ice_credentials_or_dtls_fingerprint() -> None:
     text = sdp(SESSION, VIDEO, AUDIO)
     identity = Description.parse(text).identity
     assert Description.parse(text + HOST.format(9)).identity == identity
@@ -86,6 +86,6 @@ def test_invalid_sdp_is_refused_with_its_line_number(text: str, line: int | None
 
 
 @given(st.lists(st.sampled_from([*SESSION, *VIDEO, *AUDIO, "", "m=", "a=", "a=mid:", "a=candidate:", "\x00"])))
-def test_any_text_is_accepted_or_refused_with_a_reason(lines: list[str]) -> None:
+def test_sdp_parser_accepts_arbitrary_text_or_raises_sdp_error(lines: list[str]) -> None:
     with contextlib.suppress(SdpError):
         assert Description.parse("v=0\n" + "\n".join(lines)).sections

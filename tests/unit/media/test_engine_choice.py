@@ -30,14 +30,14 @@ def settings(engine: str = "auto", **more: object) -> MediaSettings:
     return MediaSettings(**{"engine": engine, "addresses": LOOPBACK, "port": 0} | more)
 
 
-async def test_native_engine_is_the_default() -> None:
+async def test_native_media_engine_is_the_default() -> None:
     node = media_node(settings(), "n1", RecordedMediaEvents())
     assert isinstance(node, NativeMediaNode)
     await node.close()
 
 
 @pytest.mark.parametrize("pipes", [True, False])
-async def test_a_node_offers_pipes_unless_they_are_switched_off(pipes: bool) -> None:
+async def test_media_node_advertises_an_inter_node_pipe_address_unless_pipes_are_disabled(pipes: bool) -> None:
     node = media_node(settings(pipes=pipes), "n1", RecordedMediaEvents())
     assert node.pipe_addresses == ((f"127.0.0.1:{node.port}",) if pipes else ())
     await node.close()
@@ -60,12 +60,12 @@ def test_default_media_port_yields_to_a_gateway_on_the_same_port() -> None:
 
 
 @pytest.mark.parametrize("engine", ["auto", "native"])
-def test_a_chosen_port_that_is_taken_stops_the_start(engine: str, taken: int) -> None:
+def test_node_fails_to_start_if_an_explicitly_configured_media_port_is_in_use(engine: str, taken: int) -> None:
     with pytest.raises(StartError, match=f"^media.port {taken} cannot be opened .* it is taken; set another port"):
         media_node(settings(engine, port=taken), "n1", RecordedMediaEvents())
 
 
-async def test_missing_native_engine_falls_back_to_aiortc_unless_required(
+async def test_missing_native_media_engine_falls_back_to_aiortc_unless_required(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.delitem(sys.modules, "palaver.media.native")
@@ -78,19 +78,19 @@ async def test_missing_native_engine_falls_back_to_aiortc_unless_required(
         media_node(settings("native"), "n1", RecordedMediaEvents())
 
 
-async def test_non_local_media_address_is_refused_by_name() -> None:
+async def test_media_node_refuses_to_start_on_an_address_of_another_machine_and_names_it() -> None:
     with pytest.raises(StartError, match=r"^media cannot use 192\.0\.2\.1: media\.addresses must be addresses of this"):
         media_node(settings("native", addresses=("192.0.2.1",)), "n1", RecordedMediaEvents())
 
 
-async def test_with_an_advertised_address_only_the_chosen_addresses_are_bound(taken: int) -> None:
+async def test_media_node_with_an_advertised_address_binds_only_its_configured_addresses(taken: int) -> None:
     chosen = settings("native", addresses=("127.0.0.2",), advertise=("203.0.113.7",), port=taken)
     node = media_node(chosen, "n1", RecordedMediaEvents())
     assert isinstance(node, NativeMediaNode) and node.port == taken
     await node.close()
 
 
-async def test_a_forwarded_default_port_is_not_replaced_by_a_free_one(
+async def test_default_media_port_in_use_has_no_fallback_if_an_external_port_is_advertised(
     taken: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(engine_choice, "DEFAULT_PORT", taken)

@@ -28,7 +28,7 @@ def stamped(stamper: FrameTimestampConverter, frame: VideoFrame | AudioFrame) ->
     return out.pts
 
 
-def test_timestamps_keep_the_source_spacing_from_the_first_frame() -> None:
+def test_forwarded_frame_timestamps_keep_the_source_spacing_from_the_first_frame() -> None:
     clock = Clock(0.0)
     stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     clock.now = 5
@@ -37,7 +37,7 @@ def test_timestamps_keep_the_source_spacing_from_the_first_frame() -> None:
     assert stamped(stamper, picture(1_003_000)) == 5 * 90_000 + 3000
 
 
-def test_timestamps_of_a_stalled_source_jump_to_the_present() -> None:
+def test_forwarded_frame_timestamps_of_a_stalled_source_jump_to_the_present() -> None:
     clock = Clock(0.0)
     stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     stamped(stamper, picture(0))
@@ -46,7 +46,7 @@ def test_timestamps_of_a_stalled_source_jump_to_the_present() -> None:
 
 
 @given(st.lists(st.tuples(st.one_of(st.none(), st.integers(-(2**40), 2**40)), st.floats(0, 100)), max_size=50))
-def test_timestamps_increase_for_any_source_timestamps(steps: list[tuple[int | None, float]]) -> None:
+def test_forwarded_frame_timestamps_increase_for_any_source_timestamps(steps: list[tuple[int | None, float]]) -> None:
     clock = Clock(0.0)
     stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     last = -1
@@ -57,7 +57,7 @@ def test_timestamps_increase_for_any_source_timestamps(steps: list[tuple[int | N
         last = now
 
 
-def test_audio_of_any_format_is_converted_to_48_khz_stereo() -> None:
+def test_forwarded_audio_of_any_format_is_converted_to_48_khz_stereo() -> None:
     """One source may change it, as a telephone does that goes over from PCMU to G.722."""
     stamper = FrameTimestampConverter("audio", MediaTimeline(Clock(0.0)))
     for number, rate in enumerate((8000, 16_000, 8000)):
@@ -101,7 +101,7 @@ class Script(MediaStreamTrack):
         return picture(None, *self.size)
 
 
-async def test_every_sender_track_gets_every_frame_until_it_is_removed() -> None:
+async def test_media_fanout_sends_every_frame_to_each_subscriber_track_until_it_is_removed() -> None:
     source = FanOut(Script(3), MediaTimeline())
     a, b = SenderTrack("video"), SenderTrack("video")
     source.forward_to(frozenset([a, b]))
@@ -115,7 +115,7 @@ async def test_every_sender_track_gets_every_frame_until_it_is_removed() -> None
 
 
 @pytest.mark.parametrize("codec", ["H264", "VP8"])
-async def test_encoder_accepts_any_frame_size_without_mutating_the_shared_frame(codec: str) -> None:
+async def test_video_encoder_accepts_any_frame_size_without_mutating_the_shared_frame(codec: str) -> None:
     encoder = get_encoder(RTCRtpCodecParameters(f"video/{codec}", clockRate=90_000, payloadType=96))
     source = FanOut(Script(1, width=33, height=17), MediaTimeline())
     a, b = outlets = SenderTrack("video"), SenderTrack("video")
@@ -126,14 +126,14 @@ async def test_encoder_accepts_any_frame_size_without_mutating_the_shared_frame(
     assert (other.pts, other.time_base, other.pict_type) == before
 
 
-async def test_video_frame_of_height_one_is_dropped() -> None:
+async def test_media_fanout_drops_a_video_frame_that_is_one_pixel_high() -> None:
     source = FanOut(Script(1, height=1), MediaTimeline())
     source.forward_to(frozenset([SenderTrack("video")]))
     await source.done.wait()
     assert (source.frames, source.forwarded) == (1, 0)
 
 
-async def test_failing_source_track_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_media_fanout_logs_the_error_of_a_failing_source_track(caplog: pytest.LogCaptureFixture) -> None:
     class Unplugged(Script):
         async def recv(self) -> VideoFrame:
             raise OSError("no such device")
@@ -142,14 +142,14 @@ async def test_failing_source_track_is_logged(caplog: pytest.LogCaptureFixture) 
     assert "no such device" in caplog.text
 
 
-async def test_unread_sender_track_keeps_only_the_latest_frames() -> None:
+async def test_unread_outgoing_video_track_keeps_only_the_latest_frames() -> None:
     outlet = SenderTrack("video")
     frames = [picture(i) for i in range(10)]
     assert all(outlet.push(frame) for frame in frames)
     assert [await outlet.recv(), await outlet.recv()] == frames[-2:]
 
 
-async def test_removing_a_sender_track_drops_its_queued_frames() -> None:
+async def test_removing_an_outgoing_video_track_drops_its_queued_frames() -> None:
     source = FanOut(Script(1), MediaTimeline())
     outlet = SenderTrack("video")
     source.forward_to(frozenset([outlet]))
@@ -159,7 +159,7 @@ async def test_removing_a_sender_track_drops_its_queued_frames() -> None:
         await asyncio.wait_for(outlet.recv(), 0.01)
 
 
-async def test_late_subscriber_gets_the_last_frame_with_a_current_timestamp() -> None:
+async def test_late_subscriber_gets_the_last_video_frame_with_a_current_timestamp() -> None:
     clock = Clock(0.0)
     source = FanOut(Script(2), MediaTimeline(clock), keeps_last=True)
     early, late, later = SenderTrack("video"), SenderTrack("video"), SenderTrack("video")
@@ -176,7 +176,7 @@ async def test_late_subscriber_gets_the_last_frame_with_a_current_timestamp() ->
     assert source.forwarded == 4
 
 
-async def test_still_frame_is_repeated_until_the_source_stops() -> None:
+async def test_media_fanout_repeats_a_still_video_frame_until_the_source_stops() -> None:
     source, viewer = FanOut(Script(1), MediaTimeline(), keeps_last=True, repeats_last=True), SenderTrack("video")
     source.forward_to(frozenset([viewer]))
     times = [(await viewer.recv()).pts for _ in range(3)]
@@ -187,14 +187,14 @@ async def test_still_frame_is_repeated_until_the_source_stops() -> None:
     assert source._repeat_timer.cancelled()
 
 
-async def test_frame_without_a_later_timestamp_is_dropped() -> None:
+async def test_outgoing_video_track_drops_a_frame_whose_timestamp_does_not_increase() -> None:
     outlet = SenderTrack("video")
     assert outlet.push(picture(5))
     assert not outlet.push(picture(5))
     assert not outlet.push(picture(4))
 
 
-async def test_stopped_sender_track_wakes_its_reader() -> None:
+async def test_stopping_an_outgoing_video_track_wakes_its_reader_with_an_error() -> None:
     outlet = SenderTrack("video")
     reader = asyncio.ensure_future(outlet.recv())
     await asyncio.sleep(0)

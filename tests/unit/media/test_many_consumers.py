@@ -31,5 +31,5 @@ async def steps_for(consumers: int) -> int:
     return steps
 
 
-def test_cost_of_consumers_of_one_producer_grows_linearly() -> None:
+def test_media_node_work_grows_linearly_with_the_consumers_of_one_producer() -> None:
     assert asyncio.run(steps_for(300)) < 11 * asyncio.run(steps_for(30))

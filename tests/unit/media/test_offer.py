@@ -61,30 +61,30 @@ def accepted(sdp: str, agreed: NegotiatedSections | None = None) -> list[bool]:
     ],
     ids=lambda section: section[0],
 )
-def test_unusable_section_is_rejected_without_affecting_others(unusable: list[str]) -> None:
+def test_unusable_sdp_section_is_rejected_without_affecting_others(unusable: list[str]) -> None:
     assert accepted(offer(AUDIO, unusable, VIDEO)) == [True, False, True]
     assert accepted(offer(unusable, AUDIO, bundle="0 1")) == [False, True]
 
 
-def test_only_sections_that_share_one_transport_are_accepted() -> None:
+def test_sdp_answer_accepts_only_media_sections_that_share_one_bundled_transport() -> None:
     assert accepted(offer(AUDIO, VIDEO, bundle=None)) == [True, False]
     assert accepted(offer(AUDIO, VIDEO, bundle="0")) == [True, False]
     assert accepted(offer(AUDIO, VIDEO, VIDEO, bundle="1 2")) == [False, True, True]
     assert "BUNDLE" not in negotiate(offer(AUDIO, VIDEO, bundle=None))[0]
 
 
-def test_a_section_without_a_mid_is_answered_without_one() -> None:
+def test_sdp_section_without_a_mid_is_answered_without_one() -> None:
     sdp = offer(AUDIO, bundle=None).replace("a=mid:0\r\n", "")
     assert accepted(sdp) == [True]
 
 
-def test_the_bundle_of_the_answer_has_the_accepted_sections_only() -> None:
+def test_bundle_group_of_the_sdp_answer_lists_only_accepted_sections() -> None:
     answer, _ = negotiate(offer(VP9, VIDEO, data_channel(), AUDIO))
     assert "a=group:BUNDLE 1 3\r\n" in answer
 
 
 @pytest.mark.parametrize("protocol", ["RTP/AVP", "RTP/SAVPF", "UDP/TLS/RTP/SAVP", "TCP/DTLS/RTP/SAVPF"])
-def test_answer_repeats_the_transport_protocol_of_the_offer(protocol: str) -> None:
+def test_sdp_answer_repeats_the_transport_protocol_of_the_offer(protocol: str) -> None:
     assert accepted(offer(media("opus", protocol=protocol))) == [True]
 
 
@@ -102,11 +102,11 @@ def test_answer_repeats_the_transport_protocol_of_the_offer(protocol: str) -> No
         offer(AUDIO, [*VIDEO, "a=x-mark", "a=ssrc:1", "b=AS:800"], session=["a=group:LS 0 1", "a=group:"]),
     ],
 )
-def test_handwritten_offers_are_accepted(sdp: str) -> None:
+def test_media_node_accepts_handwritten_sdp_offers(sdp: str) -> None:
     assert accepted(sdp) == [True, True]
 
 
-def test_static_payload_types_need_no_rtpmap() -> None:
+def test_sdp_offer_needs_no_rtpmap_for_static_payload_types() -> None:
     phone = ["m=audio 9 RTP/SAVPF 0 8", *TRANSPORT, "a=rtcp-mux"]
     assert "m=audio 9 RTP/SAVPF 0\r\n" in negotiate(offer(phone))[0]
 
@@ -131,7 +131,9 @@ def test_any_h264_profile_is_accepted_but_constrained_baseline_is_preferred() ->
         ("H265", "profile-id=1;tier-flag=0;level-id=93", "profile-id=2;tier-flag=0;level-id=93"),
     ],
 )
-def test_newer_codecs_are_accepted_only_in_their_baseline_profile(codec: str, everywhere: str, rare: str) -> None:
+def test_sdp_answer_accepts_newer_video_codecs_only_in_their_baseline_profile(
+    codec: str, everywhere: str, rare: str
+) -> None:
     codecs = [*CODECS, Codec("video", codec, 90_000, parameters="told=1")]
     sdp = offer([*media("VP8"), f"a=rtpmap:50 {codec}/90000", f"a=fmtp:50 {everywhere}"])
     sdp = sdp.replace("SAVPF 96", "SAVPF 50")
@@ -140,14 +142,14 @@ def test_newer_codecs_are_accepted_only_in_their_baseline_profile(codec: str, ev
         negotiate(sdp.replace(everywhere, rare), codecs=codecs)
 
 
-def test_telephone_codecs_are_answered_behind_opus() -> None:
+def test_sdp_answer_lists_pcmu_and_pcma_after_opus() -> None:
     phone = media("opus", "a=rtpmap:8 PCMA/8000")
     phone[0] = phone[0].replace("111", "0 8 111")
     codecs = [*CODECS[:1], *(Codec("audio", name, 8000, is_fallback=True) for name in ("PCMU", "PCMA"))]
     assert "SAVPF 111 0 8\r\n" in negotiate(offer(phone), codecs=codecs)[0]
 
 
-def test_opus_has_two_channels_where_the_offer_asks_for_them() -> None:
+def test_sdp_answer_enables_opus_stereo_only_where_the_offer_asks_for_it() -> None:
     sections = [media("opus", f"a=fmtp:111 minptime=10{each}") for each in ("", ";stereo=1", ";sprop-stereo=1")]
     codecs = [Codec("audio", "opus", 48_000, 2, "useinbandfec=1")]
     answer, _ = negotiate(offer(*sections), codecs=codecs)
@@ -155,7 +157,7 @@ def test_opus_has_two_channels_where_the_offer_asks_for_them() -> None:
     assert [line for line in answer.splitlines() if "fmtp" in line] == [stereo[:-9], stereo, stereo]
 
 
-def test_retransmission_is_accepted_with_the_codec_that_it_repairs() -> None:
+def test_sdp_answer_accepts_rtx_only_for_an_accepted_codec() -> None:
     lines = ["a=rtpmap:97 rtx/90000", "a=fmtp:97 apt=96", "a=rtpmap:99 rtx/90000", "a=fmtp:99 apt=98"]
     section = media("VP8", *lines)
     section[0] += " 97 99"
@@ -216,21 +218,21 @@ def test_the_dependency_descriptor_is_negotiated_with_receivers_and_with_senders
     assert (extension in answer) == is_negotiated
 
 
-def test_offer_without_a_common_codec_is_refused_with_the_supported_codecs() -> None:
+def test_sdp_offer_without_a_common_codec_is_refused_with_the_supported_codecs() -> None:
     with pytest.raises(NoUsableMedia) as caught:
         negotiate(offer(VP9, data_channel()))
     for word in ("no codec in common", "opus, PCMU for audio", "VP8, H264 for video"):
         assert word in str(caught.value)
 
 
-def test_a_missing_attribute_is_named_with_its_line() -> None:
+def test_sdp_error_names_a_missing_ice_ufrag_attribute_and_its_line() -> None:
     with pytest.raises(SdpError, match="no a=ice-ufrag") as caught:
         negotiate(offer(media("opus", transport=TRANSPORT[1:])))
     assert not isinstance(caught.value, NoUsableMedia)
     assert caught.value.line == 6
 
 
-def test_engine_gets_a_few_candidates_of_an_ice_lite_peer_and_none_of_others() -> None:
+def test_media_engine_gets_a_few_sdp_candidates_of_an_ice_lite_peer_and_none_of_others() -> None:
     addresses = ["192.0.2.1", "169.254.7.7", "224.0.0.1", "a1b2.local", *(f"192.0.2.{n}" for n in range(2, 9))]
     candidates = [f"a=candidate:1 1 UDP 2122 {each} 5000 typ host generation 0" for each in addresses]
     candidates.insert(0, "a=candidate:2 1 tcp 1518 192.0.2.9 9 typ host tcptype passive")
@@ -245,13 +247,13 @@ def test_engine_gets_a_few_candidates_of_an_ice_lite_peer_and_none_of_others() -
     assert told("a=ice-lite") == [f"a=candidate:1 1 udp 2122 192.0.2.{n} 5000 typ host" for n in range(1, 5)]
 
 
-def test_offer_without_a_dtls_role_defaults_to_active() -> None:
+def test_sdp_offer_without_a_dtls_role_defaults_to_active() -> None:
     wanted = Offer.parse(offer(media("opus", transport=TRANSPORT[:-1])), CODECS)
     assert wanted.transport.setup == "a=setup:active"
     assert "a=setup:active\r\n" in NegotiatedSections().extend(wanted).description(wanted).text
 
 
-def test_recycled_mline_becomes_a_new_section_for_the_engine() -> None:
+def test_recycled_mline_becomes_a_new_section_for_the_media_engine() -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO, VP9))
     _, agreed = negotiate(offer(AUDIO, media("VP8", port=0), VP9), agreed)
     again = offer(AUDIO, VIDEO, VIDEO).replace("a=mid:1", "a=mid:7").replace("BUNDLE 0 1", "BUNDLE 0 7")
@@ -260,7 +262,7 @@ def test_recycled_mline_becomes_a_new_section_for_the_engine() -> None:
     assert [(s.mid, s.is_live) for s in agreed.engine] == [("0", True), ("1", False), ("7", True), ("2", True)]
 
 
-def test_mline_recycling_stops_at_the_section_limit_of_the_engine() -> None:
+def test_mline_recycling_stops_at_the_section_limit_of_the_media_engine() -> None:
     _, agreed = negotiate(offer(AUDIO))
     for n in range(1, MAX_ENGINE_SECTIONS):
         answer, agreed = negotiate(offer(AUDIO, VIDEO).replace("0 1", f"0 v{n}").replace("mid:1", f"mid:v{n}"), agreed)
@@ -269,26 +271,26 @@ def test_mline_recycling_stops_at_the_section_limit_of_the_engine() -> None:
     assert agreed.extend(Offer.parse(offer(AUDIO, VIDEO), CODECS)) is None
 
 
-def test_stopped_section_may_omit_its_mid() -> None:
+def test_stopped_sdp_section_may_omit_its_mid() -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     ended = "m=video 0 UDP/TLS/RTP/SAVPF 96\r\n"
     assert accepted(offer(AUDIO) + ended, agreed) == [True, False]
 
 
-def test_engine_cannot_renegotiate_after_its_first_section_is_stopped() -> None:
+def test_media_engine_cannot_renegotiate_after_its_first_sdp_section_is_stopped() -> None:
     """Browsers then connect anew, though with the credentials that they have."""
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     assert agreed.extend(Offer.parse(offer(media("opus", port=0), VIDEO), CODECS)) is None
 
 
 @pytest.mark.parametrize("sdp", [offer(AUDIO), offer(VIDEO, AUDIO), offer(AUDIO, VIDEO).replace("mid:1", "mid:5")])
-def test_active_section_cannot_be_removed_or_reordered(sdp: str) -> None:
+def test_active_sdp_section_cannot_be_removed_or_reordered(sdp: str) -> None:
     _, agreed = negotiate(offer(AUDIO, VIDEO))
     with pytest.raises(SdpError, match="removed or reordered"):
         agreed.extend(Offer.parse(sdp, CODECS))
 
 
-def test_offer_that_stops_all_sections_gets_all_rejected() -> None:
+def test_sdp_offer_that_stops_all_media_sections_is_answered_with_all_rejected() -> None:
     wanted = Offer.parse(offer(media("opus", port=0), data_channel(port=0)), CODECS)
     assert wanted.is_stopped
     assert [head[1] for head in section_summaries(reject_all(wanted))] == [False, False]
@@ -303,7 +305,7 @@ edits = st.sampled_from(
 
 
 @given(st.lists(parts, min_size=1, max_size=6), st.data())
-def test_the_answer_has_the_sections_of_the_offer_or_the_offer_is_refused(
+def test_fuzzed_sdp_offer_gets_an_answer_with_matching_sections_or_an_sdp_error(
     parts: list[list[str]], data: st.DataObject
 ) -> None:
     order = data.draw(st.permutations(range(len(parts))))

@@ -33,7 +33,7 @@ class Receiver:
         return found
 
 
-def test_tracks_of_a_group_share_a_stream_and_those_of_others_do_not() -> None:
+def test_tracks_share_a_media_stream_only_within_one_lip_sync_group() -> None:
     receiver = Receiver()
     for kind in ("audio", "video"):
         for group in ("anna/camera", "ben/camera", "anna/screen"):
@@ -41,7 +41,7 @@ def test_tracks_of_a_group_share_a_stream_and_those_of_others_do_not() -> None:
     assert sorted(receiver.groups().values(), key=sorted) == [{"anna/camera"}, {"anna/screen"}, {"ben/camera"}]
 
 
-def test_reused_section_keeps_its_stream() -> None:
+def test_reused_sdp_section_keeps_its_media_stream_id() -> None:
     receiver = Receiver()
     camera, _ = receiver.receive("video", "anna/camera"), receiver.receive("audio", "anna/camera")
     del receiver.taken[camera]
@@ -57,7 +57,7 @@ def test_reused_section_keeps_its_stream() -> None:
     assert len(receiver.sections) == 4
 
 
-def test_section_count_stays_bounded_under_participant_churn() -> None:
+def test_sdp_section_count_stays_bounded_under_participant_churn() -> None:
     receiver = Receiver()
     for n in range(200):
         first, second = ("audio", "video") if n % 3 else ("video", "audio")
@@ -71,7 +71,7 @@ def test_section_count_stays_bounded_under_participant_churn() -> None:
     assert len(receiver.sections) <= 15
 
 
-def test_preallocated_sections_are_assigned_to_whole_groups() -> None:
+def test_preallocated_sdp_sections_are_assigned_in_audio_video_pairs_per_lip_sync_group() -> None:
     receiver = Receiver()
     receiver.sections = {"a": "audio", "b": "audio", "c": "video", "d": "video"}
     assign_streams(receiver.sections, receiver.streams, {})
@@ -79,7 +79,7 @@ def test_preallocated_sections_are_assigned_to_whole_groups() -> None:
     assert [receiver.receive(kind, "ben/camera") for kind in ("video", "audio")] == ["d", "b"]
 
 
-def test_a_description_names_the_stream_of_each_section() -> None:
+def test_setting_stream_ids_rewrites_the_msid_of_only_the_given_sdp_sections() -> None:
     about = ("a=msid:old track", "a=ssrc:7 msid:old track", "a=ssrc:7 cname:old")
     sdp = offer(media("opus", *about), media("VP8", *about), media("VP8", *about))
     named = set_stream_ids(sdp, {"0": "first", "2": "third"})

@@ -21,7 +21,7 @@ async def _has_a_child() -> None:
     await asyncio.create_task(_nothing(), name="grandchild")
 
 
-async def test_watcher_sees_a_spawned_task_before_it_runs_but_not_its_subtasks() -> None:
+async def test_asyncio_task_watcher_sees_a_spawned_task_before_it_runs_but_not_its_subtasks() -> None:
     seen: list[Task] = []
     with watch_tasks(seen.append):
         await _leaves_one_behind()
@@ -31,7 +31,7 @@ async def test_watcher_sees_a_spawned_task_before_it_runs_but_not_its_subtasks()
     assert len(seen) == 1
 
 
-async def test_watcher_ignores_tasks_spawned_by_other_tasks() -> None:
+async def test_asyncio_task_watcher_ignores_tasks_spawned_by_other_tasks() -> None:
     seen: list[Task] = []
 
     async def other() -> None:
@@ -46,7 +46,7 @@ async def test_watcher_ignores_tasks_spawned_by_other_tasks() -> None:
     assert seen == []
 
 
-async def test_existing_task_factory_stays_in_use_and_is_wrapped_once() -> None:
+async def test_asyncio_task_watcher_keeps_the_existing_task_factory_and_wraps_it_only_once() -> None:
     loop = asyncio.get_running_loop()
     made: list[asyncio.Task[Any]] = []
 

@@ -11,7 +11,7 @@ PACKET = b"\x00\x04ping"
 """With its length before it (RFC 4571)."""
 
 
-async def test_tcp_only_traffic_is_reported_until_a_udp_datagram_arrives() -> None:
+async def test_media_node_warns_of_blocked_udp_on_tcp_only_traffic_until_a_datagram_arrives() -> None:
     node = NativeMediaNode("n1", RecordedMediaEvents(), LOOPBACK)
     try:
         at = (LOOPBACK[0], node.port)

@@ -6,7 +6,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from palaver.observe import Histogram, Metric, MetricsExporter
 
 
-def test_bucket_upper_bounds_are_inclusive() -> None:
+def test_histogram_bucket_upper_bounds_are_inclusive() -> None:
     histogram = Histogram((0.1, 1.0))
     for value in (0.05, 0.1, 0.5, 1.0, 7.0):
         histogram.observe(value)

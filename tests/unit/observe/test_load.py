@@ -19,20 +19,20 @@ def run(meter: LoadMeter, share: float, seconds: int) -> Load:
     return meter.announced
 
 
-def test_lasting_saturation_makes_a_node_full_but_a_burst_does_not() -> None:
+def test_lasting_saturation_marks_a_node_as_at_capacity_but_a_short_burst_does_not() -> None:
     meter = LoadMeter()
     assert not run(meter, 1.0, 5).is_full
     assert run(meter, 1.0, 5) == Load(80, "media_thread", is_full=True)
     assert not run(meter, 0.0, 2).is_full
 
 
-def test_one_long_stall_does_not_make_a_node_full() -> None:
+def test_one_long_event_loop_stall_does_not_mark_a_node_as_at_capacity() -> None:
     meter = LoadMeter()
     meter.record_rates({"event_loop": 1.0}, 600.0)
     assert meter.current.percent < 40
 
 
-def test_counts_make_a_node_full_at_once_from_80_until_70_percent() -> None:
+def test_node_is_at_capacity_from_80_percent_of_its_session_limit_until_below_70_percent() -> None:
     meter = LoadMeter()
     for sessions, is_full in ((79, False), (80, True), (70, True), (69, False), (79, False), (100, True)):
         meter.record_counts({"sessions": sessions / 100})
@@ -40,7 +40,7 @@ def test_counts_make_a_node_full_at_once_from_80_until_70_percent() -> None:
     assert meter.announced == Load(100, "sessions", is_full=True)
 
 
-def test_a_load_between_two_steps_is_announced_once() -> None:
+def test_announced_node_load_stays_constant_while_usage_fluctuates_around_a_rounding_step() -> None:
     meter, announced = LoadMeter(), set()
     for rooms in (44, 46, 43, 47, 45):
         meter.record_counts({"rooms": rooms / 100})
@@ -50,14 +50,14 @@ def test_a_load_between_two_steps_is_announced_once() -> None:
     assert meter.announced == Load(40, "sessions")
 
 
-def test_late_timers_show_a_starved_process_but_not_the_usual_jitter() -> None:
+def test_load_meter_counts_late_timers_as_cpu_starvation_but_ignores_usual_jitter() -> None:
     assert stalled_seconds(0.054, 0.05) == 0
     assert stalled_seconds(0.06, 0.05) / 0.06 < 0.2
     for cycle in (0.1, 1.0):  # the process runs once in each cycle
         assert 0.85 < stalled_seconds(cycle, 0.05) / cycle <= 1
 
 
-def test_each_resource_is_measured_against_its_own_limit() -> None:
+def test_load_meter_measures_each_resource_against_its_own_limit() -> None:
     after = Totals(2.0, 0.5, 0.2, 4.0, {}, 1.5, 1_000_000)
     shares = used_shares(START, after, cores=4, max_bits_per_second=10_000_000)
     assert shares == {"event_loop": 0.25, "media_thread": 0.75, "cpu": 0.5, "bandwidth": 0.4}
@@ -65,7 +65,7 @@ def test_each_resource_is_measured_against_its_own_limit() -> None:
 
 
 @pytest.mark.parametrize(("cpu_seconds", "throttled_seconds", "share"), [(0.25, 0.0, 0.5), (0.25, 0.9, 0.9)])
-def test_a_cpu_quota_counts_by_its_use_or_its_throttling(
+def test_load_meter_rates_a_cgroup_cpu_quota_by_its_usage_or_its_throttling(
     cpu_seconds: float, throttled_seconds: float, share: float
 ) -> None:
     before = START._replace(quotas={Path("pod"): QuotaUsage(0.5, 0.0, 0.0)})
@@ -79,7 +79,7 @@ def write_files(directory: Path, files: dict[str, str]) -> None:
         (directory / name).write_text(text)
 
 
-def test_the_quota_of_an_ancestor_is_found_in_cgroup_v2(tmp_path: Path) -> None:
+def test_cpu_quota_of_a_parent_cgroup_is_found_in_cgroup_v2(tmp_path: Path) -> None:
     files = {
         "proc/self/cgroup": "0::/pod/node\n",
         "proc/self/mountinfo": f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 0:3 / {tmp_path}/fs rw shared:4 - cgroup2 cgroup2 rw\n",
@@ -91,7 +91,7 @@ def test_the_quota_of_an_ancestor_is_found_in_cgroup_v2(tmp_path: Path) -> None:
     assert CpuQuotas(tmp_path / "proc").read() == {tmp_path / "fs/pod": QuotaUsage(0.5, 3.0, 2.0)}
 
 
-def test_the_quota_of_a_container_is_found_in_cgroup_v1(tmp_path: Path) -> None:
+def test_cpu_quota_of_a_container_is_found_in_cgroup_v1(tmp_path: Path) -> None:
     files = {
         "proc/self/cgroup": "3:cpuset:/other\n2:cpu,cpuacct:/docker/a\n0::/\n",
         "proc/self/mountinfo": f"1 0 0:1 / {tmp_path}/set rw - cgroup cgroup rw,cpuset\n"
@@ -105,6 +105,6 @@ def test_the_quota_of_a_container_is_found_in_cgroup_v1(tmp_path: Path) -> None:
     assert CpuQuotas(tmp_path / "proc").read() == {tmp_path / "fs": QuotaUsage(2.0, 3.0, 2.0)}
 
 
-def test_a_system_without_proc_has_no_quota_and_reports_cpu_time(tmp_path: Path) -> None:
+def test_load_meter_without_procfs_finds_no_cpu_quota_and_falls_back_to_cpu_time(tmp_path: Path) -> None:
     assert CpuQuotas(tmp_path).read() == {}
     assert 0 < thread_runnable_seconds(tmp_path) <= thread_runnable_seconds()

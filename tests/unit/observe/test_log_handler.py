@@ -37,7 +37,7 @@ def pipe() -> Iterator[Pipe]:
     os.close(pipe.reading)
 
 
-def test_lines_to_a_full_pipe_are_dropped_and_counted(pipe: Pipe) -> None:
+def test_log_lines_to_a_full_pipe_are_dropped_and_counted(pipe: Pipe) -> None:
     for number in range(pipe.size):  # many more bytes than the pipe takes
         pipe.log.warning("line %d", number)
     before = pipe.read()
@@ -49,7 +49,7 @@ def test_lines_to_a_full_pipe_are_dropped_and_counted(pipe: Pipe) -> None:
     assert pipe.handler.lost_lines == 0
 
 
-def test_truncated_line_does_not_corrupt_the_next(pipe: Pipe) -> None:
+def test_truncated_log_line_does_not_corrupt_the_next(pipe: Pipe) -> None:
     pipe.log.warning("x" * 3 * pipe.size)
     assert len(pipe.read()) == 1
     pipe.log.warning("whole")
@@ -58,7 +58,7 @@ def test_truncated_line_does_not_corrupt_the_next(pipe: Pipe) -> None:
     assert json.loads(last) == ["whole", None]
 
 
-def test_earlier_printed_output_precedes_the_log_line(pipe: Pipe) -> None:
+def test_log_handler_writes_its_line_after_output_that_was_printed_earlier(pipe: Pipe) -> None:
     print("first", file=pipe.stream)
     pipe.log.warning("second")
     assert pipe.read() == ["first", '["second", null]']

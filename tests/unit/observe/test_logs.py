@@ -72,7 +72,7 @@ def test_known_member_name_is_logged_beside_the_member_id() -> None:
         ("the token has expired", "the token has expired"),
     ],
 )
-def test_secret_patterns_are_redacted_from_text(text: str, expected: str) -> None:
+def test_secret_patterns_are_redacted_from_log_text(text: str, expected: str) -> None:
     assert clean_text(text) == expected
 
 
@@ -85,7 +85,7 @@ def sentences(file: Path) -> Iterator[str]:
             yield each.value
 
 
-def test_own_messages_are_not_redacted_as_secrets() -> None:
+def test_log_redaction_does_not_mistake_the_projects_own_messages_for_secrets() -> None:
     """As "it holds the token: raise the setting" would be: the log would leave out the cure."""
     files = [*Path(palaver.__file__).parent.rglob("*.py")]
     cut = re.compile(rf": {re.escape(REDACTED)} \w+")  # and more words after it
@@ -95,14 +95,14 @@ def test_own_messages_are_not_redacted_as_secrets() -> None:
 
 
 @pytest.mark.parametrize("key", ["token", "secret", "password", "sdp", "accessToken", "turn_credential"])
-def test_value_of_a_secret_key_is_redacted(key: str) -> None:
+def test_log_field_with_a_secret_name_has_its_value_redacted(key: str) -> None:
     out = log_to()
     structlog.get_logger().info("x", **{key: "hush", "deep": {"list": [{key: "hush"}]}, f"{key}_bytes": 7})
     assert "hush" not in out.getvalue()
     assert lines(out)[0][f"{key}_bytes"] == 7
 
 
-def test_secret_in_a_traceback_is_redacted() -> None:
+def test_secret_in_a_logged_traceback_is_redacted() -> None:
     out = log_to()
     try:
         raise ValueError(f"cannot read {JWT}")
@@ -112,20 +112,20 @@ def test_secret_in_a_traceback_is_redacted() -> None:
 
 
 @given(st.text())
-def test_no_control_character_reaches_the_terminal(text: str) -> None:
+def test_log_text_is_cleaned_of_terminal_control_characters(text: str) -> None:
     for lines in (False, True):
         controls = {char for char in clean_text(text, lines=lines) if unicodedata.category(char) == "Cc"}
         assert controls <= ({"\n", "\t"} if lines else set())
 
 
 @pytest.mark.parametrize("mark", [*map(chr, range(0x202A, 0x202F)), *map(chr, range(0x2066, 0x206A))])
-def test_bidi_control_characters_are_escaped(mark: str) -> None:
+def test_bidi_control_characters_are_escaped_in_logs(mark: str) -> None:
     out = log_to()
     structlog.get_logger().info("joined", name=f"{mark}ecila")
     assert lines(out)[0]["name"] == f"\\u{ord(mark):04x}ecila"
 
 
-def test_console_format_writes_one_line_per_event() -> None:
+def test_console_log_format_writes_one_line_per_event() -> None:
     out = io.StringIO()
     configure(LogSettings(format="console"), out)
     structlog.get_logger("x").info("joined", name="a\x1b[31m\nfake line")
@@ -133,7 +133,7 @@ def test_console_format_writes_one_line_per_event() -> None:
     assert "\x1b" not in out.getvalue()
 
 
-def test_second_configure_replaces_the_first() -> None:
+def test_configuring_logging_again_replaces_the_earlier_level_and_output() -> None:
     first = log_to()
     log = structlog.get_logger("palaver.a")
     log.info("one")
@@ -144,7 +144,7 @@ def test_second_configure_replaces_the_first() -> None:
     assert [line["event"] for line in lines(second)] == ["three"]
 
 
-def test_repeated_events_are_suppressed_and_summarized_after_a_minute() -> None:
+def test_repeated_log_messages_are_suppressed_and_summarized_after_a_minute() -> None:
     now = 0.0
     written: list[str] = []
     repeats = RepeatFilter(lambda record: written.append(record.getMessage()), repeats=2, clock=lambda: now)
@@ -163,13 +163,13 @@ def test_repeated_events_are_suppressed_and_summarized_after_a_minute() -> None:
     assert written[3:] == ["bad frame from %d … repeated 3 times", "bad frame from 9"]
 
 
-def test_repeat_filter_passes_all_debug_records() -> None:
+def test_log_repeat_filter_passes_all_debug_records() -> None:
     repeats = RepeatFilter(lambda record: None, repeats=1, clock=lambda: 0.0)
     record = logging.LogRecord("x", logging.DEBUG, "", 0, "again", (), None)
     assert all(repeats.filter(record) for _ in range(5))
 
 
-def test_repeat_filter_tracks_a_bounded_number_of_events() -> None:
+def test_log_repeat_filter_tracks_a_bounded_number_of_events() -> None:
     said: list[logging.LogRecord] = []
     repeats = RepeatFilter(said.append, repeats=1, clock=lambda: 0.0)
     for number in range(5000):
@@ -178,7 +178,7 @@ def test_repeat_filter_tracks_a_bounded_number_of_events() -> None:
     assert said == []
 
 
-def test_repeat_summary_is_written_by_the_log_handler() -> None:
+def test_log_handler_writes_a_count_of_suppressed_repeated_messages() -> None:
     out = log_to()
     handler = next(one for one in logging.getLogger().handlers if isinstance(one, LogHandler))
     (repeats,) = handler.filters

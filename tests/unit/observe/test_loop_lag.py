@@ -5,14 +5,14 @@ import pytest
 from palaver.observe import LoopLag
 
 
-def test_punctual_ticks_give_zero_lag() -> None:
+def test_event_loop_lag_is_zero_when_timers_fire_on_time() -> None:
     lag = LoopLag(0.05)
     for _ in range(100):
         lag.record_tick(0.05)
     assert (lag.seconds, lag.longest) == (0.0, 0.0)
 
 
-def test_single_stall_is_weighted_by_its_length_and_decays() -> None:
+def test_event_loop_lag_weights_a_single_stall_by_its_length_and_then_decays() -> None:
     lag = LoopLag(0.05)
     assert lag.record_tick(2.05) == pytest.approx(2.0 * (1 - 0.1287), rel=0.01)
     for _ in range(100):  # five seconds
@@ -21,7 +21,7 @@ def test_single_stall_is_weighted_by_its_length_and_decays() -> None:
     assert lag.longest == pytest.approx(2.0)
 
 
-def test_a_steady_lag_becomes_the_average() -> None:
+def test_smoothed_event_loop_lag_converges_to_a_constant_delay() -> None:
     lag = LoopLag(0.05)
     for _ in range(100):
         lag.record_tick(0.35)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from palaver.observe import DiagnosticTool, MetricsTracker
 
 
-def test_tracker_counts_events_per_member() -> None:
+def test_gossip_metrics_tracker_counts_events_per_member() -> None:
     tracker = MetricsTracker()
     tracker.record_gossip("a")
     tracker.record_gossip("a", 2)
@@ -20,7 +20,7 @@ def test_tracker_counts_events_per_member() -> None:
     assert summary.most_suspected == ("b",)
 
 
-def test_an_earlier_heartbeat_changes_nothing() -> None:
+def test_gossip_metrics_tracker_ignores_a_heartbeat_that_is_not_newer_than_the_last() -> None:
     tracker = MetricsTracker()
     for now in (10.0, 9.0, 10.0, 11.0):
         tracker.record_heartbeat("a", now)
@@ -28,7 +28,7 @@ def test_an_earlier_heartbeat_changes_nothing() -> None:
     assert (beats.count, beats.last, beats.interval, beats.longest) == (2, 11.0, 1.0, 1.0)
 
 
-def test_members_beyond_the_bound_are_only_counted() -> None:
+def test_gossip_metrics_tracker_counts_members_beyond_its_limit_as_untracked() -> None:
     tracker = MetricsTracker(max_nodes=1)
     for node in ("a", "b", "c"):
         tracker.record_gossip(node)
@@ -39,13 +39,13 @@ def test_members_beyond_the_bound_are_only_counted() -> None:
     assert tracker.gossip_counts == {"b": 1}
 
 
-def test_report_without_gossip_is_unhealthy() -> None:
+def test_gossip_activity_report_is_unhealthy_without_any_exchange() -> None:
     report = DiagnosticTool(MetricsTracker()).report_gossip_activity()
     assert not report.healthy
     assert "no gossip exchange" in str(report)
 
 
-def test_report_names_a_member_with_few_gossip_exchanges() -> None:
+def test_gossip_activity_report_names_a_member_with_few_exchanges() -> None:
     tracker = MetricsTracker()
     tracker.record_gossip("a", 100)
     tracker.record_gossip("b", 100)
@@ -55,7 +55,7 @@ def test_report_names_a_member_with_few_gossip_exchanges() -> None:
     assert report.findings[1:] == ("c only had 3",)
 
 
-def test_failure_report_lists_the_most_suspected_members_first() -> None:
+def test_gossip_failure_report_lists_the_most_suspected_members_first() -> None:
     tracker = MetricsTracker()
     assert DiagnosticTool(tracker).report_failures().healthy
     for node in ("a", "b", "b"):
@@ -64,7 +64,7 @@ def test_failure_report_lists_the_most_suspected_members_first() -> None:
     assert report.findings == ("3 suspicions of 2 members", "b was suspected 2 times", "a was suspected once")
 
 
-def test_heartbeat_report_is_healthy_after_the_startup_burst() -> None:
+def test_gossip_heartbeat_report_is_healthy_after_the_startup_burst() -> None:
     tracker = MetricsTracker()
     tool = DiagnosticTool(tracker)
     members = [f"node-{number}" for number in range(7)]
@@ -79,7 +79,7 @@ def test_heartbeat_report_is_healthy_after_the_startup_burst() -> None:
     assert not tool.report_heartbeat_health(80.0).healthy
 
 
-def test_heartbeat_is_late_relative_to_the_members_usual_interval() -> None:
+def test_gossip_heartbeat_report_judges_lateness_by_each_members_usual_interval() -> None:
     tracker = MetricsTracker()
     tool = DiagnosticTool(tracker)
     assert not tool.report_heartbeat_health(0.0).healthy

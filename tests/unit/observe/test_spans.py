@@ -54,7 +54,7 @@ def send(client: Client, method: str, **envelope: Any) -> None:
     client.receive(msgspec.json.encode(request))
 
 
-async def test_each_request_has_a_span_with_its_session_and_room(traced: Traced) -> None:
+async def test_each_request_has_a_tracing_span_with_its_session_and_room(traced: Traced) -> None:
     alice = traced.stage.enter("alice", room="garden")
     alice.call("heartbeat", t=1)
     alice.call("leave")
@@ -74,7 +74,7 @@ async def test_each_request_has_a_span_with_its_session_and_room(traced: Traced)
     assert traced.numbers() == {"tracing_spans": 3, "tracing_spans_exported": 3, "tracing_spans_failed": 0}
 
 
-async def test_the_traceparent_of_an_envelope_is_the_parent(traced: Traced) -> None:
+async def test_traceparent_of_a_json_rpc_request_becomes_the_parent_of_its_span(traced: Traced) -> None:
     client = traced.stage.enter("alice")
     send(client, "roomInfo", traceparent=PARENT)
     span = traced.spans()[-1]
@@ -102,7 +102,7 @@ class TracedCluster(Cluster):
 
 
 @pytest.mark.parametrize("binary", [False, True])
-async def test_trace_propagates_between_nodes(binary: bool) -> None:
+async def test_opentelemetry_trace_propagates_between_nodes(binary: bool) -> None:
     cluster = TracedCluster()
     cluster.enter("alice")
     owner = cluster.owner()
@@ -153,13 +153,13 @@ async def test_span_of_an_unknown_method_is_named_unknown(traced: Traced) -> Non
     assert traced.spans()[-1].name == "unknown"
 
 
-async def test_spans_do_not_contain_the_token(traced: Traced) -> None:
+async def test_tracing_spans_do_not_contain_the_access_token(traced: Traced) -> None:
     client = traced.stage.connect()
     client.join("garden", token=(token := traced.stage.token("alice")))
     assert token not in "".join(span.to_json() for span in traced.spans())
 
 
-async def test_sampling_ratio_overrides_a_sampled_parent_and_an_unsampled_parent_is_honored() -> None:
+async def test_trace_sampling_ratio_overrides_a_sampled_parent_but_honors_an_unsampled_one() -> None:
     silent, loud = Traced(ratio=0.0), Traced(ratio=1.0)
     for each in (silent, loud):
         client = each.stage.enter("alice")
@@ -181,7 +181,7 @@ class Refusing(SpanExporter):
         return self.result
 
 
-async def test_unavailable_collector_is_logged_once_and_fails_no_request(
+async def test_unavailable_trace_collector_is_logged_once_and_fails_no_request(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -213,7 +213,7 @@ class Stuck(SpanExporter):
         return SpanExportResult.SUCCESS
 
 
-async def test_span_queue_for_a_slow_collector_is_bounded() -> None:
+async def test_span_queue_for_a_slow_trace_collector_is_bounded() -> None:
     collector = Stuck()
     traced = Traced(collector, queue_spans=10)
     alice = traced.stage.enter("alice")

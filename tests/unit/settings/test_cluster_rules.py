@@ -39,7 +39,7 @@ def test_settings_refuse_the_same_public_keys_as_the_native_core(name: str) -> N
     "seed",
     ["a", "a:1", "a:65535", "a:0", "a:65536", "[::1]:7882", "[::1]", "[1:2]:7882", "[127.0.0.1]:1", "127.0.0.1:78820"],
 )
-def test_settings_refuse_the_same_seeds_as_parse_seed(seed: str) -> None:
+def test_settings_refuse_the_same_seed_addresses_as_the_cluster_bootstrap(seed: str) -> None:
     try:
         parse_seed(seed)
     except ValueError:
@@ -48,6 +48,6 @@ def test_settings_refuse_the_same_seeds_as_parse_seed(seed: str) -> None:
         assert not is_refused("seeds", seed)
 
 
-def test_advertised_port_must_be_in_range() -> None:
+def test_advertised_cluster_port_must_be_in_range() -> None:
     assert is_refused("advertise", "192.0.2.1:78820") and is_refused("advertise", "[::1]:65536")
     assert not is_refused("advertise", "192.0.2.1:65535")

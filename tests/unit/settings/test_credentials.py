@@ -37,12 +37,12 @@ def test_credential_files_set_the_settings_of_the_same_name(folder: Path) -> Non
     assert settings.http.admin_token == TOKEN
 
 
-def test_credential_files_may_have_the_systemd_folder_prefix(folder: Path) -> None:
+def test_credential_file_names_may_have_the_prefix_that_systemd_adds(folder: Path) -> None:
     put(folder, "palaver_auth.keys.prod", SECRET)
     assert load(environ=told(folder)).auth.keys == {"prod": SECRET}
 
 
-def test_credentials_override_the_config_file_but_not_the_environment(folder: Path, tmp_path: Path) -> None:
+def test_credential_files_override_the_config_file_but_not_the_environment(folder: Path, tmp_path: Path) -> None:
     (config := tmp_path / "config").write_text(f"[auth.keys]\nold = '{SECRET}'\n[gateway]\nport = 1\n")
     put(folder, "gateway.port", "2")
     put(folder, "http.port", "3")

@@ -13,7 +13,7 @@ from palaver.settings.dev import free_port, host_addresses, page_origins
 from palaver.settings.keys import CREDENTIALS
 
 
-def test_dev_settings_use_loopback_with_a_key_the_page_and_media(tmp_path: Path) -> None:
+def test_development_settings_listen_on_loopback_and_enable_a_key_the_meeting_page_and_media(tmp_path: Path) -> None:
     settings = dev_settings(state=tmp_path)
     key_id, secret = dev_keys(tmp_path)
     assert (settings.gateway.host, settings.gateway.port) == ("127.0.0.1", 7880)
@@ -25,7 +25,7 @@ def test_dev_settings_use_loopback_with_a_key_the_page_and_media(tmp_path: Path)
     assert settings.node.state_dir == str(tmp_path)
 
 
-def test_stored_cluster_credentials_set_the_admission_of_a_service_but_not_of_dev(tmp_path: Path) -> None:
+def test_stored_cluster_credentials_enable_ticket_admission_except_in_development_mode(tmp_path: Path) -> None:
     (tmp_path / "cluster").mkdir()
     (tmp_path / CREDENTIALS).touch()
     on = {"PALAVER_CLUSTER__ENABLED": "true"}
@@ -34,13 +34,13 @@ def test_stored_cluster_credentials_set_the_admission_of_a_service_but_not_of_de
     assert dev_settings(state=tmp_path).cluster.admission == "open"
 
 
-def test_chosen_free_http_port_is_added_to_the_origins(tmp_path: Path) -> None:
+def test_development_mode_adds_its_ephemeral_http_port_to_the_allowed_origins(tmp_path: Path) -> None:
     settings = dev_settings(state=tmp_path, overrides=[Override("--http-port", "http.port", 0)])
     assert settings.http.port != 0
     assert f"http://localhost:{settings.http.port}" in settings.gateway.origins
 
 
-def test_dev_settings_apply_environment_and_flags(tmp_path: Path) -> None:
+def test_development_settings_apply_environment_variables_and_cli_flags(tmp_path: Path) -> None:
     environ = {
         "PALAVER_STATE_DIR": str(tmp_path),
         "PALAVER_GATEWAY__ORIGINS": "https://a.b",
@@ -56,7 +56,7 @@ def test_dev_settings_apply_environment_and_flags(tmp_path: Path) -> None:
         dev_settings(environ={**environ, "PALAVER_GATEWAY__PROT": "1"})
 
 
-def test_page_origins_include_the_listening_addresses() -> None:
+def test_allowed_origins_of_the_meeting_page_include_its_listening_addresses() -> None:
     assert "http://192.0.2.7:80" in page_origins("192.0.2.7", 80)
     assert "http://[::1]:80" in page_origins("::1", 80)
     for address in host_addresses():
@@ -64,12 +64,12 @@ def test_page_origins_include_the_listening_addresses() -> None:
         assert not ipaddress.ip_address(address).is_loopback
 
 
-def test_non_local_host_raises_start_error() -> None:
+def test_free_port_lookup_raises_start_error_for_an_address_of_another_machine() -> None:
     with pytest.raises(StartError, match=r"cannot listen on 203\.0\.113\.1"):
         free_port("203.0.113.1")
 
 
-def test_lan_mode_serves_page_and_gateway_at_one_tls_address(tmp_path: Path) -> None:
+def test_lan_mode_serves_meeting_page_and_gateway_at_one_tls_address(tmp_path: Path) -> None:
     flags = [Override("--host", "http.host", "127.0.0.2"), Override("--http-port", "http.port", 0)]
     settings = dev_settings(state=tmp_path, overrides=flags, lan=True)
     assert settings.http.host == "127.0.0.2"

@@ -11,14 +11,14 @@ from palaver.settings import Settings, load
 from palaver.settings.describe import Setting, all_settings, config_doc, default_config, env_doc
 
 
-def test_the_default_config_loads_back_to_the_defaults(tmp_path: Path) -> None:
+def test_generated_default_config_file_loads_as_the_default_settings(tmp_path: Path) -> None:
     path = tmp_path / "palaver.toml"
     path.write_text(default_config(), encoding="utf-8")
     assert load(path) == Settings()
 
 
 @pytest.mark.parametrize("setting", all_settings(), ids=lambda setting: setting.path)
-def test_every_setting_is_described(setting: Setting) -> None:
+def test_every_setting_is_described_in_the_generated_config_file_and_reference(setting: Setting) -> None:
     assert len(setting.description) > 15
     assert setting.description in default_config()
     assert tomllib.loads(default_config())[setting.group][setting.name] == setting.default
@@ -26,7 +26,7 @@ def test_every_setting_is_described(setting: Setting) -> None:
     assert f"| `{setting.env}` | `{setting.path}` |" in env_doc()
 
 
-def test_tables_have_the_same_number_of_columns_in_each_row() -> None:
+def test_generated_settings_reference_tables_have_the_same_column_count_in_each_row() -> None:
     for line in (config_doc() + env_doc()).splitlines():
         if line.startswith("|"):
             assert line.replace("\\|", "").count("|") == 5

@@ -35,18 +35,18 @@ def problems(path: Path | None = None, **sources: object) -> list[str]:
     return [str(problem).replace(f"{path}:", "palaver.toml:") for problem in found]
 
 
-def test_load_without_sources_returns_valid_defaults() -> None:
+def test_loading_settings_without_any_source_returns_the_defaults() -> None:
     assert load() == Settings()
 
 
-def test_later_sources_override_earlier_ones(write: Write) -> None:
+def test_cli_flags_override_environment_variables_which_override_the_settings_file(write: Write) -> None:
     path = write("[gateway]\nport = 1\n[http]\nport = 2\n[log]\nlevel = 'error'\n")
     environ = {"PALAVER_GATEWAY__PORT": "3", "PALAVER_HTTP__PORT": "4", "OTHER": "x"}
     settings = load(path, environ=environ, overrides=[Override("--port", "gateway.port", 5)])
     assert (settings.gateway.port, settings.http.port, settings.log.level) == (5, 4, "error")
 
 
-def test_overridden_value_is_still_validated(write: Write) -> None:
+def test_settings_file_value_is_validated_even_if_the_environment_overrides_it(write: Write) -> None:
     assert problems(write("[gateway]\nport = 'x'\n"), environ={"PALAVER_GATEWAY__PORT": "3"})
 
 
@@ -112,17 +112,17 @@ def test_overridden_value_is_still_validated(write: Write) -> None:
         ("a = " + "[" * 100_000, "palaver.toml: is nested too deeply"),
     ],
 )
-def test_a_wrong_line_is_named_with_its_rule(write: Write, text: str, message: str) -> None:
+def test_settings_file_error_names_the_line_and_the_violated_rule(write: Write, text: str, message: str) -> None:
     assert problems(write(text)) == [message]
 
 
-def test_all_problems_are_named_at_once(write: Write) -> None:
+def test_settings_error_lists_all_problems_at_once(write: Write) -> None:
     with pytest.raises(SettingsError) as caught:
         load(write("[gateway]\nport = -1\nprot = 1\n"), environ={"PALAVER_HTTP__PORT": "x"})
     assert len(str(caught.value).splitlines()) == 3
 
 
-def test_a_secret_is_never_shown(write: Write) -> None:
+def test_settings_errors_never_show_the_value_of_a_secret(write: Write) -> None:
     found = problems(write("[auth.keys]\na = 'hush'\nb = 12345678\n"))
     assert found == ["palaver.toml:3: auth.keys must be a table of strings"]
     found = problems(write("[auth.keys]\na = 'hush'\n"))
@@ -142,12 +142,12 @@ def test_invalid_settings_file_is_refused(tmp_path: Path, content: bytes, messag
     assert problems(path)[0].startswith(message)
 
 
-def test_a_missing_file_is_refused(tmp_path: Path) -> None:
+def test_missing_or_unreadable_settings_file_is_refused(tmp_path: Path) -> None:
     assert problems(tmp_path / "palaver.toml") == ["palaver.toml: cannot be read: No such file or directory"]
     assert problems(tmp_path)[0].endswith("cannot be read: Is a directory")
 
 
-def test_a_carriage_return_alone_ends_a_line(tmp_path: Path) -> None:
+def test_settings_file_may_end_lines_with_a_bare_carriage_return(tmp_path: Path) -> None:
     path = tmp_path / "palaver.toml"
     path.write_bytes(b"# comment\r[gateway]\rport = 443\r")
     assert load(path).gateway.port == 443
@@ -182,14 +182,16 @@ def test_settings_file_loads_with_windows_encodings_and_line_endings(tmp_path: P
         ("PALAVER_AUTH__KEYS__My_Key", SECRET, "auth.keys", {"My_Key": SECRET}),
     ],
 )
-def test_a_variable_is_read_as_the_type_of_its_setting(variable: str, text: str, path: str, value: object) -> None:
+def test_environment_variable_is_parsed_as_the_type_of_its_setting(
+    variable: str, text: str, path: str, value: object
+) -> None:
     group, name = path.split(".")
     assert getattr(getattr(load(environ={variable: text}), group), name) == value
 
 
 @pytest.mark.parametrize("surplus", ["{}", "{}\n", " {}\r\n", '"{}"', "'{}'\n"])
 @pytest.mark.parametrize("setting", all_settings(), ids=lambda setting: setting.path)
-def test_every_default_loads_from_the_environment_despite_stray_quotes_or_whitespace(
+def test_every_default_setting_loads_from_the_environment_despite_stray_quotes_or_whitespace(
     setting: Setting, surplus: str
 ) -> None:
     text = setting.default if setting.is_text else json.dumps(setting.default)
@@ -207,7 +209,7 @@ def test_every_default_loads_from_the_environment_despite_stray_quotes_or_whites
     ],
     ids=["with blanks", "in quotes", "in lines", "with a comma at the end"],
 )
-def test_list_variable_is_parsed_in_every_notation(text: str) -> None:
+def test_list_setting_in_an_environment_variable_is_parsed_in_every_notation(text: str) -> None:
     settings = load(environ={"PALAVER_GATEWAY__ORIGINS": text})
     assert settings.gateway.origins == ("https://a.b", "https://c.d")
 
@@ -217,7 +219,7 @@ def test_list_variable_is_parsed_in_every_notation(text: str) -> None:
     ["${%s}", "$%s", "$(%s)", "{{ .Values.%s }}", "%%%s%%"],
     ids=["compose", "sh", "k8s", "helm", "cmd"],
 )
-def test_unexpanded_variable_in_a_secret_gets_a_warning(name: str) -> None:
+def test_unexpanded_variable_in_a_secret_setting_gets_a_warning(name: str) -> None:
     secret = name % "THE_SECRET_THAT_SIGNS_ALL_OF_OUR_TOKENS"
     (remark,) = remarks(load(environ={"PALAVER_AUTH__KEYS__prod": secret}))
     assert remark.startswith("auth.keys.prod contains the name of a variable")
@@ -227,7 +229,7 @@ def test_unexpanded_variable_in_a_secret_gets_a_warning(name: str) -> None:
 @pytest.mark.parametrize(
     "setting", [one for one in all_settings() if one.secret and one.is_text], ids=lambda one: one.path
 )
-def test_trailing_newline_of_a_secret_is_stripped_from_every_source(
+def test_trailing_newline_of_a_secret_setting_is_stripped_from_every_source(
     setting: Setting, tmp_path: Path, write: Write
 ) -> None:
     secret = "nats://hush@127.0.0.1:4222" if setting.name == "nats" else SECRET.replace(" ", "-")
@@ -241,7 +243,7 @@ def test_trailing_newline_of_a_secret_is_stripped_from_every_source(
     assert {getattr(getattr(each, setting.group), setting.name) for each in ways} == {secret}
 
 
-def test_trailing_newline_of_a_secret_gets_no_warning() -> None:
+def test_trailing_newline_of_a_secret_setting_gets_no_warning() -> None:
     webhooks = {"PALAVER_WEBHOOKS__URLS": "https://a.example", "PALAVER_WEBHOOKS__KEY": "a"}
     secrets = {"PALAVER_AUTH__KEYS__a": f"{SECRET}\n", "PALAVER_MEDIA__TURN_SECRET": "x\n"}
     assert list(remarks(load(environ={**secrets, **webhooks}))) == []
@@ -254,7 +256,7 @@ def test_quotes_around_a_turn_secret_are_kept_and_get_a_warning() -> None:
     assert remark.startswith("media.turn_secret includes a pair of quotes")
 
 
-def test_environment_entry_extends_the_table_of_the_file(write: Write) -> None:
+def test_signing_key_from_the_environment_is_added_to_those_of_the_settings_file(write: Write) -> None:
     path = write(f"[auth.keys]\na = '{SECRET}'\n")
     assert set(load(path, environ={"PALAVER_AUTH__KEYS__b": SECRET}).auth.keys) == {"a", "b"}
 
@@ -274,7 +276,7 @@ def test_environment_entry_extends_the_table_of_the_file(write: Write) -> None:
         ("PALAVER_GATEWAY__ORIGINS", "[1]", "gateway.origins must be a list of strings, not 1"),
     ],
 )
-def test_a_wrong_variable_is_named(variable: str, text: str, message: str) -> None:
+def test_settings_error_names_the_invalid_environment_variable(variable: str, text: str, message: str) -> None:
     assert problems(environ={variable: text}) == [f"{variable}: {message}"]
 
 
@@ -287,7 +289,7 @@ ANY_VALUE = st.recursive(
 
 
 @given(st.text() | TOML_SIGNS | TOML_SIGNS.map(lambda text: f"[gateway]\n{text}"))
-def test_arbitrary_file_content_yields_settings_or_problems(
+def test_settings_loader_returns_settings_or_problems_for_arbitrary_file_content(
     tmp_path_factory: pytest.TempPathFactory, text: str
 ) -> None:
     path = tmp_path_factory.getbasetemp() / "any.toml"
@@ -297,18 +299,18 @@ def test_arbitrary_file_content_yields_settings_or_problems(
 
 
 @given(st.sampled_from([setting.path for setting in all_settings()]), ANY_VALUE)
-def test_arbitrary_override_yields_settings_or_problems(path: str, value: object) -> None:
+def test_settings_loader_returns_settings_or_problems_for_an_arbitrary_cli_override(path: str, value: object) -> None:
     settings, found = read(overrides=[Override("--set", path, value)])
     assert (settings is None) == bool(found)
     assert all(len(str(problem)) < 500 for problem in found)
 
 
-def test_unrelated_palaver_variables_are_ignored() -> None:
+def test_settings_loader_ignores_unrelated_environment_variables_with_the_palaver_prefix() -> None:
     kubernetes = {"PALAVER_GATEWAY_PORT": "tcp://10.0.0.1:7880", "PALAVER_SERVICE_HOST": "10.0.0.1"}
     assert load(environ={**kubernetes, "PALAVER_STATE_DIR": "/x"}) == Settings()
 
 
-def test_a_wrong_flag_is_named() -> None:
+def test_settings_error_names_the_invalid_cli_flag() -> None:
     assert problems(overrides=[Override("--port", "gateway.port", 70000)]) == [
         "--port: gateway.port must be an integer from 0 to 65535, not 70000"
     ]
@@ -317,7 +319,7 @@ def test_a_wrong_flag_is_named() -> None:
     ]
 
 
-def test_base_settings_replace_the_defaults() -> None:
+def test_settings_loader_uses_given_base_settings_instead_of_the_defaults() -> None:
     base = load(overrides=[Override("--port", "gateway.port", 1)])
     assert load(base=base, environ={"PALAVER_HTTP__PORT": "2"}).gateway.port == 1
 

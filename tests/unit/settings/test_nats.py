@@ -64,7 +64,7 @@ def test_invalid_nats_setting_is_reported(values: dict[str, str], message: str) 
     assert message in found
 
 
-def test_event_bus_settings_follow_the_same_nats_rules() -> None:
+def test_event_publishing_settings_are_validated_by_the_same_nats_rules_as_the_cluster() -> None:
     found = partial(problems, "events")
     assert found(nats="nats://ann:secret@far,tls://far", nats_subject="calls.eu-1") == []
     assert found(nats="ann:secret@far")[0].startswith("events.nats must be nats://host:port")

@@ -32,7 +32,9 @@ from palaver.settings.addresses import AllowedOrigins, is_origin_entry
         ("*", ["https://a.b", "null", "file://"], []),
     ],
 )
-def test_origin_entry_allows_only_matching_origins(entry: str, allowed: list[str], refused: list[str]) -> None:
+def test_origin_allowlist_entry_allows_only_matching_origins(
+    entry: str, allowed: list[str], refused: list[str]
+) -> None:
     assert is_origin_entry(entry)
     origins = AllowedOrigins([entry])
     assert [each for each in allowed if each not in origins] == []
@@ -45,5 +47,5 @@ def test_wildcard_match_on_a_long_origin_does_not_hang() -> None:
 
 
 @pytest.mark.parametrize("entry", ["example.org", "*.example.org", "https://example.org/", "https://", ""])
-def test_malformed_origin_entry_is_invalid(entry: str) -> None:
+def test_malformed_origin_allowlist_entry_is_refused(entry: str) -> None:
     assert not is_origin_entry(entry)

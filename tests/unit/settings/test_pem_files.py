@@ -14,7 +14,7 @@ from palaver.settings.tls import mismatch_hint, read_certificate, server_tls
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "utf-8-sig", "utf-16", "utf-32"])
-def test_certificate_and_key_load_in_any_file_encoding(tmp_path: Path, encoding: str) -> None:
+def test_tls_certificate_and_key_load_in_any_file_encoding(tmp_path: Path, encoding: str) -> None:
     issued = trustme.CA().issue_cert("localhost")
     chain = "".join(each.bytes().decode() for each in issued.cert_chain_pems)
     certificate, key = tmp_path / "c.pem", tmp_path / "k.pem"

@@ -42,7 +42,7 @@ def forms(pem: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("private", PRIVATE, ids=["RSA", "P-256", "Ed25519"])
-def test_a_public_key_is_the_same_in_every_form(private: Any) -> None:
+def test_token_verification_key_is_parsed_the_same_in_every_pasted_format(private: Any) -> None:
     key = private.public_key()
     der = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     pem = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
@@ -51,12 +51,12 @@ def test_a_public_key_is_the_same_in_every_form(private: Any) -> None:
         assert problems(text) == [], form
 
 
-def test_certificate_is_accepted_as_a_public_key() -> None:
+def test_x509_certificate_is_accepted_as_a_token_verification_key() -> None:
     certificate = trustme.CA().cert_pem.bytes().decode()
     assert problems(certificate) == []
 
 
-def test_private_key_is_refused_in_every_form() -> None:
+def test_private_key_is_refused_as_a_token_verification_key_in_every_format() -> None:
     pem = PRIVATE[2].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     for form, text in forms(pem).items():
         (found,) = problems(text)
@@ -66,11 +66,11 @@ def test_private_key_is_refused_in_every_form() -> None:
 @pytest.mark.parametrize(
     "text", ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA== me", '{"kty": "oct", "k": "AAAAAAAAAAAAAAAA"}']
 )
-def test_ssh_key_or_jwk_is_refused_with_a_conversion_hint(text: str) -> None:
+def test_ssh_key_or_jwk_as_a_token_verification_key_is_refused_with_a_conversion_hint(text: str) -> None:
     (found,) = problems(text)
     assert "not an ssh key or a JSON Web Key (convert an ssh key with ssh-keygen" in found
 
 
 @given(secret=st.binary(min_size=32, max_size=64).map(base64.b64encode) | st.text(min_size=32).map(str.encode))
-def test_ordinary_secret_is_not_taken_for_a_public_key(secret: bytes) -> None:
+def test_hmac_secret_is_not_taken_for_a_public_key(secret: bytes) -> None:
     assert pem_of(secret.decode("utf-8", "replace")) is None

@@ -40,24 +40,24 @@ def test_reload_of_equal_settings_changes_nothing() -> None:
 
 @pytest.mark.parametrize("group", ["gateway", "http"])
 @pytest.mark.parametrize("there", [True, False])
-def test_reload_cannot_enable_or_disable_tls(there: bool, group: str) -> None:
+def test_settings_reload_cannot_enable_or_disable_tls(there: bool, group: str) -> None:
     old, new = (secure(group), OLD) if there else (OLD, secure(group))
     assert reloaded(old, new) == (old, (), (f"{group}.tls_certificate", f"{group}.tls_key"))
 
 
 @pytest.mark.parametrize("group", ["gateway", "http"])
-def test_reload_can_change_the_certificate_path(group: str) -> None:
+def test_settings_reload_can_change_the_certificate_path(group: str) -> None:
     assert reloaded(secure(group, "a"), secure(group, "b")).settings == secure(group, "b")
 
 
-def test_every_reloadable_setting_exists() -> None:
+def test_every_setting_listed_as_reloadable_exists() -> None:
     names = {(setting.group, setting.name) for setting in all_settings()}
     for group, fields in RELOADABLE.items():
         assert group in Settings.__struct_fields__
         assert {(group, name) for name in fields or ()} <= names
 
 
-def test_live_settings_return_the_latest_replacement() -> None:
+def test_live_settings_object_returns_the_new_values_after_a_reload() -> None:
     live = LiveSettings(OLD)
     kept = live.limits
     live.replace(Settings(limits=LimitSettings(rooms=7)))

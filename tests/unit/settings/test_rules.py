@@ -64,7 +64,7 @@ def test_invalid_setting_is_reported_with_its_rule(path: str, value: object, mes
         ("media.addresses", "127.0.0.1,::1"),
     ],
 )
-def test_valid_setting_has_no_problems(path: str, value: object) -> None:
+def test_valid_setting_values_pass_validation(path: str, value: object) -> None:
     assert problems((path, value)) == []
 
 
@@ -93,19 +93,19 @@ def test_port_conflict_between_listeners_is_refused(values: dict[str, object], m
     assert message in found
 
 
-def test_ports_of_different_addresses_may_be_the_same() -> None:
+def test_listeners_on_different_addresses_may_use_the_same_port() -> None:
     assert problems(("gateway.host", "127.0.0.2"), ("http.port", 7880)) == []
     assert problems(("gateway.host", "0.0.0.0"), ("http.host", "::1"), ("http.port", 7880)) == []
     assert problems(("cluster.port", 7880)) == [], "there is no cluster"
 
 
-def test_problem_points_to_the_offending_line(tmp_path: Path) -> None:
+def test_settings_problem_points_to_the_offending_line_of_the_toml_file(tmp_path: Path) -> None:
     path = tmp_path / "palaver.toml"
     path.write_text("[rooms]\ngrace_ms = 5\n[gateway]\norigins = [\n  'https://a.b',\n  'https://c.d/',\n]\n")
     assert [(problem.where, problem.line) for problem in read(path)[1]] == [(str(path), 2), (str(path), 6)]
 
 
-def test_a_secret_has_32_bytes_unless_in_development() -> None:
+def test_token_signing_secret_needs_32_bytes_except_in_development_mode() -> None:
     (found,) = problems(("auth.keys.a", "s" * 31))
     assert found == "auth.keys.a must be a secret of at least 32 bytes or a PEM public key (it has 31 bytes)"
     assert problems(("auth.keys.a", SECRET)) == []
@@ -115,7 +115,7 @@ def test_a_secret_has_32_bytes_unless_in_development() -> None:
 
 
 @pytest.mark.parametrize("key_id", ["a\nb", "x" * 129])
-def test_key_id_must_be_1_to_128_printable_characters(key_id: str) -> None:
+def test_token_signing_key_id_must_be_1_to_128_printable_characters(key_id: str) -> None:
     (found,) = problems(("auth.keys." + key_id, SECRET))
     assert "must be 1–128 printable characters" in found
 
@@ -124,7 +124,7 @@ def public_pem(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) -> str:
     return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-def test_weak_and_broken_keys_are_refused() -> None:
+def test_settings_refuse_weak_or_malformed_token_verification_keys() -> None:
     for pem, message in (
         (public_pem(ec.generate_private_key(ec.SECP384R1())), "auth.keys.a must be on the curve P-256 (ES256)"),
         (public_pem(rsa.generate_private_key(65537, 1024)), "must be an RSA key of at least 2048 bits"),
@@ -157,7 +157,7 @@ def test_tls_files_must_be_readable_and_belong_together(tmp_path: Path) -> None:
     assert load(overrides=names, files=False).gateway.tls_key == "/nowhere"
 
 
-def test_an_admin_token_is_long_and_fits_a_header() -> None:
+def test_admin_token_must_be_at_least_32_bytes_of_printable_ascii() -> None:
     (found,) = problems(("http.admin_token", "t" * 31))
     assert found == "http.admin_token must have at least 32 bytes (it has 31), or be empty"
     assert "must be printable ASCII" in problems(("http.admin_token", "t" * 32 + "é"))[0]
@@ -172,7 +172,7 @@ def test_webhook_settings_need_a_signing_secret_and_http_urls() -> None:
     assert "webhooks.urls must be http:// or https:// URLs" in problems(("webhooks.urls", "ftp://a"))[0]
 
 
-def test_auth_ask_needs_a_signing_secret_and_an_http_url() -> None:
+def test_join_authorization_hook_needs_a_signing_secret_and_an_http_url() -> None:
     ask = ("auth.ask", "https://a.example/joins")
     assert "auth.ask_key must be the id of a secret" in problems(ask)[0]
     assert "auth.ask_key must be the id of a secret" in problems(ask, ("auth.ask_key", "a"))[0]
@@ -180,7 +180,7 @@ def test_auth_ask_needs_a_signing_secret_and_an_http_url() -> None:
     assert "auth.ask must be an http:// or https:// URL" in problems(("auth.ask", "a.example"))[0]
 
 
-def test_alternatives_are_websocket_urls_that_fit_a_close_frame() -> None:
+def test_alternative_gateway_urls_must_be_websocket_urls_that_fit_a_close_frame() -> None:
     assert problems(("http.frames", "https://*.example.org,http://localhost:*,*")) == []
     (found,) = problems(("http.frames", "https://a.example;script-src"))
     assert (
@@ -194,20 +194,20 @@ def test_alternatives_are_websocket_urls_that_fit_a_close_frame() -> None:
     assert "URLs of at most 110 characters" in found
 
 
-def test_key_sets_are_files_or_web_urls() -> None:
+def test_jwks_setting_accepts_only_file_names_and_http_urls() -> None:
     assert problems(("auth.jwks", "https://issuer.example/jwks?v=1,keys/partner.json,/etc/jwks")) == []
     (found,) = problems(("auth.jwks", "ftp://issuer.example/jwks"))
     assert found == "auth.jwks must be file names, or http:// or https:// URLs, not 'ftp://issuer.example/jwks'"
 
 
-def test_turn_servers_need_their_secret() -> None:
+def test_turn_servers_setting_requires_a_turn_secret() -> None:
     servers = ("media.turn_servers", "turn:turn.example:3478")
     assert "requires media.turn_secret" in problems(servers)[0]
     assert problems(servers, ("media.turn_secret", "x")) == []
 
 
 @pytest.mark.parametrize("more", ["", "x", "\n"])
-def test_node_name_region_and_zone_must_fit_the_cluster_record(more: str) -> None:
+def test_node_name_region_and_zone_must_fit_the_gossip_size_limits_in_a_cluster(more: str) -> None:
     def is_refused(make: Callable[[], object]) -> bool:
         try:
             make()

@@ -59,32 +59,32 @@ y = 3
         (("many", 1, "sub", "y"), 26),
     ],
 )
-def test_a_key_is_found_on_its_line(path: KeyPath, line: int) -> None:
+def test_toml_scanner_finds_the_line_number_of_a_key(path: KeyPath, line: int) -> None:
     tomllib.loads(DOCUMENT)
     assert key_lines(DOCUMENT)[path] == line
 
 
 @pytest.mark.parametrize("path", [("inside",), ("not",), ("comment",), ("gateway", "text", "key")])
-def test_strings_and_comments_are_not_scanned_for_keys(path: KeyPath) -> None:
+def test_toml_scanner_ignores_keys_inside_strings_and_comments(path: KeyPath) -> None:
     assert path not in key_lines(DOCUMENT)
 
 
-def test_unknown_path_gets_the_line_of_its_parent_table() -> None:
+def test_toml_scanner_gives_an_unknown_key_the_line_of_its_parent_table() -> None:
     assert line_of(key_lines(DOCUMENT), ("gateway", "nothing")) == 4
     assert line_of(key_lines(DOCUMENT), ("nothing",)) is None
 
 
-def test_deep_nesting_does_not_crash_the_scanner() -> None:
+def test_deep_nesting_does_not_crash_the_toml_scanner() -> None:
     assert ("a",) in key_lines("a = " + "[" * 100_000)
 
 
 @given(st.text() | st.text(alphabet="ab.=[]{}\"'#,\n\\ 1"))
-def test_scanner_never_raises_on_arbitrary_text(text: str) -> None:
+def test_toml_scanner_never_raises_on_arbitrary_text(text: str) -> None:
     key_lines(text)
 
 
 @given(st.text(alphabet="ab.=[]{}\"'#,\n\\ 1"))
-def test_every_key_of_a_valid_document_is_found(text: str) -> None:
+def test_toml_scanner_finds_every_key_of_a_valid_document(text: str) -> None:
     try:
         document = tomllib.loads(text)
     except ValueError:
@@ -98,7 +98,7 @@ VALUES = st.sampled_from(["1", "true", '"x"', "'''a\nb'''", '"""\n[k]\n"""', "[\
 
 
 @given(st.dictionaries(KEYS, st.dictionaries(KEYS, VALUES, max_size=4), max_size=4))
-def test_simple_keys_are_found_where_they_were_written(tables: dict[str, dict[str, str]]) -> None:
+def test_toml_scanner_finds_the_line_of_every_key_in_generated_documents(tables: dict[str, dict[str, str]]) -> None:
     text = ""
     expected: dict[KeyPath, int] = {}
     for table, pairs in tables.items():

@@ -23,7 +23,7 @@ def test_cluster_setting_without_an_enabled_cluster_gets_a_warning(name: str, va
     [("192.0.2.1:7882,127.0.0.1:7882", ["192.0.2.1:7882"]), ("[2001:db8::1]:7882", ["[2001:db8::1]:7882"]),
      ("localhost:7882,[::1],file:seeds", [])],
 )  # fmt: skip
-def test_seeds_unreachable_from_loopback_get_a_warning(seeds: str, out_of_reach: list[str]) -> None:
+def test_cluster_seeds_unreachable_from_loopback_get_a_warning(seeds: str, out_of_reach: list[str]) -> None:
     told = list(remarks(load(environ={**KEY, "PALAVER_CLUSTER__ENABLED": "true", "PALAVER_CLUSTER__SEEDS": seeds})))
     assert [each.split("from which ")[1].split(" is unreachable")[0] for each in told] == out_of_reach
 
@@ -34,7 +34,7 @@ def test_invalid_webhook_url_gets_a_warning(url: str) -> None:
     assert [each.partition(", so")[0] for each in remarks(settings)] == ["webhooks.urls: entry 1 is not a valid URL"]
 
 
-def test_loopback_address_advertised_to_another_machine_gets_a_warning() -> None:
+def test_loopback_cluster_address_advertised_to_another_machine_gets_a_warning() -> None:
     values = {
         "ENABLED": "true",
         "HOST": "0.0.0.0",
@@ -50,7 +50,7 @@ def test_loopback_address_advertised_to_another_machine_gets_a_warning() -> None
     assert finding.message == remark
 
 
-def test_port_that_firefox_blocks_gets_a_warning() -> None:
+def test_ice_server_port_that_firefox_blocks_gets_a_warning() -> None:
     """A refusal would break what works in other browsers."""
     servers = "stun:a.example:3478,TURN:b.example:110?transport=tcp,turns:[2001:db8::1]:5061,stun:c.example"
     (remark,) = remarks(load(environ={**KEY, "PALAVER_MEDIA__ICE_SERVERS": servers}))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from palaver.settings.groups import receiver_names
 
 
-def test_receiver_is_named_by_host_and_numbered_if_ambiguous() -> None:
+def test_webhook_receiver_is_named_by_host_and_numbered_if_ambiguous() -> None:
     urls = (
         "https://hooks.example.org/palaver?key=secret",
         "http://user:secret@127.0.0.1:1/secret",

@@ -21,7 +21,7 @@ def shared(**cluster: object) -> Settings:
     )
 
 
-def test_the_first_worker_has_the_ports_as_set_and_each_has_its_own_name_and_state() -> None:
+def test_first_worker_process_uses_the_configured_ports_and_each_has_its_own_name_and_state() -> None:
     first, third = (worker_settings(shared(), Worker(number, 7880, PORTS, SIDE_PORTS)) for number in (1, 3))
     assert (first.gateway.port, first.http.port, first.cluster.port) == (7880, 7881, 7882)
     assert (third.gateway.port, third.http.port, third.cluster.port) == (7880, 7901, 7902)
@@ -29,7 +29,7 @@ def test_the_first_worker_has_the_ports_as_set_and_each_has_its_own_name_and_sta
     assert (first.node.state_dir, third.node.state_dir) == ("/state/node-1", "/state/node-3")
 
 
-def test_later_workers_add_the_first_worker_to_their_seeds() -> None:
+def test_later_worker_processes_add_the_first_worker_to_their_cluster_seeds() -> None:
     settings = shared(enabled=True, seeds=("192.0.2.1:7882",))
     first, second = (worker_settings(settings, Worker(number, 7880, PORTS, SIDE_PORTS)) for number in (1, 2))
     assert first.cluster.seeds == ("192.0.2.1:7882",)
@@ -45,7 +45,7 @@ def test_later_workers_add_the_first_worker_to_their_seeds() -> None:
         ("", ""),
     ],
 )
-def test_each_worker_advertises_its_own_port(advertise: str, second: str) -> None:
+def test_each_worker_process_advertises_its_own_cluster_port(advertise: str, second: str) -> None:
     settings = shared(enabled=True, advertise=advertise)
     told = [worker_settings(settings, Worker(each, 7880, PORTS, SIDE_PORTS)).cluster.advertise for each in (1, 2)]
     assert told == [advertise, second]

@@ -18,7 +18,7 @@ def schedule(*events: tuple[int, str], deadline: float = 100.0) -> DeliveryQueue
     return made
 
 
-def test_failed_delivery_blocks_only_its_own_room() -> None:
+def test_failed_webhook_delivery_blocks_only_its_own_room() -> None:
     queue = schedule((1, "a"), (2, "a"), (3, "b"))
     assert queue.take_next(0) == 1
     assert queue.failed(1, now=0, wall=0) is False
@@ -28,7 +28,7 @@ def test_failed_delivery_blocks_only_its_own_room() -> None:
     assert queue.take_next(MIN_BACKOFF_SECONDS) == 1
 
 
-def test_requeued_delivery_is_taken_next_and_is_not_a_failure() -> None:
+def test_requeued_webhook_delivery_is_taken_next_and_is_not_a_failure() -> None:
     queue = schedule((1, "a"), (2, "a"), (3, "b"), (4, "c"))
     assert [queue.take_next(0), queue.take_next(0)] == [1, 3]
     queue.put_back(1)
@@ -37,7 +37,7 @@ def test_requeued_delivery_is_taken_next_and_is_not_a_failure() -> None:
     assert queue.next_due() == MIN_BACKOFF_SECONDS, "that it was put back does not count as a failure"
 
 
-def test_backoff_doubles_up_to_a_limit_and_resets_after_success() -> None:
+def test_webhook_retry_backoff_doubles_up_to_a_limit_and_resets_after_success() -> None:
     queue = schedule((1, "a"), (2, "a"), deadline=1e9)
     now, pauses = 0.0, []
     for _ in range(10):
@@ -55,7 +55,7 @@ def test_backoff_doubles_up_to_a_limit_and_resets_after_success() -> None:
     assert queue.next_due() == now + MIN_BACKOFF_SECONDS
 
 
-def test_expired_delivery_is_dropped_after_one_attempt() -> None:
+def test_expired_webhook_delivery_is_dropped_after_one_attempt() -> None:
     queue = schedule((1, "a"), (2, "a"))
     assert queue.take_next(0) == 1
     assert queue.failed(1, now=0, wall=100) is True
@@ -63,7 +63,7 @@ def test_expired_delivery_is_dropped_after_one_attempt() -> None:
     assert len(queue) == 1
 
 
-def test_oldest_reports_the_earliest_undelivered_event() -> None:
+def test_webhook_queue_reports_the_creation_time_of_its_oldest_undelivered_event() -> None:
     queue = DeliveryQueue(100.0, lambda: 1.0)
     assert queue.oldest() is None
     for number, life, created in ((1, "a", 5.0), (2, "b", 6.0), (3, "a", 7.0)):
@@ -74,7 +74,7 @@ def test_oldest_reports_the_earliest_undelivered_event() -> None:
     assert queue.oldest() == 6.0
 
 
-def test_drop_until_removes_queued_deliveries_but_not_those_in_flight() -> None:
+def test_trimming_the_webhook_queue_drops_queued_deliveries_but_not_those_in_flight() -> None:
     queue = schedule((1, "a"), (2, "a"), (3, "b"), (4, "a"), (5, "c"))
     assert queue.take_next(0) == 1
     assert queue.drop_until(3) == 2
@@ -85,7 +85,7 @@ def test_drop_until_removes_queued_deliveries_but_not_those_in_flight() -> None:
     assert taken == [6, 5, 4, None]
 
 
-def test_backoff_of_a_room_resets_when_all_its_events_are_dropped() -> None:
+def test_webhook_retry_backoff_of_a_room_resets_when_all_its_events_are_dropped() -> None:
     queue = schedule((1, "a"), (2, "b"))
     queue.take_next(0)
     queue.failed(1, now=0, wall=0)
@@ -97,12 +97,12 @@ def test_backoff_of_a_room_resets_when_all_its_events_are_dropped() -> None:
 
 
 @given(st.integers(1, 1000), st.floats(0, 1))
-def test_backoff_stays_within_its_bounds(failures: int, chance: float) -> None:
+def test_webhook_retry_backoff_stays_within_its_bounds(failures: int, chance: float) -> None:
     assert MIN_BACKOFF_SECONDS / 2 <= backoff(failures, chance) <= MAX_BACKOFF_SECONDS
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_all_events_arrive_in_room_order_despite_random_failures(seed: int) -> None:
+def test_all_webhook_events_arrive_in_order_per_room_despite_random_failures(seed: int) -> None:
     chance = random.Random(seed)
     queue = DeliveryQueue(1e9, chance.random)
     for number in range(60):

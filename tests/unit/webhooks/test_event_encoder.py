@@ -23,7 +23,7 @@ def body(record: JournalRecord) -> dict[str, Any]:
     return decoded
 
 
-def test_events_of_a_whole_call_are_encoded_in_livekit_format() -> None:
+def test_webhook_events_of_a_whole_call_are_encoded_in_livekit_format() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     alice = stage.enter("alice", name="Alice", attributes={"team": "red"})
@@ -55,7 +55,7 @@ def test_events_of_a_whole_call_are_encoded_in_livekit_format() -> None:
     assert published["node"] == "node-1"
 
 
-def test_restarted_room_gets_a_new_incarnation_and_sequence() -> None:
+def test_reopened_room_gets_a_new_sid_and_restarts_its_webhook_sequence_numbers() -> None:
     tell = narrator(last=41)
     records = [
         tell.encode(RoomChangeEvent(event, "room", 1)) for event in ("room_started", "room_finished", "room_started")
@@ -67,14 +67,14 @@ def test_restarted_room_gets_a_new_incarnation_and_sequence() -> None:
     assert [each.is_last for each in records] == [False, True, False]
 
 
-def test_room_interrupted_by_a_crash_gets_room_finished_with_reason_restart() -> None:
+def test_room_interrupted_by_a_crash_gets_a_room_finished_webhook_with_reason_restart() -> None:
     record = narrator(last=7).record_end(RoomIncarnation("RM_x", "room", 1, 3), "restart")
     told = body(record)
     assert (told["event"], told["reason"], told["seq"], told["number"]) == ("room_finished", "restart", 4, 8)
     assert record.is_last
 
 
-def test_a_kick_and_a_replaced_session_have_their_reasons() -> None:
+def test_participant_left_webhook_gives_the_reason_for_a_kick_or_a_replaced_session() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     owner = stage.enter("olivia", role="owner")

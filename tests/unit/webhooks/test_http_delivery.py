@@ -29,12 +29,12 @@ NOW = 1_800_000_000.0
         ("soon", 0),
     ],
 )
-def test_retry_after_header_is_parsed(retry_after: str, seconds: float) -> None:
+def test_webhook_sender_parses_the_retry_after_header(retry_after: str, seconds: float) -> None:
     assert parse_retry_after(retry_after, NOW) == seconds
 
 
 @given(st.text())
-def test_any_retry_after_value_gives_a_bounded_delay(retry_after: str) -> None:
+def test_any_retry_after_value_gives_a_bounded_webhook_delay(retry_after: str) -> None:
     assert 0 <= parse_retry_after(retry_after, NOW) <= MAX_RETRY_AFTER_SECONDS
 
 
@@ -51,7 +51,9 @@ def test_any_retry_after_value_gives_a_bounded_delay(retry_after: str) -> None:
         ([200, 403, 200, 200], ["bare", "bare", "written", "written"]),
     ],
 )
-async def test_response_status_selects_the_next_signature(answers: list[int], posted: list[str]) -> None:
+async def test_webhook_sender_picks_the_signature_variant_from_the_receivers_response_status(
+    answers: list[int], posted: list[str]
+) -> None:
     async def body(number: int) -> bytes:
         return b"{}"
 
@@ -76,7 +78,9 @@ async def test_response_status_selects_the_next_signature(answers: list[int], po
     assert seen == posted
 
 
-async def test_delivery_resumes_when_a_pause_expires_between_two_clock_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_webhook_delivery_resumes_when_a_pause_expires_between_two_clock_reads(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The clock moves on each time that somebody looks at it."""
     ticks, arrived = count(), asyncio.Event()
     monkeypatch.setattr(delivery, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 100))

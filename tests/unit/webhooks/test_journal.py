@@ -24,7 +24,7 @@ def numbers(journal: Journal, url: str) -> list[int]:
     return [number for number, _, _ in journal.pending(url)]
 
 
-def test_journal_survives_a_restart(tmp_path: Path) -> None:
+def test_event_journal_survives_a_restart(tmp_path: Path) -> None:
     path = tmp_path / "state" / "events.sqlite"
     journal = Journal(path, URLS, 10)
     journal.write([record(1), record(2)], [])
@@ -42,7 +42,7 @@ def test_journal_survives_a_restart(tmp_path: Path) -> None:
     again.close()
 
 
-def test_rewriting_a_record_is_idempotent() -> None:
+def test_writing_a_record_to_the_event_journal_twice_is_idempotent() -> None:
     journal = Journal(None, URLS, 10)
     journal.write([record(1)], [])
     journal.write([record(1)], [("http://one", 1), ("http://two", 1)])
@@ -50,7 +50,7 @@ def test_rewriting_a_record_is_idempotent() -> None:
     assert journal.page(0, 10)[0] == [(1, b'{"n":1}')]
 
 
-def test_journal_keeps_only_the_newest_records() -> None:
+def test_event_journal_keeps_only_the_newest_records() -> None:
     journal = Journal(None, URLS, 3)
     journal.write([record(number) for number in range(1, 6)], [])
     assert journal.page(0, 10) == ([(n, b'{"n":%d}' % n) for n in (3, 4, 5)], 3)
@@ -58,7 +58,7 @@ def test_journal_keeps_only_the_newest_records() -> None:
     assert journal.body(1) is None
 
 
-def test_incarnation_events_are_paged_backwards_by_sequence_number() -> None:
+def test_event_journal_pages_backwards_through_one_rooms_events_by_sequence_number() -> None:
     """Which have gaps where other nodes decided the room."""
     journal = Journal(None, URLS, 10)
     lives = [("RM_a", 1), ("RM_b", 1), ("RM_a", 2), ("RM_b", 2), ("RM_a", 6), ("RM_a", 7)]
@@ -68,14 +68,14 @@ def test_incarnation_events_are_paged_backwards_by_sequence_number() -> None:
         assert journal.incarnation_page("RM_a", before, 3) == [b'{"seq":%d}' % seq for seq in seqs]
 
 
-def test_journal_lists_unfinished_room_incarnations() -> None:
+def test_event_journal_lists_rooms_that_started_but_never_finished() -> None:
     journal = Journal(None, (), 10)
     journal.write([record(1, "RM_a", 1), record(2, "RM_b", 1), record(3, "RM_a", 2)], [])
     journal.write([record(4, "RM_b", 2, ends=True)], [])
     assert journal.unfinished() == [RoomIncarnation("RM_a", "room", 1, 2)]
 
 
-def test_one_batch_stores_the_same_as_a_transaction_for_each_record() -> None:
+def test_event_journal_stores_the_same_rows_for_a_batch_as_for_single_writes() -> None:
     chance = random.Random(1)
     records = []
     for number in range(1, 5 * ROWS_PER_STATEMENT):
@@ -93,7 +93,7 @@ def test_one_batch_stores_the_same_as_a_transaction_for_each_record() -> None:
     assert sorted(batched._database.iterdump()) == sorted(single._database.iterdump())
 
 
-def test_deliveries_of_a_removed_receiver_are_dropped(tmp_path: Path) -> None:
+def test_event_journal_drops_pending_deliveries_of_a_removed_webhook_receiver(tmp_path: Path) -> None:
     path = tmp_path / "events.sqlite"
     journal = Journal(path, URLS, 10)
     journal.write([record(1)], [])
@@ -104,7 +104,7 @@ def test_deliveries_of_a_removed_receiver_are_dropped(tmp_path: Path) -> None:
     again.close()
 
 
-def test_full_disk_raises_os_error_and_writes_nothing(tmp_path: Path) -> None:
+def test_event_journal_on_a_full_disk_raises_os_error_and_writes_nothing(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "events.sqlite", URLS, 10_000)
     fill_up(journal)
     with pytest.raises(OSError, match="full"):
@@ -119,19 +119,19 @@ def fill_up(journal: Journal) -> None:
     journal._database.execute(f"PRAGMA max_page_count={pages}")
 
 
-def test_unopenable_journal_error_names_the_state_dir_setting(tmp_path: Path) -> None:
+def test_unopenable_event_journal_error_names_the_state_dir_setting(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"node\.state_dir"):
         Journal(tmp_path, (), 10)
 
 
-def test_damaged_journal_error_advises_a_restore(tmp_path: Path) -> None:
+def test_damaged_event_journal_error_advises_a_restore(tmp_path: Path) -> None:
     path = tmp_path / "events.sqlite"
     path.write_bytes(b"rubbish" * 1000)
     with pytest.raises(StartError, match=r"events\.sqlite are damaged: .*; restore the file, or move it away"):
         Journal(path, (), 10)
 
 
-def test_acknowledged_records_survive_a_kill(tmp_path: Path) -> None:
+def test_acknowledged_event_journal_records_survive_a_kill(tmp_path: Path) -> None:
     path = tmp_path / "events.sqlite"
     endless = f"""
 import itertools

@@ -34,7 +34,7 @@ def record(number: int) -> JournalRecord:
     return JournalRecord(number, RoomIncarnation("RM_a", "room", 1, number), 0.0, b"{}")
 
 
-async def test_writer_reports_a_full_disk_and_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_event_journal_writer_reports_a_full_disk_and_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.0)
     written: asyncio.Queue[int] = asyncio.Queue()
     disk = Disk()
@@ -63,7 +63,9 @@ async def test_writer_reports_a_full_disk_and_recovers(monkeypatch: pytest.Monke
     await recorder.close()
 
 
-async def test_events_during_a_pause_share_a_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_event_journal_writer_batches_events_between_two_writes_into_one_transaction(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     batches: asyncio.Queue[list[int]] = asyncio.Queue()
     pause_ends = asyncio.Event()
     monkeypatch.setattr(asyncio, "sleep", lambda seconds: pause_ends.wait())
@@ -83,7 +85,7 @@ async def test_events_during_a_pause_share_a_transaction(monkeypatch: pytest.Mon
     await writer.close()
 
 
-async def test_pending_records_are_bounded() -> None:
+async def test_event_journal_writer_bounds_its_buffer_and_counts_lost_records() -> None:
     recorder = JournalWriter(Journal(None, (), 10), 3, lambda records: None)
     for number in range(1, 6):
         recorder.add(record(number))
@@ -91,7 +93,7 @@ async def test_pending_records_are_bounded() -> None:
     await recorder.close()
 
 
-async def test_close_writes_pending_records() -> None:
+async def test_event_journal_writer_flushes_pending_records_on_close() -> None:
     kept: list[int] = []
     recorder = JournalWriter(Journal(None, (), 10), 10, lambda records: kept.extend(each.number for each in records))
     recorder.add(record(1))

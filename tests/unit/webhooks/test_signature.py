@@ -12,7 +12,7 @@ from palaver.webhooks.signature import LIFE_SECONDS, sign
 SECRET = "a secret for tests, of more than 32 bytes"
 
 
-def test_signature_contains_the_sha256_of_the_body() -> None:
+def test_webhook_signature_contains_the_sha256_of_the_body() -> None:
     claims = jwt.decode(
         sign(b'{"a":1}', "key", SECRET, 1000.7), SECRET, algorithms=["HS256"], options={"verify_exp": False}
     )

@@ -35,7 +35,7 @@ def begin(state_dir: Path) -> WebhookService:
     )
 
 
-async def test_rooms_open_at_a_crash_are_finished_at_the_next_start(tmp_path: Path) -> None:
+async def test_rooms_open_at_a_crash_get_a_room_finished_webhook_at_the_next_start(tmp_path: Path) -> None:
     crashed = begin(tmp_path)
     await crashed.start()
     crashed.observe(RoomChangeEvent("room_started", "room", 1))
@@ -51,7 +51,7 @@ async def test_rooms_open_at_a_crash_are_finished_at_the_next_start(tmp_path: Pa
     await crashed.close()
 
 
-async def test_ban_event_does_not_clear_an_interrupted_room(tmp_path: Path) -> None:
+async def test_ban_event_does_not_cancel_the_pending_room_finished_webhook_of_a_crashed_room(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "events.sqlite", (), 10)
     journal.write([JournalRecord(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
     journal.close()
@@ -61,7 +61,7 @@ async def test_ban_event_does_not_clear_an_interrupted_room(tmp_path: Path) -> N
     await again.close()
 
 
-async def test_shutdown_finishes_open_rooms(tmp_path: Path) -> None:
+async def test_node_shutdown_emits_room_finished_webhooks_for_open_rooms(tmp_path: Path) -> None:
     webhooks = begin(tmp_path)
     await webhooks.start()
     webhooks.observe(RoomChangeEvent("room_started", "room", 1))
@@ -72,7 +72,9 @@ async def test_shutdown_finishes_open_rooms(tmp_path: Path) -> None:
     await again.close()
 
 
-async def test_rooms_taken_over_by_another_node_are_not_finished_by_a_stop_or_crash(tmp_path: Path) -> None:
+async def test_stop_or_crash_emits_no_room_finished_webhook_for_rooms_that_another_node_took_over(
+    tmp_path: Path,
+) -> None:
     async def is_elsewhere(life: RoomIncarnation) -> bool:
         return life.room == "elsewhere"
 
@@ -101,7 +103,7 @@ async def test_rooms_taken_over_by_another_node_are_not_finished_by_a_stop_or_cr
     await again.close()
 
 
-def test_each_orphaned_journal_is_adopted_by_one_worker(tmp_path: Path) -> None:
+def test_each_orphaned_event_journal_is_adopted_by_one_worker(tmp_path: Path) -> None:
     """Three workers were there, and before them a node without any; now there are two."""
     for name in ("", "node-1", "node-2", "node-3", "other"):
         journal = Journal(tmp_path / name / "events.sqlite", ("http://one",), 10)
