@@ -121,11 +121,11 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     ),
     "an answer goes out before the successor has it": (
         CONFIRM_AT_ONCE,
-        copies.test_first_join_of_a_room_waits_for_the_successor,
+        copies.test_first_join_of_a_room_is_answered_only_after_the_replica_node_confirms_it,
     ),
     "numbers are used again after a machine was lost": (
         {(ReplicaStore, "mark_incomplete"): never},
-        life.test_sequence_numbers_are_not_reused_after_machine_loss,
+        life.test_room_event_sequence_numbers_are_not_reused_after_the_owners_machine_fails,
     ),
     "the copy of before goes before the next successor has one": (
         {(ReplicaSender, "begin"): drops_the_last_copy_first},
@@ -139,7 +139,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     "both sides go on with a room when a cut ends": ({(Ownership, "resolve_conflicts"): never}, histories),
     "who left on one side is brought back by the other": (
         {(DepartedPeers, "add"): never},
-        reunions.test_merge_does_not_restore_participants_who_left,
+        reunions.test_partition_merge_does_not_restore_participants_who_left,
     ),
     "numbers of the other side are taken for those of this one": (
         {(SessionManager, "resume"): trusts_all_numbers},
@@ -152,7 +152,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     ),
     "the copy of who gives a room up overrules that of its owner": (
         {(ReplicaSender, "send_complete"): never},
-        reunions.test_merge_winner_replaces_the_other_sides_replica_at_its_successor,
+        reunions.test_owner_that_wins_a_partition_merge_replaces_the_other_sides_replica_at_its_successor,
     ),
 }
 

@@ -21,7 +21,7 @@ class Quiet(Log):
         await asyncio.Event().wait()
 
 
-def test_feed_delivers_events_of_a_node_that_left_and_rejoined() -> None:
+def test_admin_event_feed_delivers_events_of_a_node_that_left_and_rejoined() -> None:
     """It ends its rooms when it stops, and is no member of the cluster until it has started again."""
     there, is_member = Log(1), True
 

@@ -44,7 +44,9 @@ class Log:
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_reader_gets_every_event_once_and_in_order(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+async def test_admin_event_log_reader_gets_every_event_once_and_in_order(
+    monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
     monkeypatch.setattr(event_log, "MAX_EVENTS_BYTES", 2_000)
     monkeypatch.setattr(event_log, "MAX_EVENTS", 7)
     log, heard, expected = Log(seed), [], []
@@ -65,7 +67,7 @@ async def test_reader_gets_every_event_once_and_in_order(monkeypatch: pytest.Mon
     assert heard == expected
 
 
-async def test_reader_behind_the_oldest_event_gets_missed_and_a_new_cursor() -> None:
+async def test_event_log_reader_behind_the_oldest_event_gets_a_missed_flag_and_a_new_cursor() -> None:
     log = Log(0, keep=5)
     for _ in range(20):
         log.happen("a", 0)
@@ -76,7 +78,7 @@ async def test_reader_behind_the_oldest_event_gets_missed_and_a_new_cursor() -> 
     ).missed
 
 
-async def test_reader_that_falls_behind_during_a_read_gets_missed() -> None:
+async def test_event_log_reader_that_falls_behind_during_a_read_gets_a_missed_flag() -> None:
     class Busy(Log):
         async def events(
             self, after: int, limit: int, most_bytes: float = float("inf")
@@ -97,7 +99,7 @@ async def test_reader_that_falls_behind_during_a_read_gets_missed() -> None:
 
 
 @pytest.mark.parametrize("text", ["x", "1", "0.1", "0.1.a,,", "0.1.a\n", "0.1.a 0.2.b", "0.-1.a", "," * 9])
-def test_malformed_event_position_is_refused(text: str) -> None:
+def test_malformed_cursor_of_the_admin_event_stream_is_refused(text: str) -> None:
     with pytest.raises(ProtocolError, match="not the id of an event"):
         parse_position(text)
 

@@ -90,7 +90,7 @@ def two(lives: dict[str, list[int]], others: dict[str, list[int]]) -> tuple[Node
     return nodes
 
 
-async def test_undecodable_event_reply_of_another_node_is_ignored() -> None:
+async def test_room_history_api_ignores_an_undecodable_reply_of_another_node() -> None:
     """As of a later release, which may tell more kinds of events."""
 
     class Later(Node):
@@ -104,7 +104,7 @@ async def test_undecodable_event_reply_of_another_node_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("asked", [0, 1])
-async def test_events_of_a_room_incarnation_are_found_from_any_node(asked: int) -> None:
+async def test_room_history_api_finds_the_events_of_each_room_incarnation_from_any_node(asked: int) -> None:
     nodes = two({"RM_now": [1]}, {"RM_first": [1], "RM_then": [1]})
     assert await nodes[asked].log() == [("RM_now", 1)]
     for life in LIVES:
@@ -116,7 +116,7 @@ async def test_events_of_a_room_incarnation_are_found_from_any_node(asked: int) 
 @pytest.mark.parametrize(
     ("here", "there"), [([], [1, 2, 3, 4, 5]), ([4, 5], [1, 2, 3]), ([1, 2, 5], [3, 4]), ([1, 2, 3, 4, 5], [])]
 )
-async def test_events_of_a_room_that_changed_owner_are_merged_in_order(
+async def test_room_history_api_merges_the_events_of_successive_owner_nodes_in_order(
     here: list[int], there: list[int], asked: int
 ) -> None:
     node = two({"RM_now": here}, {"RM_then": [1, 2], "RM_now": there})[asked]

@@ -26,7 +26,7 @@ def page_of(rooms: list[RoomView], limit: int, cursor: str) -> RoomPage:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_merged_pages_list_every_room_of_the_cluster_once_and_in_order(seed: int) -> None:
+def test_merged_admin_api_pages_list_every_room_of_the_cluster_once_and_in_order(seed: int) -> None:
     """Even where a node gives fewer than it was asked for."""
     chance = random.Random(seed)
     names = [f"room{number}" for number in range(chance.randrange(40))]
@@ -50,12 +50,12 @@ def test_merged_pages_list_every_room_of_the_cluster_once_and_in_order(seed: int
     assert seen == sorted(names)
 
 
-def test_room_with_two_owners_is_listed_with_the_higher_term() -> None:
+def test_admin_room_list_shows_a_room_claimed_by_several_nodes_once_with_the_highest_term() -> None:
     pages = [(NodeRef(str(term), ""), RoomPage([room("a", term)])) for term in (3, 4, 2)]
     assert [each.term for each in merge_pages(pages, [], 10).rooms] == [4]
 
 
-def test_merged_pages_sort_rooms_of_all_nodes_by_participant_count() -> None:
+def test_merged_admin_api_pages_sort_rooms_of_all_nodes_by_participant_count() -> None:
     def sized(*sizes: int) -> RoomPage:
         return RoomPage([RoomView(f"room{size}", 1, 1, False, size, 0) for size in sizes], total=5)
 
@@ -81,20 +81,20 @@ def ask(rooms: list[RoomView], limit: int) -> tuple[int, Any]:
     return status, msgspec.json.decode(body)
 
 
-def test_forwarded_list_above_the_response_limit_is_split_into_smaller_pages() -> None:
+def test_admin_list_forwarded_between_nodes_is_split_into_smaller_pages_above_the_size_limit() -> None:
     status, found = ask([room(f"{number:02}", label="x" * (MAX_RESPONSE_BYTES // 10)) for number in range(40)], 40)
     assert status == 200
     assert [each["id"] for each in found["rooms"]] == ["00", "01", "02", "03", "04"]
     assert found["cursor"] == "04"
 
 
-def test_single_entry_above_the_response_limit_is_refused_with_413() -> None:
+def test_forwarded_admin_list_fails_with_413_if_a_single_entry_exceeds_the_size_limit() -> None:
     status, found = ask([room("a", label="x" * MAX_RESPONSE_BYTES)], 40)
     assert (status, found["error"]["data"]["reason"]) == (413, "too_large")
 
 
 @pytest.mark.parametrize("request_", [b"", b"\xc1", msgspec.msgpack.encode(AdminRequest("teleportRoom", {}, {}))])
-def test_unknown_forwarded_operation_is_refused_with_405(request_: bytes) -> None:
+def test_unknown_admin_operation_forwarded_by_another_node_is_refused_with_405(request_: bytes) -> None:
     statuses: list[int] = []
     responder([]).execute(request_, lambda status, body: statuses.append(status))
     assert statuses == [405]

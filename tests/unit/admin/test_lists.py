@@ -53,7 +53,7 @@ def is_paged(operation: Operation) -> bool:
     return issubclass(operation.query, PageQuery)
 
 
-def test_paging_tests_cover_every_paged_operation() -> None:
+def test_paging_tests_cover_every_paged_admin_api_operation() -> None:
     assert {each.id for each in Operator(1).operations if is_paged(each)} == PAGES.keys()
 
 
@@ -63,7 +63,7 @@ def few_and_many() -> tuple[Operator, Operator]:
 
 
 @pytest.mark.parametrize(("id", "query"), [(id, query) for id, queries in PAGES.items() for query in queries])
-def test_cost_of_a_page_does_not_grow_with_the_list(
+def test_cpu_cost_of_an_admin_api_page_does_not_grow_with_the_list(
     id: str, query: dict[str, Any], few_and_many: tuple[Operator, Operator]
 ) -> None:
     few, many = few_and_many
@@ -73,7 +73,7 @@ def test_cost_of_a_page_does_not_grow_with_the_list(
 
 
 @pytest.mark.parametrize("id", PAGES)
-def test_pages_cover_the_whole_list_once_and_in_order(id: str) -> None:
+def test_admin_api_pages_cover_the_whole_list_once_and_in_order(id: str) -> None:
     operator = Operator(23)
     seen: list[str] = []
     cursor: str | None = ""
@@ -87,7 +87,7 @@ def test_pages_cover_the_whole_list_once_and_in_order(id: str) -> None:
 
 
 @pytest.mark.parametrize("order", get_args(Order))
-def test_rooms_keep_the_requested_order_while_participants_join_and_leave(order: Order) -> None:
+def test_admin_room_list_keeps_the_requested_order_while_participants_join_and_leave(order: Order) -> None:
     stage = Operator(0)
     chance = random.Random(2)
     people = []
@@ -101,13 +101,13 @@ def test_rooms_keep_the_requested_order_while_participants_join_and_leave(order:
     assert [each.id for each in stage.page("listRooms", order=order).rooms] == [each.id for each in expected]
 
 
-def test_removing_entries_between_pages_skips_no_other_entry() -> None:
+def test_admin_api_paging_skips_no_entry_when_earlier_entries_are_removed() -> None:
     first, cursor = page(["a", "b", "c", "d"], str, PageQuery(2))
     assert first == ["a", "b"]
     assert page(["c", "d"], str, PageQuery(2, cursor or "")) == (["c", "d"], None), "it was exactly a page"
 
 
-def test_search_matches_names_and_yields_to_the_event_loop() -> None:
+def test_admin_name_search_ignores_case_and_yields_to_the_event_loop() -> None:
     turns = 0
 
     async def count() -> None:
@@ -126,7 +126,7 @@ def test_search_matches_names_and_yields_to_the_event_loop() -> None:
     assert turns >= 4
 
 
-def test_a_search_has_pages_and_a_total() -> None:
+def test_admin_room_search_returns_pages_and_the_total_number_of_matches() -> None:
     operator = Operator(23)
     first = operator.page("listRooms", search="OOM1", limit=4)
     assert (len(first.rooms), first.total) == (4, 11)

@@ -52,7 +52,7 @@ def undocumented(names: Iterable[str]) -> list[str]:
     return sorted(name for name in camel_case if name not in DOCUMENTED)
 
 
-async def test_each_method_is_served_or_documented_as_missing() -> None:
+async def test_each_livekit_server_api_method_is_served_or_documented_as_missing() -> None:
     async with running_node(doors={"livekit": True}, media={"embedded": False}) as node:
         (twirp,) = (entrance for entrance in node.node._parts.doors.entrances if entrance.routes[0][0] == "*")
         served = twirp.handler.__self__._services
@@ -62,7 +62,7 @@ async def test_each_method_is_served_or_documented_as_missing() -> None:
     assert missing == REFUSED_METHODS <= DOCUMENTED
 
 
-def test_field_table_matches_the_fields_of_each_request() -> None:
+def test_table_of_livekit_api_fields_matches_the_fields_of_each_protobuf_request() -> None:
     pending: list[Descriptor] = [
         method.input_type for service in SERVICES for method in service.methods if method.name not in REFUSED_METHODS
     ]
@@ -76,19 +76,19 @@ def test_field_table_matches_the_fields_of_each_request() -> None:
         pending += [part for part in parts if part and not part.GetOptions().map_entry and "Egress" not in part.name]
 
 
-def test_a_field_without_an_entry_is_named_with_its_path() -> None:
+def test_unsupported_field_of_a_livekit_api_request_is_reported_with_its_path() -> None:
     request = room.CreateRoomRequest(name="demo", room_preset="class", tags={"a": "b"}, agents=[{"deployment": "x"}])
     assert sorted(unsupported_fields(request)) == ["agents.deployment", "room_preset"]
 
 
 @pytest.mark.parametrize("response", FILLED, ids=lambda response: response.__name__)
-def test_each_field_of_a_response_is_filled_or_documented(response: type) -> None:
+def test_each_field_of_a_livekit_api_response_is_filled_or_documented_as_missing(response: type) -> None:
     filled, fields = set(FILLED[response].split()), set(response.DESCRIPTOR.fields_by_name)
     assert filled <= fields
     assert undocumented(fields - filled) == []
 
 
-def test_each_claim_of_a_token_is_read_or_documented() -> None:
+def test_each_claim_of_a_livekit_token_is_read_or_documented_as_unsupported() -> None:
     def read_by(*structs: type[msgspec.Struct]) -> set[str]:
         return {name for struct in structs for name in struct.__struct_fields__}
 

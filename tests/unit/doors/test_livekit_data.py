@@ -45,7 +45,7 @@ def packets() -> Packets:
     return Packets()
 
 
-def test_the_node_names_the_sender_of_a_packet(packets: Packets) -> None:
+def test_node_overwrites_a_forged_sender_in_a_livekit_data_packet(packets: Packets) -> None:
     forged = UserPacket(payload=b"hi", topic="chat", participant_identity="bob", participant_sid="PA_x")
     packets.send(packets.alice, DataPacket(participant_identity="bob", sequence=7, user=forged))
     ((to, label, packet),) = packets.media.sent
@@ -54,7 +54,7 @@ def test_the_node_names_the_sender_of_a_packet(packets: Packets) -> None:
     assert packet.participant_sid == packet.user.participant_sid == f"PA_{packets.alice.peer}"
 
 
-def test_other_clients_get_messages_but_no_other_packets(packets: Packets) -> None:
+def test_non_livekit_clients_get_livekit_user_packets_as_messages_and_no_other_packets(packets: Packets) -> None:
     packets.send(packets.alice, DataPacket(user=UserPacket(payload=b'{"x":1}', topic="cursor")), LOSSY)
     packets.send(packets.alice, DataPacket(chat_message={"message": "old"}))
     (message,) = packets.carol.take("message")
@@ -62,7 +62,7 @@ def test_other_clients_get_messages_but_no_other_packets(packets: Packets) -> No
     assert len(packets.media.sent) == 2, "Bob got each packet once"
 
 
-def test_addressed_packet_reaches_only_its_recipients(packets: Packets) -> None:
+def test_addressed_livekit_data_packet_reaches_only_its_recipients(packets: Packets) -> None:
     user = UserPacket(payload=b"psst")
     packets.send(packets.alice, DataPacket(destination_identities=["carol", "nobody"], user=user))
     assert packets.media.sent == []
@@ -72,12 +72,12 @@ def test_addressed_packet_reaches_only_its_recipients(packets: Packets) -> None:
     assert [to for to, *_ in packets.media.sent] == [{packets.bob.peer}]
 
 
-def test_a_recipient_who_is_named_twice_gets_one_packet(packets: Packets) -> None:
+def test_livekit_data_packet_reaches_a_recipient_who_is_named_twice_only_once(packets: Packets) -> None:
     packets.send(packets.alice, DataPacket(destination_identities=["bob"] * 3, user=UserPacket(payload=b"hi")))
     assert packets.media.copies == 1
 
 
-def test_messages_of_other_clients_become_packets(packets: Packets) -> None:
+def test_send_message_of_a_non_livekit_client_reaches_livekit_clients_as_a_data_packet(packets: Packets) -> None:
     packets.carol.call("sendMessage", topic="chat", data="hi")
     packets.carol.call("sendMessage", topic="chat", data={"x": 1}, to=[packets.bob.peer], lossy=True)
     (everybody, reliable, first), (bob, lossy, second) = packets.media.sent
@@ -87,7 +87,7 @@ def test_messages_of_other_clients_become_packets(packets: Packets) -> None:
     assert first.participant_identity == "carol"
 
 
-def test_invalid_and_forbidden_packets_are_ignored(packets: Packets) -> None:
+def test_invalid_and_forbidden_livekit_data_packets_are_ignored(packets: Packets) -> None:
     silent = packets.stage.enter_with("silent", canPublishData=False)
     packets.open(silent)
     packets.send(silent, DataPacket(user=UserPacket(payload=b"x")))
@@ -108,7 +108,7 @@ def session_packets(message: AgentSessionMessage) -> list[DataPacket]:
     ]
 
 
-def test_only_moderators_exchange_session_messages_with_agents(packets: Packets) -> None:
+def test_only_moderators_exchange_livekit_agent_session_messages_with_agents(packets: Packets) -> None:
     stage = packets.stage
     room = stage.plane.sessions.rooms["room"]
     job = stage.plane.sessions.request_agent(room, "helper")
@@ -132,7 +132,7 @@ def test_only_moderators_exchange_session_messages_with_agents(packets: Packets)
     assert agent.peer in packets.media.sent[-1][0]
 
 
-def test_packets_of_the_next_agent_continue_the_sequence(packets: Packets) -> None:
+def test_livekit_packets_of_a_replacement_agent_continue_its_predecessors_sequence_numbers(packets: Packets) -> None:
     stage = packets.stage
     job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "helper")
     for number in (1, 2):
@@ -155,7 +155,7 @@ def test_packets_of_the_next_agent_continue_the_sequence(packets: Packets) -> No
         (b'{"base64":"no base64"}', {"base64": "no base64"}),
     ],
 )
-def test_payload_round_trips_through_message_data(payload: bytes, data: object) -> None:
+def test_livekit_packet_payload_round_trips_through_the_data_of_a_room_message(payload: bytes, data: object) -> None:
     assert data_of(payload) == data
     assert payload_of(data) == payload
 
@@ -189,7 +189,7 @@ def report_turn(packets: Packets, agent: Client, role: int, text: str) -> None:
     report_event(packets, agent, conversation_item_added={"item": {"message": message}})
 
 
-def test_chat_keeps_the_unfinished_turn_of_a_disconnected_agent(packets: Packets) -> None:
+def test_agent_chat_history_keeps_the_unfinished_utterance_of_a_disconnected_agent(packets: Packets) -> None:
     agent, job = enter_agent(packets)
     transcribe(packets, agent, "Your ", '{"text": "code "}\n', "is ")
     transcribe(packets, agent, "Yes?", speaker="alice")
@@ -203,7 +203,7 @@ def test_chat_keeps_the_unfinished_turn_of_a_disconnected_agent(packets: Packets
     assert [message.content for message in list_chat(job)] == ["Your code is", "Go on.", "42"]
 
 
-def test_a_finished_turn_is_in_the_chat_only_as_the_agent_has_reported_it(packets: Packets) -> None:
+def test_agent_chat_history_has_a_finished_utterance_only_as_the_agent_reported_it(packets: Packets) -> None:
     agent, job = enter_agent(packets)
     transcribe(packets, agent, "Good ")
     report_turn(packets, agent, ASSISTANT, "Good morning!")
@@ -212,7 +212,7 @@ def test_a_finished_turn_is_in_the_chat_only_as_the_agent_has_reported_it(packet
     assert list_chat(job) == [jobs.ChatMessage("assistant", "Good morning!")]
 
 
-def test_an_unfinished_turn_counts_against_the_length_of_the_chat(packets: Packets) -> None:
+def test_unfinished_utterance_counts_towards_the_size_limit_of_the_agent_chat_history(packets: Packets) -> None:
     agent, job = enter_agent(packets)
     report_turn(packets, agent, USER, "Tell me a story.")
     transcribe(packets, agent, *["x" * 10_000] * 3)
@@ -220,7 +220,9 @@ def test_an_unfinished_turn_counts_against_the_length_of_the_chat(packets: Packe
 
 
 @pytest.mark.parametrize("depth", [30, 31, 980, 8000])
-def test_json_beyond_the_nesting_limit_travels_as_text(packets: Packets, depth: int) -> None:
+def test_livekit_payload_with_json_nested_too_deeply_reaches_other_clients_as_text(
+    packets: Packets, depth: int
+) -> None:
     text = "[" * depth + "]" * depth
     packets.send(packets.alice, DataPacket(user=UserPacket(payload=text.encode())))
     (message,) = packets.carol.take("message")
@@ -240,7 +242,7 @@ def test_json_beyond_the_nesting_limit_travels_as_text(packets: Packets, depth: 
     ],
     ids=["large integer", "huge integer", "infinity", "lone surrogate", "longer when encoded again", "zeros"],
 )
-def test_a_payload_that_a_message_cannot_carry_as_json_arrives_in_another_form(
+def test_livekit_payload_that_json_cannot_represent_reaches_other_clients_without_loss(
     packets: Packets, payload: bytes
 ) -> None:
     packets.send(packets.alice, DataPacket(user=UserPacket(payload=payload)))
@@ -248,7 +250,7 @@ def test_a_payload_that_a_message_cannot_carry_as_json_arrives_in_another_form(
     assert payload_of(message["data"]) == payload
 
 
-def test_recipients_can_be_named_by_their_ids(packets: Packets) -> None:
+def test_livekit_data_packet_can_name_its_recipients_by_participant_sid(packets: Packets) -> None:
     user = UserPacket(payload=b"psst", destination_sids=[f"PA_{packets.bob.peer}"])
     packets.send(packets.alice, DataPacket(user=user))
     assert packets.carol.take("message") == []
@@ -278,12 +280,14 @@ SENDERS: dict[str, tuple[dict[str, Any], str | None, str | None]] = {
 """Packets that claim to be Carol's, with the identity that arrives if a person and if an agent sends them. None: dropped."""
 
 
-def test_the_table_of_senders_has_every_kind_of_packet() -> None:
+def test_sender_identity_tests_cover_every_kind_of_livekit_data_packet() -> None:
     assert {field.name for field in DataPacket.DESCRIPTOR.oneofs_by_name["value"].fields} <= SENDERS.keys()
 
 
 @pytest.mark.parametrize("kind", SENDERS)
-def test_only_the_text_of_an_agent_can_name_another_speaker(packets: Packets, kind: str) -> None:
+def test_only_an_agent_can_send_livekit_text_packets_in_the_name_of_another_participant(
+    packets: Packets, kind: str
+) -> None:
     fields, of_person, of_agent = SENDERS[kind]
     agent, job = enter_agent(packets)
     for client, identity, expected in ((packets.alice, "alice", of_person), (agent, job.id, of_agent)):
@@ -297,13 +301,13 @@ def test_only_the_text_of_an_agent_can_name_another_speaker(packets: Packets, ki
             )
 
 
-def test_kind_attribute_does_not_make_a_participant_an_agent(packets: Packets) -> None:
+def test_kind_attribute_does_not_let_a_participant_send_livekit_transcriptions_as_an_agent(packets: Packets) -> None:
     packets.stage.plane.sessions.rooms["room"].participants[packets.alice.peer].attributes = {"lk.kind": "agent"}
     packets.send(packets.alice, DataPacket(**SENDERS["transcription"][0]))
     assert packets.media.sent == []
 
 
-def test_a_second_sender_field_with_another_wire_type_is_not_forwarded(packets: Packets) -> None:
+def test_forged_sender_field_with_another_protobuf_wire_type_is_removed_from_a_livekit_packet(packets: Packets) -> None:
     forged = bytes([DataPacket.PARTICIPANT_IDENTITY_FIELD_NUMBER << 3 | 5]) + b"\x03bob"  # fixed32 in place of a string
     packets.send(packets.alice, DataPacket(user=UserPacket(payload=b"x")).SerializeToString() + forged)
     assert b"bob" not in packets.media.sent[0][2].SerializeToString()
@@ -312,7 +316,9 @@ def test_a_second_sender_field_with_another_wire_type_is_not_forwarded(packets: 
 @pytest.mark.parametrize(
     "change", ["none", "canPublishData", "observer", "hidden", "demoted", "withdrawn", "muted", "banned"]
 )
-def test_a_packet_is_forwarded_exactly_if_its_sender_may_send_a_message(packets: Packets, change: str) -> None:
+def test_livekit_data_packet_is_forwarded_only_if_its_sender_may_call_send_message(
+    packets: Packets, change: str
+) -> None:
     stage = packets.stage
     grants = {"canPublishData": change != "canPublishData", "hidden": change == "hidden"}
     sender = stage.enter_with("sam", "observer" if change == "observer" else "participant", **grants)
@@ -339,7 +345,9 @@ def test_a_packet_is_forwarded_exactly_if_its_sender_may_send_a_message(packets:
 
 
 @pytest.mark.parametrize(("count", "copies"), [(1000, 1), (1001, 0)])
-def test_a_packet_names_at_most_as_many_recipients_as_a_message(packets: Packets, count: int, copies: int) -> None:
+def test_livekit_data_packet_has_the_same_recipient_limit_as_send_message(
+    packets: Packets, count: int, copies: int
+) -> None:
     packets.send(packets.alice, DataPacket(destination_identities=["bob"] * count, chat_message={"message": "hi"}))
     assert packets.media.copies == copies
 
@@ -354,7 +362,7 @@ def peak_bytes(action: Callable[[], None]) -> int:
         tracemalloc.stop()
 
 
-def test_session_streams_of_a_caller_are_neither_unpacked_nor_stored(packets: Packets) -> None:
+def test_livekit_agent_session_streams_from_a_non_agent_are_neither_decompressed_nor_stored(packets: Packets) -> None:
     packed = zlib.compress(bytes(MAX_STREAM_BYTES), wbits=-zlib.MAX_WBITS)
     headers = [DataStream.Header(topic=TOPIC, inline_content=packed, compression=DataStream.DEFLATE_RAW)]
     headers += [DataStream.Header(topic=TOPIC, stream_id=f"{number:030000}") for number in range(16)]
@@ -366,7 +374,7 @@ def test_session_streams_of_a_caller_are_neither_unpacked_nor_stored(packets: Pa
     assert peak_bytes(send) < MAX_STREAM_BYTES
 
 
-def test_unfinished_streams_of_agents_share_one_limit(packets: Packets) -> None:
+def test_unfinished_livekit_data_streams_of_all_agents_share_one_memory_limit(packets: Packets) -> None:
     agents = [enter_agent(packets)[0] for _ in range(4)]
 
     def send() -> None:
@@ -379,7 +387,7 @@ def test_unfinished_streams_of_agents_share_one_limit(packets: Packets) -> None:
     assert packets.media.sent == []
 
 
-def test_streams_of_many_participants_do_not_displace_the_report_of_an_agent(packets: Packets) -> None:
+def test_livekit_data_streams_of_many_participants_do_not_evict_an_agents_session_stream(packets: Packets) -> None:
     agent, _ = enter_agent(packets)
     header, chunk, _ = session_packets(AgentSessionMessage())
     packets.send(agent, header)
@@ -391,7 +399,7 @@ def test_streams_of_many_participants_do_not_displace_the_report_of_an_agent(pac
     assert packets.media.sent == []
 
 
-def test_a_long_message_of_an_agent_replaces_many_short_ones(packets: Packets) -> None:
+def test_long_message_evicts_many_short_ones_from_the_agent_chat_history(packets: Packets) -> None:
     agent, job = enter_agent(packets)
     job.chat = [jobs.ChatMessage("user", "a")] * MAX_CHAT
     message = ChatMessage(role=ASSISTANT, content=[ChatMessage.ChatContent(text="b" * (MAX_CHAT - 1))])
@@ -415,7 +423,7 @@ def test_a_long_message_of_an_agent_replaces_many_short_ones(packets: Packets) -
     ],
     ids=["number", "like base64", "large integer", "deep", "zeros", "binary", "16 KiB", "empty"],
 )
-async def test_data_of_a_server_reaches_livekit_clients_unchanged(
+async def test_livekit_send_data_api_delivers_the_payload_unchanged(
     packets: Packets, payload: bytes, data: object
 ) -> None:
     await packets.send_as_server(data=payload)
@@ -426,7 +434,7 @@ async def test_data_of_a_server_reaches_livekit_clients_unchanged(
     assert (message["from"], message["topic"], message["data"]) == ("operator", "data", data)
 
 
-async def test_data_of_a_server_reaches_only_its_recipients(packets: Packets) -> None:
+async def test_livekit_send_data_api_reaches_only_the_named_recipients(packets: Packets) -> None:
     await packets.send_as_server(
         data=b"x", topic="t", kind=DataPacket.LOSSY, destination_sids=[f"PA_{packets.bob.peer}"]
     )
@@ -439,7 +447,7 @@ async def test_data_of_a_server_reaches_only_its_recipients(packets: Packets) ->
     assert packets.carol.take("message") == []
 
 
-async def test_a_packet_with_a_repeated_nonce_is_dropped(packets: Packets) -> None:
+async def test_livekit_data_packet_with_a_repeated_nonce_is_dropped(packets: Packets) -> None:
     for nonce in (b"1", b"1", b"2"):
         await packets.send_as_server(data=b"server", nonce=nonce)
         packets.send(packets.alice, DataPacket(user={"payload": b"alice", "nonce": nonce}))
@@ -458,7 +466,7 @@ def filled(descriptor: Descriptor) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", [kind for kind, (*_, of_agent) in SENDERS.items() if of_agent and " " not in kind])
-def test_all_fields_but_the_sender_arrive_unchanged(packets: Packets, kind: str) -> None:
+def test_forwarded_livekit_data_packet_keeps_all_fields_except_the_sender(packets: Packets, kind: str) -> None:
     agent, job = enter_agent(packets)
     content = filled(DataPacket.DESCRIPTOR.fields_by_name[kind].message_type)
     packet = DataPacket(destination_identities=["bob", "carol"], **{kind: content})
@@ -469,12 +477,12 @@ def test_all_fields_but_the_sender_arrive_unchanged(packets: Packets, kind: str)
     assert len(packets.carol.take("message")) == (kind == "user"), "encrypted and other packets are not converted"
 
 
-def test_router_covers_every_envelope_field_of_a_data_packet() -> None:
+def test_packet_router_covers_every_envelope_field_of_a_livekit_data_packet() -> None:
     fields = {field.name for field in DataPacket.DESCRIPTOR.fields if field.containing_oneof is None}
     assert fields == {"kind", "participant_identity", "participant_sid", "destination_identities", "sequence"}
 
 
-def test_frames_of_a_data_track_get_the_handle_of_each_subscriber_also_after_a_takeover(packets: Packets) -> None:
+def test_livekit_data_track_frames_get_each_subscribers_track_handle_also_after_a_takeover(packets: Packets) -> None:
     alice, bob, nora, id = packets.alice, packets.bob, packets.join("nora"), new_data_track_id(7)
     alice.call("createProducer", id=id, transport="t", kind="data", source="data")
     for client, handle in ((bob, 1), (nora, 258)):

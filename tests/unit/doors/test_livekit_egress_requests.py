@@ -28,7 +28,7 @@ def body_of(output: dict[str, Any] | None = None, **fields: Any) -> dict[str, An
     return recording_body(request, "../team/a", "RM_1", datetime(2026, 3, 2, 14, 0, 5, 7000, UTC))
 
 
-def test_the_table_names_every_method_and_field_of_the_service() -> None:
+def test_support_table_covers_every_method_and_field_of_the_livekit_egress_service() -> None:
     def check(message: Descriptor) -> None:
         fields = REQUEST_FIELDS[message.name]
         assert sorted(" ".join(fields).split()) == sorted(message.fields_by_name), message.name
@@ -44,7 +44,7 @@ def test_the_table_names_every_method_and_field_of_the_service() -> None:
     check(room.RoomEgress.DESCRIPTOR)
 
 
-def test_the_request_of_livekit_meet_is_accepted_without_a_bucket() -> None:
+def test_egress_request_of_the_livekit_meet_app_is_accepted_without_an_s3_bucket() -> None:
     output = {"filepath": "2026-03-02T14:00:05.007Z-demo.mp4", "s3": {}}
     body = body_of(output, file=output, layout="speaker")
     assert (body["mix"], body["mp4"]["file"]) == ("speaker", output["filepath"])
@@ -59,11 +59,11 @@ def test_the_request_of_livekit_meet_is_accepted_without_a_bucket() -> None:
         ("/out/call.mp4", "out/call.mp4"),
     ],
 )
-def test_a_filepath_is_filled_in_and_stays_below_the_folder_of_recordings(filepath: str, file: str) -> None:
+def test_livekit_egress_filepath_is_expanded_and_stays_inside_the_recording_folder(filepath: str, file: str) -> None:
     assert body_of({"filepath": filepath})["mp4"]["file"] == file
 
 
-def test_presets_and_advanced_options_set_the_encoding() -> None:
+def test_livekit_egress_presets_and_advanced_options_set_the_mp4_encoding() -> None:
     preset = body_of(preset=egress.PORTRAIT_H264_1080P_60, video_only=True)["mp4"]
     assert [preset[name] for name in ("width", "height", "fps", "audio")] == [1080, 1920, 60, False]
     advanced = {"video_codec": "H264_HIGH", "video_bitrate": 900, "key_frame_interval": 2, "audio_frequency": 44100}

@@ -37,14 +37,14 @@ def wrapped(data: bytes) -> dict[str, str]:
     return {"join_request": base64.urlsafe_b64encode(envelope.SerializeToString()).decode().rstrip("=")}
 
 
-def test_a_join_request_is_read_from_the_url() -> None:
+def test_livekit_join_request_is_parsed_from_the_url_query() -> None:
     request = JoinRequest(participant_sid="PA_1", reconnect=True)
     assert read_join_request(wrapped(request.SerializeToString())) == (request, 2)
     older, _ = read_join_request({"auto_subscribe": "0", "reconnect": "1", "sid": "PA_1"})
     assert older.reconnect and older.participant_sid == "PA_1" and not older.connection_settings.auto_subscribe
 
 
-def test_an_invalid_join_request_is_refused_and_a_large_one_is_not_unpacked() -> None:
+def test_invalid_or_oversized_compressed_livekit_join_request_is_refused() -> None:
     bomb = wrapped(bytes(100 * MAX_JOIN_REQUEST_BYTES))
     for query in (bomb, wrapped(b"\xff\xff"), {"join_request": "%%%"}, {"join_request": "AAAA"}):
         with pytest.raises(HttpError):
@@ -55,7 +55,7 @@ def section(kind: str, mid: str, direction: str, *lines: str) -> str:
     return "".join(f"{line}\r\n" for line in (f"m={kind} 9 UDP 1", f"a=mid:{mid}", f"a={direction}", *lines))
 
 
-def test_tracks_of_an_offer_are_those_that_the_client_sends() -> None:
+def test_published_tracks_are_read_only_from_the_sending_media_sections_of_a_livekit_offer() -> None:
     offer = "v=0\r\n" + "".join(
         (
             section("audio", "0", "recvonly"),
@@ -75,7 +75,7 @@ def test_simulcast_layers_with_livekits_rids_are_sorted_by_size(offered: str, fo
     assert sort_layers(before) == after
 
 
-def test_an_answer_names_tracks_and_deactivates_free_sections() -> None:
+def test_sdp_answer_for_livekit_has_track_ids_in_msid_and_deactivates_unused_media_sections() -> None:
     answer = "v=0\r\n" + "".join(
         (
             section("audio", "0", "sendonly", "a=msid:stream-0 x", "a=ssrc:1 msid:stream-0 x", "a=ssrc:1 cname:c"),
@@ -95,24 +95,24 @@ def test_an_answer_names_tracks_and_deactivates_free_sections() -> None:
     assert first_tracks(in_sync) == {"0": "mic", "1": "", "2": ""}
 
 
-def test_the_ids_of_a_track_precede_its_ssrcs() -> None:
+def test_sdp_for_livekit_clients_has_the_msid_line_before_the_ssrc_lines() -> None:
     ssrcs = ("a=ssrc-group:FID 1 2", "a=ssrc:1 cname:c", "a=ssrc:2 cname:c")
     named = name_tracks(section("video", "0", "sendonly", *ssrcs), {"0": SubscribedTrack("p1", "cam", "camera")})
     assert named == section("video", "0", "sendonly", "a=msid:PA_p1|camera TR_cam", *ssrcs)
 
 
-def test_a_section_that_also_sends_counts_as_receiving() -> None:
+def test_sendrecv_media_section_of_a_livekit_offer_counts_as_receiving() -> None:
     directions = ("recvonly", "sendrecv", "sendonly", "inactive")
     offer = "".join(section("audio", str(mid), direction) for mid, direction in enumerate(directions))
     assert receiving_sections(offer + section("application", "4", "sendrecv")) == {"audio": 2}
 
 
-def test_a_data_section_keeps_its_direction() -> None:
+def test_sdp_rewriting_for_livekit_leaves_the_data_channel_section_unchanged() -> None:
     data = section("application", "0", "sendrecv")
     assert name_tracks(data, {}) == data
 
 
-def test_track_ids_survive_any_producer_id() -> None:
+def test_producer_id_with_special_characters_round_trips_through_a_livekit_track_sid() -> None:
     for id in ("c-1", "my camera", "ä|b%20"):
         assert producer_of(track_sid(id)) == id
         assert track_sid(id).isascii() and " " not in track_sid(id) and "|" not in track_sid(id)
@@ -140,7 +140,7 @@ def updated(messages: list[SignalResponse]) -> ParticipantInfo:
     return participant
 
 
-def test_a_room_is_described_in_livekits_terms(view: RoomView) -> None:
+def test_room_state_is_translated_to_livekit_room_participant_and_track_info(view: RoomView) -> None:
     (otto,) = view.others()
     assert (otto.sid, otto.name, otto.metadata, dict(otto.attributes)) == ("PA_p1", "Otto", "m", {"hand": "up"})
     assert (otto.tracks[0].sid, otto.tracks[0].source) == ("TR_mic", TrackSource.MICROPHONE)
@@ -150,7 +150,7 @@ def test_a_room_is_described_in_livekits_terms(view: RoomView) -> None:
     assert permission.can_publish_sources == [TrackSource.SCREEN_SHARE]
 
 
-def test_each_event_becomes_an_update_with_a_higher_version(view: RoomView) -> None:
+def test_each_room_event_becomes_a_livekit_participant_update_with_a_higher_version(view: RoomView) -> None:
     versions = [view.others()[0].version]
     for event, tracks in (
         (events.ProducerPaused("mic", "p1"), {"TR_mic": True}),
@@ -174,7 +174,7 @@ def test_each_event_becomes_an_update_with_a_higher_version(view: RoomView) -> N
         ((9, 18, 36, 72), {"LOW": 9, "MEDIUM": 18, "HIGH": 72}),
     ],
 )
-def test_subscribers_learn_size_and_layers_of_a_video(
+def test_livekit_track_info_has_the_size_and_simulcast_layers_of_a_video(
     view: RoomView, heights: tuple[int, ...], layers: dict[str, int]
 ) -> None:
     sizes = [Resolution(2 * height, height) for height in heights]
@@ -183,7 +183,7 @@ def test_subscribers_learn_size_and_layers_of_a_video(
     assert (track.height, track.simulcast) == (max(heights, default=0), len(heights) > 1)
 
 
-def test_participants_who_stop_speaking_are_reported(view: RoomView) -> None:
+def test_livekit_speaker_update_marks_participants_who_stop_speaking_as_inactive(view: RoomView) -> None:
     def speakers(*peers: str) -> dict[str, bool]:
         (message,) = view.apply(events.ActiveSpeakers([*peers]))
         return {speaker.sid: speaker.active for speaker in message.speakers_changed.speakers}
@@ -199,7 +199,7 @@ def publisher_messages(view: RoomView, event: events.Event) -> list[SignalRespon
     return messages
 
 
-def test_publisher_is_notified_of_the_first_subscriber_only(view: RoomView) -> None:
+def test_livekit_publisher_gets_track_subscribed_only_for_the_first_subscriber(view: RoomView) -> None:
     view.tracks["own"] = Track("own", "me", "audio", "microphone", is_muted=False)
     for layers, sids in (([], []), ([0], ["TR_own"]), ([], []), ([0], [])):
         messages = publisher_messages(view, events.ProducerWanted("own", layers))
@@ -208,7 +208,7 @@ def test_publisher_is_notified_of_the_first_subscriber_only(view: RoomView) -> N
         ] == sids
 
 
-def test_publishers_send_all_layers_up_to_the_highest_with_viewers(view: RoomView) -> None:
+def test_livekit_dynacast_enables_all_layers_up_to_the_highest_with_subscribers(view: RoomView) -> None:
     view.tracks["cam"] = Track("cam", "me", "video", "camera", is_muted=False, was_subscribed=True, codec="VP8")
     for layers, enabled in (([1], [True, True, False]), ([], [False, False, False]), ([0, 2], [True] * 3)):
         (message,) = publisher_messages(view, events.ProducerWanted("cam", layers))

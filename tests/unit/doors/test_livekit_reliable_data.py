@@ -33,7 +33,7 @@ def must_rejoin(client: Client) -> bool:
     return [event["state"] for event in client.take("transportState")] == ["failed"]
 
 
-async def test_a_newcomer_gets_reliable_data_of_all_senders_when_its_channel_opens(packets: Packets) -> None:
+async def test_new_livekit_client_gets_buffered_reliable_data_when_its_data_channel_opens(packets: Packets) -> None:
     say(packets, packets.alice, 1)
     nora = packets.join("nora")
     say(packets, packets.alice, 2)
@@ -50,7 +50,7 @@ async def test_a_newcomer_gets_reliable_data_of_all_senders_when_its_channel_ope
     assert [message["data"] for message in nora.take("message")] == ["message"], "no packet was converted for Nora"
 
 
-def test_a_newcomer_in_the_audience_gets_data_for_everybody(packets: Packets) -> None:
+def test_new_livekit_client_in_the_unlisted_audience_gets_buffered_broadcast_data(packets: Packets) -> None:
     packets.room.listed_peers = 3
     nora = packets.join("nora")
     assert packets.room.participants[nora.peer].is_unlisted
@@ -60,7 +60,7 @@ def test_a_newcomer_in_the_audience_gets_data_for_everybody(packets: Packets) ->
 
 
 @pytest.mark.parametrize("limit", ["size", "time"])
-def test_a_client_whose_backlog_exceeds_a_limit_must_join_again(packets: Packets, limit: str) -> None:
+def test_livekit_client_must_rejoin_if_its_reliable_data_backlog_exceeds_a_limit(packets: Packets, limit: str) -> None:
     nora = packets.join("nora")
     upload(packets, MAX_BACKLOG_BYTES if limit == "size" else 0, to="nora")
     packets.stage.advance(MAX_BACKLOG_SECONDS + 1 if limit == "time" else 0)
@@ -71,7 +71,9 @@ def test_a_client_whose_backlog_exceeds_a_limit_must_join_again(packets: Packets
     assert packets.payloads(nora) == []
 
 
-def test_largest_backlog_is_dropped_first_at_the_node_limit(packets: Packets, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_largest_livekit_data_backlog_is_dropped_first_at_the_nodes_memory_limit(
+    packets: Packets, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(reliable_data, "MAX_NODE_BACKLOG_BYTES", 10 * LARGE)
     small, large = packets.join("small"), packets.join("large")
     upload(packets, 7 * LARGE, to="large")
@@ -81,7 +83,7 @@ def test_largest_backlog_is_dropped_first_at_the_node_limit(packets: Packets, mo
     assert (must_rejoin(small), must_rejoin(large), len(packets.payloads(small))) == (False, True, 3)
 
 
-def test_the_backlog_of_a_client_who_has_left_no_longer_counts(
+def test_data_backlog_of_a_departed_livekit_client_no_longer_counts_towards_the_node_limit(
     packets: Packets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reliable_data, "MAX_NODE_BACKLOG_BYTES", 10 * LARGE)
@@ -95,7 +97,9 @@ def test_the_backlog_of_a_client_who_has_left_no_longer_counts(
     assert len(packets.payloads(nora)) == 9
 
 
-def test_the_first_message_of_a_newcomer_follows_its_announcement(packets: Packets) -> None:
+def test_livekit_clients_get_a_new_participants_first_message_only_after_its_join_is_announced(
+    packets: Packets,
+) -> None:
     packets.stage.enter("otto").call("sendMessage", topic="chat", data="first")
     say(packets, packets.alice, 1)
     assert packets.payloads(packets.bob) == []
@@ -103,7 +107,7 @@ def test_the_first_message_of_a_newcomer_follows_its_announcement(packets: Packe
     assert packets.payloads(packets.bob) == [b"first", b"1"]
 
 
-def test_packets_of_a_newcomer_wait_until_a_disconnected_client_has_resumed(packets: Packets) -> None:
+def test_data_of_a_new_participant_is_held_for_a_disconnected_livekit_client_until_it_resumes(packets: Packets) -> None:
     packets.bob.lose()
     say(packets, packets.alice, 1)
     nora = packets.join("nora")
@@ -116,7 +120,7 @@ def test_packets_of_a_newcomer_wait_until_a_disconnected_client_has_resumed(pack
     assert packets.payloads(packets.bob) == [b"1", b"7"]
 
 
-def test_packets_that_a_client_repeats_after_a_resume_are_dropped(packets: Packets) -> None:
+def test_reliable_packets_that_a_livekit_client_resends_after_a_resume_are_deduplicated(packets: Packets) -> None:
     say(packets, packets.alice, 1, 2, 3)
     packets.alice.lose()
     assert packets.stage.connect(packets.stage.token("alice")).resume(packets.alice)["you"]["lastPacket"] == 3
@@ -125,7 +129,7 @@ def test_packets_that_a_client_repeats_after_a_resume_are_dropped(packets: Packe
     assert len(packets.carol.take("message")) == 6
 
 
-def test_a_replay_has_only_recent_packets_that_were_sent_to_the_client(packets: Packets) -> None:
+def test_livekit_reliable_data_replay_has_only_recent_packets_addressed_to_the_client(packets: Packets) -> None:
     say(packets, packets.alice, 1)
     packets.stage.advance(HISTORY_SECONDS + 2)
     say(packets, packets.alice, 2, 3)
@@ -138,7 +142,7 @@ def test_a_replay_has_only_recent_packets_that_were_sent_to_the_client(packets: 
     assert (packets.payloads(packets.bob), packets.payloads(nora)) == ([b"2", b"3", b"3"], [])
 
 
-def test_a_replay_precedes_the_packets_that_wait_for_a_new_channel(packets: Packets) -> None:
+def test_replayed_livekit_packets_precede_those_buffered_for_a_reopened_data_channel(packets: Packets) -> None:
     say(packets, packets.alice, 1, 2)
     packets.room.media.lose_data_channels(packets.bob.peer)
     say(packets, packets.alice, 3)
@@ -148,7 +152,7 @@ def test_a_replay_precedes_the_packets_that_wait_for_a_new_channel(packets: Pack
     assert packets.payloads(packets.bob) == [b"2", b"3"]
 
 
-def test_a_sequence_number_is_replicated_soon(packets: Packets) -> None:
+def test_sequence_number_of_a_livekit_packet_is_queued_for_replication_within_half_a_second(packets: Packets) -> None:
     packets.room.track_changes([])
     packets.send(packets.alice, DataPacket(sequence=1, chat_message={"message": "hi"}))
     packets.stage.advance(0.5)
@@ -156,7 +160,7 @@ def test_a_sequence_number_is_replicated_soon(packets: Packets) -> None:
     assert packets.alice.peer in packets.room.dirty_records.participants
 
 
-def test_a_new_owner_drops_repeated_packets_and_holds_others_until_channels_are_reported(packets: Packets) -> None:
+def test_new_room_owner_deduplicates_livekit_packets_and_buffers_them_until_channels_are_open(packets: Packets) -> None:
     say(packets, packets.alice, 1, 2)
     successor = packets.taken_over()
     say(successor, packets.alice, 2, 3)
@@ -164,7 +168,7 @@ def test_a_new_owner_drops_repeated_packets_and_holds_others_until_channels_are_
     assert successor.payloads(packets.bob) == [b"3"]
 
 
-def test_a_client_must_join_again_if_its_backlog_was_lost_with_the_owner(packets: Packets) -> None:
+def test_livekit_client_must_rejoin_if_its_data_backlog_was_lost_with_the_rooms_owner_node(packets: Packets) -> None:
     nora = packets.join("nora")
     say(packets, packets.alice, 1)
     successor = packets.taken_over()

@@ -43,7 +43,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
     return Server()
 
 
-async def test_only_the_called_participant_can_answer(server: Server) -> None:
+async def test_livekit_perform_rpc_accepts_a_response_only_from_the_called_participant(server: Server) -> None:
     call, id = await server.start()
     forged = DataPacket(destination_identities=["operator"], rpc_response={"request_id": id, "payload": "forged"})
     server.send(server.alice, forged)
@@ -60,7 +60,9 @@ async def test_only_the_called_participant_can_answer(server: Server) -> None:
         ("leave", "unavailable", "RpcError 1503"),
     ],
 )
-async def test_a_call_without_a_result_fails(server: Server, end: str, code: str, text: str) -> None:
+async def test_livekit_perform_rpc_fails_if_the_participant_returns_an_error_times_out_or_leaves(
+    server: Server, end: str, code: str, text: str
+) -> None:
     call, id = await server.start()
     if end == "error":
         error = {"code": 7, "message": "sold out"}
@@ -89,13 +91,15 @@ async def test_a_call_without_a_result_fails(server: Server, end: str, code: str
         ),
     ],
 )
-async def test_an_invalid_call_is_refused_at_once(server: Server, fields: dict[str, Any], code: str) -> None:
+async def test_livekit_perform_rpc_refuses_an_invalid_request_without_sending_a_packet(
+    server: Server, fields: dict[str, Any], code: str
+) -> None:
     with pytest.raises(TwirpError) as raised:
         await server.call(**fields)
     assert (raised.value.code, server.media.sent) == (code, [])
 
 
-async def test_pending_rpc_calls_per_room_are_limited(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pending_livekit_rpc_calls_per_room_are_limited(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server_rpc, "MAX_ROOM_CALLS", 1)
     call, id = await server.start()
     with pytest.raises(TwirpError, match="at most 1 calls"):

@@ -156,12 +156,12 @@ def fields_in_use() -> dict[str, set[str]]:
     return found
 
 
-def test_field_list_covers_the_installed_livekit_protocol() -> None:
+def test_list_of_signaling_fields_covers_the_installed_livekit_protocol() -> None:
     listed = {name: set(f"{fields} {DIFFERENT.get(name, '')}".split()) for name, fields in SUPPORTED.items()}
     assert fields_in_use() == listed
 
 
-def test_livekit_door_source_mentions_every_supported_field() -> None:
+def test_livekit_adapter_source_code_mentions_every_field_listed_as_supported() -> None:
     source = "".join(path.read_text() for path in Path(livekit.__file__).parent.glob("*.py"))
     names = {*re.findall(r'[."](\w+)', source), *re.findall(r"(\w+)=", source)}
     assert {field for fields in SUPPORTED.values() for field in fields.split()} - names == set()

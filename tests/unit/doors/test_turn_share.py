@@ -10,7 +10,9 @@ from palaver.doors.turn_share import SHARE_SECONDS, TurnShare
 
 
 @pytest.mark.parametrize(("tasks", "requests"), [(1, 300), (300, 1), (40, 10)])
-async def test_requests_per_loop_iteration_are_limited_and_all_are_served(tasks: int, requests: int) -> None:
+async def test_protocol_adapters_handle_few_requests_per_loop_iteration_and_serve_all_eventually(
+    tasks: int, requests: int
+) -> None:
     handled, per_turn = 0, []
     share = TurnShare(clock=lambda: handled * SHARE_SECONDS * 0.3)
 

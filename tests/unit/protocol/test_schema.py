@@ -29,7 +29,7 @@ FOUNDING = {
 }
 
 
-def test_all_original_methods_map_to_their_handlers() -> None:
+def test_method_table_maps_the_37_core_signaling_methods_to_their_handlers() -> None:
     table = {name: method.handler for name, method in METHODS.items()}
     founding = {verb: handler for handler, verbs in FOUNDING.items() for verb in verbs.split()}
     assert founding.items() <= table.items()
@@ -44,14 +44,14 @@ def texts(value: Any, key: str) -> list[str]:
     return [found for each in value for found in texts(each, key)] if isinstance(value, list) else []
 
 
-def test_every_schema_reference_resolves() -> None:
+def test_every_ref_in_the_protocol_json_schema_resolves() -> None:
     schemas = DOCUMENT["components"]["schemas"]
     found = texts(DOCUMENT, "$ref")
     assert len(found) > 100
     assert all(each.removeprefix("#/components/schemas/") in schemas for each in found)
 
 
-def test_schema_patterns_use_ecmascript_syntax() -> None:
+def test_regex_patterns_in_the_protocol_schema_use_ecmascript_syntax() -> None:
     found = texts(DOCUMENT, "pattern")
     assert found
     assert not any("\\Z" in pattern for pattern in found)
@@ -62,7 +62,7 @@ def test_event_names_are_camel_case(name: str) -> None:
     assert re.fullmatch(r"[a-z]+([A-Z][a-z]+)*", name)
 
 
-def test_protocol_page_tables_are_up_to_date() -> None:
+def test_generated_tables_in_the_protocol_documentation_are_up_to_date() -> None:
     """To mend: `make docs`."""
     page = PAGE.read_text()
     shown = page.split("<!-- tables -->\n")[1].split("\n<!-- /tables -->")[0]

@@ -38,7 +38,7 @@ def refused_at(params: dict[str, Any], kind: type[Params]) -> set[tuple[str, str
 
 
 @pytest.mark.parametrize("character", CONTROL, ids=ascii)
-def test_control_characters_are_refused_in_every_encoding(character: str) -> None:
+def test_control_characters_in_request_params_are_refused_in_json_and_messagepack(character: str) -> None:
     params = {"transport": f"a{character}b", "generation": 1}
     assert refused_at(params, IceCandidate) == {("$.transport", "text must have no control characters")}
 
@@ -51,7 +51,7 @@ def test_control_characters_are_refused_in_every_encoding(character: str) -> Non
         ({"candidate": "", "sdpMid": "\x7f"}, "$.candidates[0].sdpMid"),
     ],
 )
-def test_error_path_points_to_the_invalid_param(candidate: Any, path: str) -> None:
+def test_control_character_error_has_the_path_of_the_invalid_param(candidate: Any, path: str) -> None:
     params = {"transport": "t", "generation": 1, "candidates": [candidate]}
     assert refused_at(params, IceCandidate) == {(path, "text must have no control characters")}
 
@@ -64,7 +64,7 @@ def test_attribute_values_may_contain_newlines_but_keys_may_not() -> None:
     }
 
 
-def test_free_text_is_normalized_to_nfc_in_every_encoding() -> None:
+def test_free_text_params_are_normalized_to_unicode_nfc_in_json_and_messagepack() -> None:
     decomposed, whole = "Zoe\u0308 \U0001f469", "Zo\u00eb \U0001f469"
     for codec, data in spellings(
         {"room": "r", "name": decomposed, "attributes": {decomposed: decomposed, "n": "1\n2"}}
@@ -85,11 +85,11 @@ def test_non_nfc_ids_and_control_characters_in_free_text_are_refused() -> None:
     assert refused_at({"room": "r", "name": "e\u0301\n"}, Join) == {("$.name", "text must have no control characters")}
 
 
-def test_sdp_is_not_normalized() -> None:
+def test_sdp_param_is_exempt_from_unicode_normalization() -> None:
     sdp = "v=0\r\ns=e\u0301\r\n"
     for codec, data in spellings({"transport": "t", "direction": "p2p", "sdp": sdp, "generation": 1}):
         assert codec.decode_params(Raw(data), SdpOffer).sdp == sdp
 
 
-def test_text_check_ignores_values_that_are_not_strings() -> None:
+def test_unicode_validation_of_params_ignores_values_that_are_not_strings() -> None:
     assert is_clean({"a": [1, 2.5, None, True, {"b": "c"}]})

@@ -17,7 +17,7 @@ LINE = "candidate:1 1 udp 2130706431 192.0.2.1 54321 typ host"
 
 
 @ENCODINGS
-def test_a_whole_number_may_be_written_as_a_float(codec: Codec, encode) -> None:
+def test_integer_request_param_accepts_a_whole_number_written_as_a_float(codec: Codec, encode) -> None:
     given = {"candidate": LINE, "sdpMid": "0", "sdpMLineIndex": 2.0}
     raw = Raw(encode({"transport": "t", "generation": 3.0, "candidates": [given]}))
     assert codec.decode_params(raw, IceCandidate) == IceCandidate("t", 3, [Candidate(LINE, "0", 2)])
@@ -25,18 +25,20 @@ def test_a_whole_number_may_be_written_as_a_float(codec: Codec, encode) -> None:
 
 @ENCODINGS
 @pytest.mark.parametrize("generation", [3.5, -1.0, 1e300, 2.0**31])
-def test_other_float_in_an_integer_field_is_refused_with_its_path(codec: Codec, encode, generation: float) -> None:
+def test_integer_request_param_refuses_a_float_that_is_no_valid_integer_and_names_its_path(
+    codec: Codec, encode, generation: float
+) -> None:
     with pytest.raises(ProtocolError) as refused:
         codec.decode_params(Raw(encode({"transport": "t", "generation": generation})), IceCandidate)
     assert refused.value.extra["path"] == "$.generation"
 
 
 @ENCODINGS
-def test_whole_float_stays_a_float_in_a_float_field(codec: Codec, encode) -> None:
+def test_float_request_param_with_a_whole_value_is_not_converted_to_an_integer(codec: Codec, encode) -> None:
     assert type(codec.decode_params(Raw(encode({"name": "n", "t": 3.0})), TraceEvent).t) is float
 
 
-def test_params_that_fail_untyped_decoding_are_refused_as_invalid() -> None:
+def test_params_that_cannot_be_decoded_for_float_to_integer_conversion_are_refused_as_invalid() -> None:
     digits = b'{"transport":"t","generation":3.0,"more":' + b"9" * 5000 + b"}"
     key = msgspec.msgpack.encode({"transport": "t", "generation": 3.0})[1:] + b"\x80\x01"
     for codec, data in ((JSON, digits), (MSGPACK, b"\x83" + key)):
@@ -47,7 +49,9 @@ def test_params_that_fail_untyped_decoding_are_refused_as_invalid() -> None:
 
 @ENCODINGS
 @pytest.mark.parametrize("more", [100, MAX_VALUES])
-def test_number_of_floats_examined_for_conversion_is_bounded(codec: Codec, encode, more: int) -> None:
+def test_float_to_integer_conversion_of_params_examines_a_bounded_number_of_values(
+    codec: Codec, encode, more: int
+) -> None:
     given = {"candidate": LINE, "sdpMLineIndex": 0.0}
     raw = Raw(encode({"more": [0.5] * more, "transport": "t", "generation": 3, "candidates": [given]}))
     if more < MAX_VALUES:

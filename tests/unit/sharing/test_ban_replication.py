@@ -47,7 +47,7 @@ def bans(cluster: Cluster) -> dict[str, list[tuple[str, str, int | None]]]:
     }
 
 
-def test_shorter_ban_of_higher_rank_ends_a_session_that_a_longer_ban_spared(cluster: Cluster) -> None:
+def test_shorter_operator_ban_ends_a_session_that_a_moderators_longer_ban_spared(cluster: Cluster) -> None:
     cluster.enter_at("a", "bob", "lobby")
     moderator, stay = (
         cluster.enter_at("a", identity, room, role="moderator") for identity, room in (("mo", "lobby"), ("bob", "two"))
@@ -75,7 +75,7 @@ def test_ban_at_one_node_ends_sessions_and_refuses_joins_at_all_nodes(cluster: C
             cluster.enter_at("d", "bob", room)
 
 
-def test_a_revocation_holds_at_all_nodes(cluster: Cluster) -> None:
+def test_token_revocation_applies_at_all_nodes(cluster: Cluster) -> None:
     moderator = cluster.enter_at("a", "olivia", "room", role="owner")
     old = cluster.token("bob")
     cluster.advance(2.0)

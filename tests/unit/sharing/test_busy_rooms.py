@@ -88,7 +88,7 @@ def crowd() -> Crowd:
 # --- messages, disconnections and timers ---
 
 
-def test_participants_who_leave_together_are_removed_one_share_at_a_time(crowd: Crowd) -> None:
+def test_busy_room_removes_participants_who_leave_together_over_several_loop_iterations(crowd: Crowd) -> None:
     observer, *leaving = crowd.clients
     requests = [client.request("leave") for client in leaving]
     assert count_sessions(crowd.owner) == SIZE - 1
@@ -97,7 +97,7 @@ def test_participants_who_leave_together_are_removed_one_share_at_a_time(crowd: 
     assert [event["peer"] for event in observer.take("peerLeft")] == [client.peer for client in leaving]
 
 
-def test_another_room_is_served_while_a_busy_room_waits(crowd: Crowd) -> None:
+def test_node_serves_another_room_while_the_requests_of_a_busy_room_are_queued(crowd: Crowd) -> None:
     name = next(name for number in range(99) if crowd.owner.router.ownership.is_first(name := f"small {number}"))
     newcomer = crowd.cluster.connect_at(crowd.third.name)
     for client in crowd.clients:
@@ -108,7 +108,7 @@ def test_another_room_is_served_while_a_busy_room_waits(crowd: Crowd) -> None:
     assert count_sessions(crowd.owner) > SIZE - 5
 
 
-def test_joins_use_the_share_of_the_room_that_they_ask_for(crowd: Crowd) -> None:
+def test_joins_count_towards_the_event_loop_time_budget_of_their_target_room(crowd: Crowd) -> None:
     newcomers = [crowd.cluster.connect_at("abc"[number % 3]) for number in range(9)]
     for number, client in enumerate(newcomers):
         client.request("join", room="room", token=crowd.cluster.token(f"late {number}"))
@@ -118,7 +118,7 @@ def test_joins_use_the_share_of_the_room_that_they_ask_for(crowd: Crowd) -> None
 
 
 @pytest.mark.parametrize("is_remote", [False, True], ids=["local", "remote"])
-def test_messages_for_the_fast_path_do_not_overtake_waiting_messages(crowd: Crowd, is_remote: bool) -> None:
+def test_fast_path_requests_do_not_overtake_requests_queued_in_a_busy_room(crowd: Crowd, is_remote: bool) -> None:
     sender, receiver = crowd.at(crowd.third if is_remote else crowd.owner)[:2]
     sender.request("sdpOffer", to=receiver.peer, transport="t", sdp=SDP, generation=1)
     crowd.cluster.advance(0.1)
@@ -132,7 +132,9 @@ def test_messages_for_the_fast_path_do_not_overtake_waiting_messages(crowd: Crow
 
 
 @pytest.mark.parametrize("is_remote", [False, True], ids=["local", "remote"])
-def test_waiting_messages_are_handled_although_their_socket_has_closed(crowd: Crowd, is_remote: bool) -> None:
+def test_requests_queued_in_a_busy_room_are_handled_although_their_socket_has_closed(
+    crowd: Crowd, is_remote: bool
+) -> None:
     sender, receiver = crowd.at(crowd.third if is_remote else crowd.owner)[:2]
     receiver.take()
     crowd.occupy()
@@ -144,7 +146,7 @@ def test_waiting_messages_are_handled_although_their_socket_has_closed(crowd: Cr
     assert len(crowd.owner.plane.messages._callers) == SIZE - 1
 
 
-def test_waiting_messages_of_a_removed_participant_are_dropped(crowd: Crowd) -> None:
+def test_requests_queued_in_a_busy_room_are_dropped_if_their_sender_is_banned(crowd: Crowd) -> None:
     sender = crowd.at(crowd.third)[0]
     crowd.occupy()
     sender.request("updatePeer", name="too late")
@@ -153,7 +155,9 @@ def test_waiting_messages_of_a_removed_participant_are_dropped(crowd: Crowd) -> 
     assert crowd.owner.plane.router.calls["updatePeer"] == 0
 
 
-def test_client_with_too_many_waiting_messages_is_disconnected(crowd: Crowd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_with_too_many_requests_queued_in_a_busy_room_is_disconnected(
+    crowd: Crowd, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(message, "MAX_BACKLOG_BYTES", 2000)
     sender = crowd.at(crowd.third)[0]
     crowd.occupy()
@@ -163,7 +167,7 @@ def test_client_with_too_many_waiting_messages_is_disconnected(crowd: Crowd, mon
     assert sender.closed == (CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
 
 
-def test_waiting_messages_are_not_handled_by_an_owner_that_was_replaced_during_a_stall(crowd: Crowd) -> None:
+def test_room_owner_replaced_during_a_stall_does_not_handle_its_queued_requests(crowd: Crowd) -> None:
     crowd.occupy()
     crowd.at(crowd.owner)[0].request("updatePeer", name="at the former owner")
     crowd.cluster.stop(crowd.owner.name)
@@ -176,7 +180,7 @@ def test_waiting_messages_are_not_handled_by_an_owner_that_was_replaced_during_a
     assert "room" not in crowd.owner.plane.sessions.turns.queues
 
 
-def test_clients_of_a_lost_node_are_suspended_and_removed_one_share_at_a_time(crowd: Crowd) -> None:
+def test_clients_of_a_failed_node_are_suspended_and_removed_over_several_loop_iterations(crowd: Crowd) -> None:
     lost, owner = crowd.at(crowd.third), crowd.owner
     crowd.cluster.kill(crowd.third.name)
     assert crowd.largest_change(lambda: count_sessions(owner, "suspended")) == 1
@@ -186,7 +190,7 @@ def test_clients_of_a_lost_node_are_suspended_and_removed_one_share_at_a_time(cr
     assert [event["peer"] for event in crowd.at(owner)[0].take("peerLeft")] == [client.peer for client in lost]
 
 
-def test_timers_without_a_room_run_one_share_at_a_time_and_in_order(crowd: Crowd) -> None:
+def test_node_wide_timers_due_together_fire_in_order_over_several_loop_iterations(crowd: Crowd) -> None:
     fired: list[int] = []
     for number in range(100):
         crowd.owner.plane.sessions.timers.call_at(crowd.cluster.now, lambda number=number: fired.append(number))
@@ -197,7 +201,7 @@ def test_timers_without_a_room_run_one_share_at_a_time_and_in_order(crowd: Crowd
 # --- takeovers ---
 
 
-def test_takeover_restores_a_room_in_steps_and_disconnects_nobody(crowd: Crowd) -> None:
+def test_takeover_restores_a_large_room_incrementally_and_keeps_clients_of_other_nodes_connected(crowd: Crowd) -> None:
     crowd.start_takeover()
     began, staying = crowd.cluster.now, crowd.at(crowd.successor, crowd.third)
     requests = [client.request("roomInfo") for client in staying]
@@ -209,7 +213,7 @@ def test_takeover_restores_a_room_in_steps_and_disconnects_nobody(crowd: Crowd) 
         assert client.result(request)["counts"]["peers"] == SIZE
 
 
-def test_grace_periods_start_when_the_room_has_been_restored(crowd: Crowd) -> None:
+def test_resume_grace_periods_start_only_when_the_new_owner_has_restored_the_room(crowd: Crowd) -> None:
     sessions = crowd.owner.plane.sessions
     grace_seconds, crowd.cluster.turn_seconds = sessions.settings.grace_ms / 1000, 0.3
     crowd.start_takeover()
@@ -222,7 +226,7 @@ def test_grace_periods_start_when_the_room_has_been_restored(crowd: Crowd) -> No
 
 
 @pytest.mark.parametrize("in_batch", [False, True], ids=["alone", "in a batch"])
-def test_join_during_the_restoration_enters_the_restored_room(crowd: Crowd, in_batch: bool) -> None:
+def test_join_while_a_new_owner_restores_a_room_enters_the_restored_room(crowd: Crowd, in_batch: bool) -> None:
     crowd.start_takeover()
     late = crowd.cluster.connect_at(crowd.successor.name)
     join = b'{"jsonrpc":"2.0","id":1,"method":"join","params":{"room":"room","token":"%b"}}'
@@ -232,7 +236,7 @@ def test_join_during_the_restoration_enters_the_restored_room(crowd: Crowd, in_b
     assert len(late.result(1)["peers"]) == SIZE
 
 
-def test_admin_request_waits_for_the_restoration(crowd: Crowd) -> None:
+def test_admin_request_waits_until_the_new_owner_has_restored_the_room(crowd: Crowd) -> None:
     crowd.start_takeover()
     replies: list[bytes] = []
     crowd.successor.answer = lambda request, reply: reply(200, b"%d" % count_sessions(crowd.successor))
@@ -242,7 +246,7 @@ def test_admin_request_waits_for_the_restoration(crowd: Crowd) -> None:
 
 
 @pytest.mark.parametrize("turns_before", [0, SIZE // STEP + 2], ids=["before it is open", "after it is open"])
-def test_ban_during_the_restoration_applies(crowd: Crowd, turns_before: int) -> None:
+def test_ban_issued_while_a_new_owner_restores_a_room_removes_the_participant(crowd: Crowd, turns_before: int) -> None:
     crowd.start_takeover()
     crowd.cluster.advance(turns_before * TURN)
     assert is_in_operation(crowd.successor)
@@ -251,7 +255,7 @@ def test_ban_during_the_restoration_applies(crowd: Crowd, turns_before: int) -> 
     assert len(crowd.successor.plane.sessions.rooms["room"].participants) == SIZE - 1
 
 
-def test_drain_during_the_restoration_hands_the_whole_room_over(crowd: Crowd) -> None:
+def test_node_that_drains_while_restoring_a_room_hands_the_whole_room_over(crowd: Crowd) -> None:
     crowd.start_takeover()
     router = crowd.successor.router
     assert [router.hand_over(room) for room in [*router.open_rooms]] == [True]
@@ -260,7 +264,7 @@ def test_drain_during_the_restoration_hands_the_whole_room_over(crowd: Crowd) ->
     assert count_sessions(crowd.third) == SIZE
 
 
-def test_repeated_request_of_a_session_that_has_ended_is_not_counted_as_unauthenticated(crowd: Crowd) -> None:
+def test_leave_retried_at_a_new_room_owner_is_not_counted_as_an_unauthenticated_request(crowd: Crowd) -> None:
     """The owner replicates a `leave` and is killed before it replies. The client's node takes over and repeats the request."""
     crowd.cluster.step_seconds = 0.0
     crowd.cluster.kill(crowd.third.name)
@@ -281,7 +285,7 @@ def close_room(node: Node) -> int:
     return node.plane.prepared.close("room", "over")
 
 
-def test_large_room_is_closed_in_steps(crowd: Crowd) -> None:
+def test_closing_a_large_room_ends_its_sessions_over_several_loop_iterations(crowd: Crowd) -> None:
     assert close_room(crowd.owner) == SIZE
     crowd.clients[-1].request("updatePeer", name="too late")
     assert crowd.largest_change(lambda: count_sessions(crowd.owner)) == STEP
@@ -298,7 +302,7 @@ def test_join_while_a_room_closes_opens_a_new_room(crowd: Crowd) -> None:
     assert late.result(request)["counts"]["peers"] == 1
 
 
-def test_successor_completes_the_closing_of_a_room(crowd: Crowd) -> None:
+def test_successor_node_finishes_closing_a_room_whose_owner_was_killed(crowd: Crowd) -> None:
     close_room(crowd.owner)
     crowd.cluster.pump()
     crowd.cluster.kill(crowd.owner.name)
@@ -307,7 +311,7 @@ def test_successor_completes_the_closing_of_a_room(crowd: Crowd) -> None:
     assert not crowd.successor.plane.sessions.rooms and not crowd.third.plane.sessions.rooms
 
 
-def test_halves_of_a_room_are_merged_in_steps() -> None:
+def test_partition_merge_of_a_large_room_is_spread_over_several_loop_iterations() -> None:
     cluster = Cluster("a", "b")
     cluster.partition(["a"], ["b"])
     cluster.advance(5.0)

@@ -29,7 +29,7 @@ def proxy(link: ClientTrafficLink, client: int, sink: Sink, bookmark: ResumePoin
 
 @pytest.mark.parametrize("client", CLIENTS)
 @pytest.mark.parametrize("size", [100, 255, 256, 65_535, 65_536])
-def test_fast_path_encodes_messages_like_the_slow_path(client: int, size: int) -> None:
+def test_inter_node_fast_path_encodes_client_traffic_like_the_python_path(client: int, size: int) -> None:
     sent: list[bytes] = []
     link = ClientTrafficLink("there", sent.append, None, {})
     message = REQUEST + b" " * (size - len(REQUEST))
@@ -43,7 +43,7 @@ def test_fast_path_encodes_messages_like_the_slow_path(client: int, size: int) -
     assert box.waiting_bytes == 0
 
 
-def test_fast_path_declines_unusual_messages_without_side_effects() -> None:
+def test_inter_node_fast_path_declines_unusual_messages_without_side_effects() -> None:
     sent: list[bytes] = []
     link = ClientTrafficLink("there", sent.append, None, {})
     bookmark, sink = ResumePoint("s", False), Sink()
@@ -70,7 +70,7 @@ def test_fast_path_declines_unusual_messages_without_side_effects() -> None:
     assert not link.take(wire.encode(wire.FramesToClient(5, reply)))
 
 
-def test_relay_to_a_remote_room_is_not_decoded_in_python(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_offer_forwarded_to_a_room_on_another_node_is_not_decoded_in_python(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
     people = [cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")]
     home = next(each for each in people if isinstance(each.fast_path, ClientProxy))

@@ -64,7 +64,7 @@ def test_token_refused_for_mismatched_node_keys_names_the_setting(
     assert "auth.keys" not in str(refused.value)
 
 
-def test_clock_skew_is_logged_once_per_member(caplog: pytest.LogCaptureFixture) -> None:
+def test_clock_skew_is_logged_once_per_cluster_member(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b")
     cluster.skews = {"b": HOUR}
     with caplog.at_level(logging.WARNING):
@@ -87,7 +87,7 @@ def test_only_the_skewed_node_reports_clock_skew_until_corrected(cluster: Cluste
 
 
 @pytest.mark.parametrize("names", ["ab", "abc"])
-def test_stalled_successor_delays_joins_until_its_silence_timeout(names: str) -> None:
+def test_stalled_replica_node_delays_join_replies_until_it_times_out(names: str) -> None:
     """It is the last other node, or another one takes its place."""
     cluster = Cluster(*names)
     alice = cluster.enter_at("a", "alice")
@@ -130,7 +130,7 @@ def offers(client: ClusterClient) -> list[int]:
     return [each["generation"] for each in client.take("transportOffer")]
 
 
-def test_unreplicated_event_is_delivered_at_no_node() -> None:
+def test_room_event_is_not_delivered_to_clients_before_it_is_replicated() -> None:
     cluster, people, last = with_a_full_link()
     assert offers(people["third"]) == [*range(1, last)]
     cluster.network.resume(people["successor"].node.member)
@@ -138,7 +138,7 @@ def test_unreplicated_event_is_delivered_at_no_node() -> None:
     assert offers(people["third"]) == [last]
 
 
-def test_acknowledged_leave_survives_a_killed_owner() -> None:
+def test_acknowledged_leave_request_stays_in_effect_after_the_rooms_owner_node_is_killed() -> None:
     cluster, people, _ = with_a_full_link()
     request = people["third"].request("leave")
     cluster.advance(0.1)
@@ -150,7 +150,7 @@ def test_acknowledged_leave_survives_a_killed_owner() -> None:
     assert people["third"].peer not in room.participants
 
 
-def test_handover_delivers_no_unreplicated_event() -> None:
+def test_room_handover_delivers_no_event_to_clients_before_it_is_replicated() -> None:
     cluster, people, last = with_a_full_link()
     assert people["owner"].node.router.hand_over("room")
     cluster.advance(0.1)
@@ -161,7 +161,7 @@ def test_handover_delivers_no_unreplicated_event() -> None:
     assert people["third"].closed is None
 
 
-def test_partly_replicated_change_is_repeated_and_announced_once_after_takeover(
+def test_partly_replicated_request_is_retried_and_announced_once_after_a_room_takeover(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Whatever part of it the link had taken when the owner was killed: others hear of the change once."""

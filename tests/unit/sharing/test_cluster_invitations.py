@@ -47,7 +47,7 @@ def test_invitation_and_its_use_count_survive_a_restart_of_all_nodes(cluster: Cl
     assert [ask(cluster, "c", code, own) for own in ("ben", "carl", "anna")] == ["in", "used", "in"]
 
 
-def test_revocation_during_a_partition_wins_after_healing(cluster: Cluster) -> None:
+def test_invitation_revoked_during_a_partition_is_revoked_at_all_nodes_after_healing(cluster: Cluster) -> None:
     olga = cluster.enter_at("a", "olga", role="owner")
     cluster.enter_at("c", "carla")
     invitation = olga.call("createInvitation", uses=5)

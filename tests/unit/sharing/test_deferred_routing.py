@@ -12,7 +12,7 @@ from palaver.signaling.ports import ForwardedClient
 
 
 @pytest.mark.parametrize("home", ["a", "b"])
-def test_requests_buffered_before_routing_starts_are_all_answered(home: str) -> None:
+def test_requests_buffered_until_a_starting_node_has_joined_its_cluster_are_all_answered(home: str) -> None:
     """At the node that decides the room, and at the other."""
     cluster = Cluster("a", "b")
     node = cluster.nodes[home]
@@ -30,7 +30,7 @@ def test_requests_buffered_before_routing_starts_are_all_answered(home: str) -> 
     assert (joined["you"]["identity"], producer["id"], beat["t"]) == ("alice", "mic", 1)
 
 
-def test_client_exceeding_the_startup_buffer_is_disconnected() -> None:
+def test_client_that_overflows_the_request_buffer_of_a_starting_node_is_disconnected() -> None:
     client, early = Client(Stage(), 1, None, False), DeferredRoomRouter()
     early.forward(ForwardedClient(client, "room", "session", None, [b"join"]))
     message = b" " * (MAX_BUFFERED_BYTES // 16)

@@ -19,7 +19,7 @@ def check_prediction(cluster: Cluster, token: str, reason: str, room: str = "roo
         assert str(refused.value) == f"{reason}: {answer['message']}"
 
 
-def test_refusal_has_the_reason_and_message_of_the_join(cluster: Cluster) -> None:
+def test_validate_token_enter_predicts_the_reason_and_message_of_a_refused_join(cluster: Cluster) -> None:
     owner = cluster.enter_at("a", "olivia", role="owner")
     check_prediction(cluster, cluster.token("bob", roomJoin=False), "forbidden")
     check_prediction(cluster, cluster.token("bob", room="another"), "forbidden")
@@ -35,7 +35,7 @@ def test_refusal_has_the_reason_and_message_of_the_join(cluster: Cluster) -> Non
     check_prediction(cluster, cluster.token("bob"), "room_not_open", "later")
 
 
-def test_check_opens_no_room_replaces_no_session_and_does_not_knock(cluster: Cluster) -> None:
+def test_validate_token_enter_opens_no_room_replaces_no_session_and_does_not_knock(cluster: Cluster) -> None:
     owner = cluster.enter_at("a", "olivia", role="owner")
     owner.call("lockRoom", mode="knock")
     for node in cluster.nodes:
@@ -47,7 +47,7 @@ def test_check_opens_no_room_replaces_no_session_and_does_not_knock(cluster: Clu
     assert [room for node in cluster.nodes.values() for room in node.plane.sessions.rooms] == ["room"]
 
 
-def test_check_that_needs_the_owners_of_two_rooms_is_refused_with_advice(cluster: Cluster) -> None:
+def test_validate_token_enter_involving_two_room_owner_nodes_is_refused_with_advice(cluster: Cluster) -> None:
     bound, unbound = cluster.connect_at("a"), cluster.enter_at("a", "olivia", role="owner")
     bound.join(token=cluster.token("mo", "moderator", room="room"))
     rooms = [f"room {number}" for number in range(6)]

@@ -33,16 +33,16 @@ def failover_urls(cluster: Cluster, home: str) -> list[str]:
     return sorted(cluster.connect_at(home).join(token=cluster.token("alice")).get("nodes", ()))
 
 
-def test_a_single_node_lists_no_urls() -> None:
+def test_single_node_gives_its_clients_no_failover_urls() -> None:
     assert failover_urls(WaitingCluster("a"), "a") == []
 
 
 @pytest.mark.parametrize("home", ["a", "b"])
-def test_a_client_of_either_node_gets_both_urls(home: str) -> None:
+def test_client_of_a_two_node_cluster_gets_the_failover_urls_of_both_nodes(home: str) -> None:
     assert failover_urls(WaitingCluster("a", "b"), home) == [url("a"), url("b")]
 
 
-def test_a_client_of_a_starting_node_gets_the_url_of_the_only_other_node() -> None:
+def test_client_of_a_starting_node_gets_the_failover_url_of_the_only_other_node() -> None:
     cluster = WaitingCluster("a")
     roster = cluster.start("b").router.roster
     roster.expect({cluster.nodes["a"].member.node, "a node that has not answered yet"})
@@ -52,7 +52,7 @@ def test_a_client_of_a_starting_node_gets_the_url_of_the_only_other_node() -> No
 
 
 @pytest.mark.parametrize(("home", "other"), [("a", "b"), ("b", "a")])
-def test_a_client_of_a_draining_node_keeps_the_url_of_the_only_other_node(home: str, other: str) -> None:
+def test_client_of_a_draining_node_keeps_the_failover_url_of_the_only_other_node(home: str, other: str) -> None:
     cluster = WaitingCluster("a", "b")
     alice = cluster.enter_at(home, "alice")
     cluster.nodes[home].router.set_capacity(0, 0)
@@ -60,7 +60,7 @@ def test_a_client_of_a_draining_node_keeps_the_url_of_the_only_other_node(home: 
     assert alice.call("heartbeat", t=0)["nodes"] == [url(other)]
 
 
-def test_the_urls_of_the_clients_own_region_come_first() -> None:
+def test_failover_urls_of_the_clients_own_region_come_first() -> None:
     locations = {name: ("eu" if name in "ab" else "us", "") for name in "abcdefghijk"}
     cluster = WaitingCluster(*locations, locations=locations)
     cluster.enter_at("c", "opener")

@@ -15,7 +15,9 @@ SIZE = 12
 
 
 @pytest.mark.parametrize("ending", ["leave", "timeout", "close"])
-def test_a_room_with_an_audience_is_freed_after_a_move(ending: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_room_is_freed_without_the_garbage_collector_after_a_handover(
+    ending: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(turns, "ITEMS_PER_STEP", SIZE // 3)
     cluster = Cluster("a", "b", "c", settings=node_settings(rooms={"listed_peers": 3}))
     with no_reference_cycles():

@@ -37,14 +37,14 @@ class Call:
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_unchanged_heartbeats_are_forwarded_to_the_owner_periodically(binary: bool) -> None:
+def test_heartbeats_answered_by_the_clients_node_are_forwarded_to_the_room_owner_periodically(binary: bool) -> None:
     call = Call(binary)
     heard = [call.beat() for _ in range(13)]
     assert heard == [*[False] * 5, True] * 2 + [False]
     assert HEARTBEAT_FORWARD_SECONDS == 6 * BEAT
 
 
-def test_heartbeat_is_forwarded_after_an_event_or_with_a_new_seq_seen() -> None:
+def test_heartbeat_is_forwarded_to_the_room_owner_after_an_event_or_a_new_acknowledgement() -> None:
     call = Call()
     assert not call.beat()
     call.bob.call("updatePeer", name="Bob")
@@ -54,7 +54,7 @@ def test_heartbeat_is_forwarded_after_an_event_or_with_a_new_seq_seen() -> None:
     assert not call.beat(seqSeen=call.alice.seq)
 
 
-def test_too_frequent_heartbeats_are_forwarded_for_rate_limiting() -> None:
+def test_too_frequent_heartbeats_are_forwarded_to_the_room_owner_for_rate_limiting() -> None:
     call = Call()
     assert not call.beat()
     assert call.beat(after=MIN_HEARTBEAT_SECONDS / 2)
@@ -62,7 +62,7 @@ def test_too_frequent_heartbeats_are_forwarded_for_rate_limiting() -> None:
     assert not call.beat(after=MIN_HEARTBEAT_SECONDS)
 
 
-def test_first_heartbeat_after_a_takeover_is_forwarded() -> None:
+def test_first_heartbeat_after_a_takeover_is_forwarded_to_the_new_room_owner() -> None:
     call = Call()
     assert not call.beat()
     call.cluster.kill(call.owner)

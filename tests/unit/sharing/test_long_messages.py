@@ -26,14 +26,14 @@ def enter(cluster: Cluster, name: str, identity: str) -> ClusterClient:
     return client
 
 
-def test_join_reply_larger_than_a_link_message_reaches_another_node(cluster: Cluster) -> None:
+def test_join_reply_above_the_inter_node_message_limit_reaches_a_client_at_another_node(cluster: Cluster) -> None:
     for number in range(10):
         enter(cluster, "a", f"at a {number}")
     late = enter(cluster, "b", "late")
     assert len(late.call("roomInfo")["peers"]) == 11
 
 
-def test_participant_record_larger_than_a_link_message_survives_a_takeover(cluster: Cluster) -> None:
+def test_participant_record_above_the_inter_node_message_limit_survives_a_room_takeover(cluster: Cluster) -> None:
     first, *others = (enter(cluster, name, f"at {name}") for name in ("a", "b"))
     clients = [first, *others]
     first.call("createProducer", id="p", transport="t", kind="data", source="data")

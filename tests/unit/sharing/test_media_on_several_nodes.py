@@ -67,7 +67,7 @@ def meeting() -> Meeting:
     return Meeting().begin()
 
 
-def test_each_participant_uses_its_region_and_each_track_crosses_to_a_node_once(meeting: Meeting) -> None:
+def test_participants_use_the_media_node_of_their_region_and_a_track_is_sent_once_per_node(meeting: Meeting) -> None:
     assert [meeting.node_of(person) for person in meeting.people.values()] == ["eu", "eu", "us", "asia"]
     assert meeting.video_pairs == meeting.all_pairs
     assert [node for producer, node in meeting.pipes() if producer == meeting.carol.camera] == ["asia", "eu"]
@@ -80,7 +80,7 @@ def test_the_admin_api_shows_the_media_nodes_of_a_room_and_of_each_participant(m
     assert participant_view(meeting.room.participants[meeting.carol.peer]).media_node == "us"
 
 
-def test_a_large_room_spreads_over_the_homes_of_a_cluster_without_regions() -> None:
+def test_large_room_in_a_cluster_without_regions_serves_media_from_each_newcomers_own_node() -> None:
     meeting = SimulatedMeeting(MediaCluster("a", "b", "c"))
     for number in range(LARGE_ROOM_PARTICIPANTS):
         meeting.join(f"early{number}", "abc"[number % 3])
@@ -92,7 +92,7 @@ def test_a_large_room_spreads_over_the_homes_of_a_cluster_without_regions() -> N
     assert meeting.video_pairs == meeting.all_pairs
 
 
-def test_a_pipe_closes_with_the_last_consumer_at_its_node(meeting: Meeting) -> None:
+def test_inter_node_media_pipe_closes_with_the_last_consumer_at_the_receiving_node(meeting: Meeting) -> None:
     for person, is_open in ((meeting.alice, True), (meeting.bob, False)):
         consumers = meeting.room.participants[person.peer].consumers.values()
         (consumer,) = (consumer for consumer in consumers if consumer.producer == meeting.carol.camera)
@@ -102,7 +102,7 @@ def test_a_pipe_closes_with_the_last_consumer_at_its_node(meeting: Meeting) -> N
         assert (meeting.carol.camera in meeting.engine("eu").piped) == is_open
 
 
-def test_nothing_remains_at_any_node_after_all_have_left(meeting: Meeting) -> None:
+def test_media_nodes_keep_no_pipes_tracks_or_transports_after_all_participants_have_left(meeting: Meeting) -> None:
     for identity in [*meeting.people]:
         meeting.leave(identity)
     meeting.run(0.1)
@@ -112,7 +112,7 @@ def test_nothing_remains_at_any_node_after_all_have_left(meeting: Meeting) -> No
     assert not meeting.room.media.router.pipes
 
 
-def test_a_paused_producer_reaches_no_node(meeting: Meeting) -> None:
+def test_paused_producer_reaches_no_subscriber_on_any_media_node_until_resumed(meeting: Meeting) -> None:
     meeting.carol.client.call("pauseProducer", id=meeting.carol.camera)
     meeting.run(0.1)
     assert meeting.video_pairs == {pair for pair in meeting.all_pairs if pair[1] != meeting.carol.peer}
@@ -121,7 +121,7 @@ def test_a_paused_producer_reaches_no_node(meeting: Meeting) -> None:
     assert meeting.video_pairs == meeting.all_pairs
 
 
-def test_a_backup_codec_has_pipes_while_the_publisher_sends_it(meeting: Meeting) -> None:
+def test_backup_codec_has_inter_node_media_pipes_only_while_the_publisher_sends_it(meeting: Meeting) -> None:
     carol, backup = meeting.carol.client, "screen" + BACKUP_SUFFIX
     carol.call("createProducer", id="screen", transport="send", kind="video", source="screen", backupCodec="VP8")
     meeting.run(0.3)
@@ -152,7 +152,7 @@ def test_a_lost_media_node_disturbs_only_its_own_participants(
 
 
 @pytest.mark.parametrize("lose_owner", [Cluster.kill, drain], ids=["killed", "drained"])
-def test_a_new_owner_replaces_all_pipes_without_a_gap(
+def test_new_room_owner_replaces_all_inter_node_media_pipes_without_interrupting_video(
     meeting: Meeting, lose_owner: Callable[[Cluster, str], None]
 ) -> None:
     before, old_ids = meeting.pipes(), {*meeting.engine("eu").pipes}
@@ -165,7 +165,7 @@ def test_a_new_owner_replaces_all_pipes_without_a_gap(
     assert old_ids.isdisjoint(meeting.engine("eu").pipes)
 
 
-def test_participants_leave_a_node_that_a_firewall_separates_from_the_others() -> None:
+def test_participants_are_moved_off_a_media_node_that_a_firewall_separates_from_the_others() -> None:
     meeting = Meeting()
     meeting.cluster.firewalled = frozenset({"asia"})
     meeting.begin().run(6.0)
@@ -182,7 +182,7 @@ def test_participants_leave_a_node_that_a_firewall_separates_from_the_others() -
     assert (meeting.node_of(erin) != "asia", meeting.node_of(frank)) == (True, "asia")
 
 
-def test_a_firewall_moves_the_larger_group_to_the_node_of_an_encoder() -> None:
+def test_firewall_between_media_nodes_moves_the_other_participants_to_the_ingest_encoders_node() -> None:
     meeting = Meeting()
     meeting.cluster.firewalled = frozenset({"asia"})
     alice, bob, encoder = meeting.join("alice", "eu"), meeting.join("bob", "eu"), meeting.join("encoder", "asia")
@@ -193,13 +193,15 @@ def test_a_firewall_moves_the_larger_group_to_the_node_of_an_encoder() -> None:
 
 
 @pytest.mark.parametrize(("old", "nodes"), [("eu", {"eu"}), ("asia", {"eu", "us"})])
-def test_a_node_without_pipes_shares_no_room_with_another(old: str, nodes: set[str]) -> None:
+def test_media_node_of_a_release_without_pipes_shares_no_room_with_another_media_node(
+    old: str, nodes: set[str]
+) -> None:
     meeting = Meeting(type("PartlyUpgraded", (ThreeRegions,), {"without_pipes": (old,)})).begin()
     assert meeting.media_nodes == nodes
     assert (meeting.video_pairs, meeting.cuts) == (meeting.all_pairs, 0)
 
 
-def test_records_of_the_previous_release_put_everybody_with_a_transport_on_the_rooms_node(meeting: Meeting) -> None:
+def test_room_snapshot_of_the_previous_release_assigns_all_transports_to_the_rooms_media_node(meeting: Meeting) -> None:
     snapshot = msgspec.msgpack.decode(msgspec.msgpack.encode(take_snapshot(meeting.room)), type=Snapshot)
     records = [replace(record, media_at=None) for record in snapshot.participants]
     plane = meeting.cluster.nodes["asia"].plane
@@ -208,7 +210,7 @@ def test_records_of_the_previous_release_put_everybody_with_a_transport_on_the_r
     assert (room.media.media_node, [*room.media.nodes().values()]) == ("eu", [4])
 
 
-def test_speakers_of_all_nodes_are_announced_together(meeting: Meeting) -> None:
+def test_active_speakers_of_all_media_nodes_are_announced_together(meeting: Meeting) -> None:
     alice, carol = meeting.alice.peer, meeting.carol.peer
 
     def report(node: str, peers: list[str], levels: list[float]) -> list[list[str]]:
@@ -224,7 +226,7 @@ def test_speakers_of_all_nodes_are_announced_together(meeting: Meeting) -> None:
     assert report("asia", [], []) == [[]]
 
 
-def test_a_data_message_goes_once_to_each_node(meeting: Meeting) -> None:
+def test_data_channel_message_is_sent_once_to_each_media_node_with_recipients(meeting: Meeting) -> None:
     sent: list[tuple[str, list[str]]] = []
     for person in meeting.people.values():
         engine = meeting.engine(meeting.node_of(person))
@@ -257,7 +259,7 @@ def test_joins_with_offers_at_two_regions_at_once_both_keep_their_node() -> None
     assert [*meeting.room.media.nodes().values()] == [1, 1]
 
 
-def test_backpressure_of_receivers_reaches_the_media_node_of_the_sender(meeting: Meeting) -> None:
+def test_data_channel_backpressure_reaches_the_media_node_of_the_sender(meeting: Meeting) -> None:
     throttled, sender = [], SfuTransportId("us", "room", meeting.carol.peer, "send")
     meeting.engine("us").throttle_data = lambda *arguments: throttled.append(arguments)
     meeting.engine("eu")._events.data_backpressure("room", sender, 4096)
@@ -265,7 +267,7 @@ def test_backpressure_of_receivers_reaches_the_media_node_of_the_sender(meeting:
     assert throttled == [("room", sender, 4096)]
 
 
-def test_pipes_that_an_engine_has_lost_are_opened_again(meeting: Meeting) -> None:
+def test_inter_node_media_pipes_that_the_media_engine_has_lost_are_reopened(meeting: Meeting) -> None:
     engine = meeting.engine("us")
     lost, engine.pipes = engine.pipes, {}
     for pipe in lost:

@@ -42,7 +42,7 @@ def choices(
 
 @pytest.mark.parametrize("owners", [1, 3, 6, 20])
 @pytest.mark.parametrize("home", ["a", "owner-0"], ids=["home has an engine", "home has none"])
-def test_sixty_rooms_that_open_together_spread_over_three_servers(owners: int, home: str) -> None:
+def test_media_placement_spreads_sixty_rooms_that_open_together_over_three_nodes(owners: int, home: str) -> None:
     statuses = {name: status(weight=0) for name in "abc"}
     statuses |= {f"owner-{number}": status(media_capacity=0) for number in range(owners)}
     for seed in SEEDS:
@@ -51,12 +51,12 @@ def test_sixty_rooms_that_open_together_spread_over_three_servers(owners: int, h
         assert max(rooms.values()) <= 30, rooms
 
 
-def test_a_full_node_gets_no_room_however_many_open() -> None:
+def test_media_placement_gives_a_full_node_no_room_however_many_rooms_open() -> None:
     chooser = placement({"home": status(80, is_full=True), "b": status(), "c": status()})
     assert {chooser.place("home", ["home", "b", "c"], {}) for _ in range(500)} == {"b", "c"}
 
 
-def test_calls_stay_in_their_region_however_many_open() -> None:
+def test_media_placement_keeps_calls_in_the_clients_region_however_many_open() -> None:
     statuses = {"home": status(media_capacity=0, region="eu"), "eu": status(60, region="eu"), "us": status(region="us")}
     chooser = placement(statuses)
     chooser.machines = {"home": "one", "us": "one"}
@@ -64,7 +64,7 @@ def test_calls_stay_in_their_region_however_many_open() -> None:
     assert choices(statuses, used={"us": 3}) == {"eu"}
 
 
-def test_a_full_region_overflows_to_a_used_node_or_else_to_the_lightest() -> None:
+def test_media_placement_overflows_a_full_region_to_a_node_of_the_room_or_the_least_loaded() -> None:
     statuses = {
         "home": status(90, is_full=True, region="eu"),
         "us": status(40, region="us"),
@@ -74,19 +74,19 @@ def test_a_full_region_overflows_to_a_used_node_or_else_to_the_lightest() -> Non
     assert choices(statuses, used={"home": 2, "us": 1}) == {"us"}
 
 
-def test_the_home_or_its_machine_is_preferred_within_ten_points() -> None:
+def test_media_placement_prefers_the_clients_node_or_machine_within_ten_load_points() -> None:
     assert choices({"home": status(60), "b": status(50), "c": status(50)}) == {"home"}
     assert choices({"home": status(70), "b": status(50), "c": status(50)}) == {"b", "c"}
     statuses = {"home": status(media_capacity=0), "b": status(60), "c": status(50)}
     assert choices(statuses, machines={"home": "one", "b": "one"}) == {"b"}
 
 
-def test_lightly_loaded_nodes_count_as_equal() -> None:
+def test_media_placement_treats_lightly_loaded_nodes_as_equal() -> None:
     assert choices({"home": status(40), "b": status()}) == {"home"}
     assert choices({"home": status(media_capacity=0), "b": status(), "c": status(30)}) == {"b", "c"}
 
 
-def test_a_small_call_stays_on_one_node_and_a_large_room_spreads_to_the_homes() -> None:
+def test_media_placement_keeps_a_small_call_on_one_node_and_spreads_a_large_room() -> None:
     statuses = {"home": status(50), "b": status(70), "c": status()}
     assert choices(statuses, used={"b": LARGE_ROOM_PARTICIPANTS - 1}) == {"b"}
     assert choices(statuses, used={"b": LARGE_ROOM_PARTICIPANTS}) == {"home"}
@@ -95,7 +95,7 @@ def test_a_small_call_stays_on_one_node_and_a_large_room_spreads_to_the_homes() 
     assert choices(statuses, used={"b": LARGE_ROOM_PARTICIPANTS}, machines={"home": "one", "c": "one"}) == {"c"}
 
 
-def test_an_audience_that_arrives_at_once_spreads_before_any_node_announces_its_load() -> None:
+def test_media_placement_spreads_a_burst_of_viewers_before_any_node_announces_its_load() -> None:
     chooser = placement({"home": status(media_capacity=0), "a": status(), "b": status(), "c": status()})
     used: Counter[str] = Counter()
     for _ in range(900):
@@ -103,23 +103,23 @@ def test_an_audience_that_arrives_at_once_spreads_before_any_node_announces_its_
     assert max(used.values()) <= 330, used
 
 
-def test_a_full_node_is_chosen_before_a_draining_one() -> None:
+def test_media_placement_prefers_a_full_node_to_a_draining_one() -> None:
     statuses = {"home": status(media_capacity=0), "b": status(100, is_full=True), "c": status(80, is_full=True)}
     assert placement(statuses).choose("home", statuses, {}) == "c"
 
 
-def test_the_load_of_an_older_release_follows_from_its_free_capacity() -> None:
+def test_media_placement_derives_the_load_of_an_older_release_from_its_free_capacity() -> None:
     assert choices({"home": wire.NodeStatus(1, media_capacity=900), "b": status()}) == {"home"}
     assert choices({"home": wire.NodeStatus(1, media_capacity=500), "b": status()}) == {"b"}
     assert choices({"home": wire.NodeStatus(1, media_capacity=200), "b": status(70)}, used={"home": 1}) == {"b"}
 
 
-def test_an_older_release_sees_a_full_node_as_nearly_out_of_capacity_but_not_as_gone() -> None:
+def test_full_media_node_reports_a_small_but_nonzero_capacity_to_older_releases() -> None:
     assert [media_capacity(load, False) for load in (0, 30, 80)] == [1000, 700, 200]
     assert [media_capacity(load, True) for load in (70, 100)] == [30, 1]
 
 
-def test_placements_stop_counting_after_ten_seconds() -> None:
+def test_media_placement_stops_counting_its_recent_placements_as_load_after_ten_seconds() -> None:
     clock = Clock(0.0)
     chooser = MediaPlacement(lambda: {"home": status(), "b": status()}, clock, Random(0).random)
     for _ in range(20):
@@ -129,7 +129,7 @@ def test_placements_stop_counting_after_ten_seconds() -> None:
     assert chooser.choose("home", ["home", "b"], {}) == "home"
 
 
-def test_node_choices_without_a_client_do_not_count_as_placements() -> None:
+def test_media_node_lookup_without_a_client_is_not_counted_as_load() -> None:
     cluster = MediaCluster("a", "b")
     cluster.advance(0.1)
     node = cluster.nodes["a"]

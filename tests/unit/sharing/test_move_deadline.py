@@ -7,7 +7,7 @@ from palaver.protocol import events
 from palaver.signaling.moves import FOLLOW_SECONDS
 
 
-def test_the_successor_removes_a_moved_participant_who_stays(cluster: Cluster) -> None:
+def test_participant_who_ignores_a_move_to_another_room_is_removed_also_after_failover(cluster: Cluster) -> None:
     cluster.enter_at("a", "bob")
     owner = cluster.owner()
     cluster.enter_at(cluster.others(owner)[0], "ada")

@@ -34,7 +34,7 @@ def name_of(cluster: Cluster, member: Any) -> str:
     return next((name for name, node in cluster.nodes.items() if node.member == member), "nobody")
 
 
-def test_request_at_any_node_is_answered_by_the_room_owner(cluster: Cluster) -> None:
+def test_admin_request_at_any_node_is_answered_by_the_rooms_owner_node(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     for node in cluster.nodes:
@@ -54,7 +54,7 @@ def test_stale_cached_owner_of_a_closed_room_is_looked_up_again(cluster: Cluster
     assert ask(cluster, asker) == [("nobody", None)]
 
 
-def test_request_to_a_stalled_owner_times_out(cluster: Cluster) -> None:
+def test_admin_request_to_a_stalled_room_owner_times_out(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     asker = cluster.others(owner)[0]
@@ -66,7 +66,7 @@ def test_request_to_a_stalled_owner_times_out(cluster: Cluster) -> None:
     assert told == [(owner, None)]
 
 
-def test_reply_after_link_loss_is_ignored(cluster: Cluster) -> None:
+def test_room_owners_reply_to_an_admin_request_is_ignored_after_the_inter_node_link_is_lost(cluster: Cluster) -> None:
     a, b = cluster.nodes["a"], cluster.nodes["b"]
     told: list[Any] = []
     a.router.owner_requests.send(b.member, b"done", told.append)

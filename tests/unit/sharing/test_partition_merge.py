@@ -71,7 +71,7 @@ class Parted:
         return views[0]
 
 
-def test_merge_keeps_participants_of_both_sides_with_their_peer_ids() -> None:
+def test_partition_merge_keeps_participants_of_both_sides_with_their_peer_ids() -> None:
     parted = Parted("owner here", "bob here", "carol there")
     parted.part()
     parted.enter("dave there", "there")
@@ -85,7 +85,7 @@ def test_merge_keeps_participants_of_both_sides_with_their_peer_ids() -> None:
     assert "peerLeft" not in dict(told), "who was in all the while has not gone"
 
 
-def test_participant_expired_on_one_side_is_restored_by_the_merge() -> None:
+def test_partition_merge_restores_a_participant_who_timed_out_on_one_side() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.advance(37.0)
@@ -94,7 +94,7 @@ def test_participant_expired_on_one_side_is_restored_by_the_merge() -> None:
     assert parted.roster().keys() == {"owner here", "bob there"}
 
 
-def test_merge_applies_producer_changes_of_the_losing_side() -> None:
+def test_partition_merge_applies_producer_changes_of_the_losing_side() -> None:
     parted = Parted("owner here", "bob there", "carol there")
     track = {"transport": "t", "kind": "video", "source": "camera"}
     bob = parted.people["bob there"]
@@ -114,7 +114,7 @@ def test_merge_applies_producer_changes_of_the_losing_side() -> None:
     parted.people["carol there"].call("closeConsumer", id="c")
 
 
-def test_merge_gives_a_contested_lease_to_the_later_claim() -> None:
+def test_partition_merge_gives_a_contested_lease_to_the_later_claim() -> None:
     parted = Parted("bob here", "carol there")
     first = parted.people["carol there"].call("claim", name="wheel")["number"]
     parted.part()
@@ -150,7 +150,7 @@ def test_minority_side_of_a_partition_grants_no_lease() -> None:
 
 
 @pytest.mark.parametrize("side", ["here", "there"])
-def test_merge_keeps_locks_roles_and_mutes_of_either_side(side: str) -> None:
+def test_partition_merge_keeps_room_locks_roles_and_mutes_of_either_side(side: str) -> None:
     parted = Parted("owner here", "owner there", "bob here", "bob there")
     parted.part()
     owner, bob = parted.people[f"owner {side}"], parted.people[f"bob {side}"]
@@ -166,7 +166,7 @@ def test_merge_keeps_locks_roles_and_mutes_of_either_side(side: str) -> None:
 
 
 @pytest.mark.parametrize("side", ["here", "there"])
-def test_merge_enforces_bans_and_kicks_of_either_side(side: str) -> None:
+def test_partition_merge_enforces_bans_and_kicks_of_either_side(side: str) -> None:
     parted = Parted("owner here", "owner there", "bob here", "bob there", "carol here", "carol there")
     parted.part()
     other = "there" if side == "here" else "here"
@@ -190,7 +190,7 @@ def test_merge_enforces_bans_and_kicks_of_either_side(side: str) -> None:
     assert parted.roster().keys() == {"owner here", "owner there", f"bob {side}", f"carol {side}"}
 
 
-def test_merge_does_not_restore_participants_who_left() -> None:
+def test_partition_merge_does_not_restore_participants_who_left() -> None:
     parted = Parted("owner here", "bob here", "bob there", "carol there")
     parted.part()
     parted.people.pop("bob here").call("leave")
@@ -199,7 +199,7 @@ def test_merge_does_not_restore_participants_who_left() -> None:
     assert parted.roster().keys() == {"owner here", "carol there"}
 
 
-def test_merge_keeps_the_newer_of_two_sessions_of_one_identity() -> None:
+def test_partition_merge_keeps_the_newer_of_two_sessions_of_one_identity() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     before = parted.people.pop("bob there")
@@ -229,7 +229,7 @@ def test_rooms_opened_on_both_sides_of_a_partition_are_merged() -> None:
         assert len(info["producers"]) == 1, "an id is one producer's for whoever sees it"
 
 
-def test_merged_room_above_its_limit_keeps_participants_and_refuses_joins() -> None:
+def test_room_above_its_limit_after_a_partition_merge_keeps_participants_and_refuses_joins() -> None:
     parted = Parted(settings=node_settings(limits={"room_participants": 3}))
     parted.enter("one here", "here")
     parted.part()
@@ -244,7 +244,7 @@ def test_merged_room_above_its_limit_keeps_participants_and_refuses_joins() -> N
     parted.enter("new", "here")
 
 
-def test_merged_room_is_replicated_to_the_winners_successor() -> None:
+def test_room_is_replicated_after_a_partition_merge_and_survives_the_loss_of_its_owner() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.heal_partition()
@@ -255,7 +255,7 @@ def test_merged_room_is_replicated_to_the_winners_successor() -> None:
     assert parted.roster().keys() == {"owner here", "bob there"}
 
 
-def test_resume_repeated_after_a_merge_gets_a_snapshot_again() -> None:
+def test_resume_repeated_after_a_partition_merge_gets_a_snapshot_again() -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.cluster.heal_partition()
@@ -266,7 +266,7 @@ def test_resume_repeated_after_a_merge_gets_a_snapshot_again() -> None:
     assert parted.cluster.connect_at(before.node.name, bearer=token).resume(before)["missed"] == "snapshot"
 
 
-def test_room_known_only_to_the_refusing_minority_resumes_after_healing() -> None:
+def test_room_suspended_on_the_minority_side_of_a_partition_can_be_resumed_after_healing() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     bob = cluster.enter_at("a", "bob")
     successor = cluster.successor()
@@ -280,7 +280,7 @@ def test_room_known_only_to_the_refusing_minority_resumes_after_healing() -> Non
     assert again.resume(bob)["resumed"]
 
 
-def test_state_of_the_refusing_minority_is_merged_into_the_reopened_room() -> None:
+def test_room_suspended_on_the_minority_side_is_merged_into_the_room_that_the_majority_reopened() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     alice = cluster.enter_at("a", "alice", role="owner")
     alice.call("lockRoom", admit=["bob"])
@@ -311,7 +311,7 @@ def test_room_stays_on_the_side_of_a_partition_that_has_all_participants() -> No
     assert parted.roster().keys() == {"alice there", "bob there"}
 
 
-def test_merge_winner_replaces_the_other_sides_replica_at_its_successor() -> None:
+def test_owner_that_wins_a_partition_merge_replaces_the_other_sides_replica_at_its_successor() -> None:
     """The successor held the copy of the other side, which has a higher term, for the right one."""
     for seed in range(1, 6):  # the links open in one order or another
         a_successor_is_started_on_the_other_side(Cluster("a", "b", "c", seed=seed))
@@ -343,7 +343,7 @@ class Slow(Cluster):
     delay = (0.001, 0.002)
 
 
-def test_second_partition_during_a_merge_loses_no_state() -> None:
+def test_second_partition_during_the_merge_of_a_room_loses_no_state() -> None:
     cluster = Slow("a", "b", "c", "d")
     cluster.enter_at("a", "alice", role="owner")
     owner = cluster.owner()
@@ -365,7 +365,7 @@ def test_second_partition_during_a_merge_loses_no_state() -> None:
 
 
 @pytest.mark.parametrize("first", ["here", "there"])
-def test_both_sides_draining_to_one_node_are_merged_there(first: str) -> None:
+def test_halves_of_a_partitioned_room_handed_over_to_the_same_node_are_merged_there(first: str) -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
     parted.enter("dave there", "there")
@@ -408,7 +408,7 @@ def say(client: ClusterClient, *ids: str, **more: Any) -> None:
         client.call("sendMessage", topic="chat", data="", id=id, **more)
 
 
-def test_client_that_changed_sides_gets_no_duplicate_messages() -> None:
+def test_client_that_resumed_on_the_other_side_of_a_partition_gets_no_duplicate_messages() -> None:
     parted = Parted("alice here", "bob there", "carol there")
     carol = parted.people["carol there"]
     parted.cluster.partition(*parted.sides.values())
@@ -428,7 +428,7 @@ def test_client_that_changed_sides_gets_no_duplicate_messages() -> None:
     assert messages_to(parted.people["alice here"]) == ["first", "second"]
 
 
-def test_a_message_repeated_by_its_sender_after_the_merge_is_sent_once() -> None:
+def test_chat_message_retried_after_a_partition_merge_is_delivered_once() -> None:
     parted = Parted("alice here", "bob there")
     parted.part()
     bob = parted.people["bob there"]
@@ -443,7 +443,7 @@ def test_a_message_repeated_by_its_sender_after_the_merge_is_sent_once() -> None
 
 
 @pytest.mark.parametrize("is_kept", [False, True], ids=["plain", "retained"])
-def test_merge_does_not_resend_old_messages_that_the_log_has_dropped(is_kept: bool) -> None:
+def test_partition_merge_does_not_resend_old_messages_that_the_event_log_has_dropped(is_kept: bool) -> None:
     """The other side, which has nobody, still has them in its replica."""
     parted = Parted(settings=node_settings(limits={"kept_messages": 2}))
     alice, bob = (parted.cluster.enter_at(parted.loser, name) for name in ("alice", "bob"))

@@ -52,7 +52,9 @@ def test_nodes_announce_region_and_zone_and_the_default_region_counts_as_none() 
     assert locations == {"a": ("eu", "1"), "b": ("", "2"), "c": ("", "")}
 
 
-def test_a_change_of_load_reaches_all_nodes_without_a_walk_over_rooms(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_load_change_of_a_node_reaches_all_nodes_without_rechecking_the_replica_of_each_room(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
     for node in cluster.nodes.values():
@@ -80,7 +82,7 @@ def test_a_change_of_load_reaches_all_nodes_without_a_walk_over_rooms(monkeypatc
         (status("eu/1", weight=0), ["eu/1", "us/1"], [], ["eu/1"]),
     ],
 )
-def test_a_replica_avoids_the_owners_machine_and_zone_and_otherwise_stays_near(
+def test_room_replica_avoids_the_owners_machine_and_zone_and_otherwise_stays_near(
     owner: wire.NodeStatus, others: list[str], same_machine: list[str], best: list[str]
 ) -> None:
     assert [*placement.successor_candidates({id: status(id) for id in others}, owner, same_machine)] == best
@@ -110,7 +112,7 @@ def test_no_room_loses_its_state_when_one_of_two_zones_fails(
             assert len(client.call("roomInfo")["peers"]) == 2
 
 
-def test_new_nodes_get_no_replicas_unless_they_are_better_successors() -> None:
+def test_room_replicas_do_not_move_to_new_nodes_whose_location_is_no_better() -> None:
     cluster, rooms = Cluster("a", "c", locations=TWO_ZONES, settings=CROWD), room_names(20)
     join_at_once(cluster, "a", rooms)
     before = [*map(cluster.successor, rooms)]
@@ -145,7 +147,9 @@ def test_room_id_last_used_in_another_region_opens_in_the_region_of_its_next_cli
 
 @pytest.mark.parametrize("locations", [TWO_REGIONS, ZONE_PER_REGION], ids=["replica near", "replica abroad"])
 @pytest.mark.parametrize("drains", [False, True], ids=["killed", "drained"])
-def test_rooms_stay_in_their_region_when_their_owner_ends(locations: dict[str, tuple[str, str]], drains: bool) -> None:
+def test_rooms_stay_in_their_region_when_their_owner_node_fails_or_drains(
+    locations: dict[str, tuple[str, str]], drains: bool
+) -> None:
     cluster, rooms = cluster_of(locations, DelayedCluster), room_names(20)
     join_at_once(cluster, "b", rooms)
     visitors = join_at_once(cluster, "c", rooms) + join_at_once(cluster, "d", rooms)
@@ -161,7 +165,7 @@ def test_rooms_stay_in_their_region_when_their_owner_ends(locations: dict[str, t
     assert all(client.closed is None for client in visitors)
 
 
-def test_a_node_of_an_earlier_release_is_asked_for_exactly_the_rooms_for_which_it_ranks_first() -> None:
+def test_room_placement_picks_a_node_of_an_earlier_release_only_where_its_own_ranking_agrees() -> None:
     cluster, rooms = cluster_of(TWO_REGIONS), room_names(40)
     earlier = cluster.nodes["d"].router
     earlier.roster.set_status(features=wire.FEATURES - {wire.PLACEMENT}, region="")
@@ -185,7 +189,7 @@ def test_new_rooms_avoid_a_full_node_then_a_full_region_and_open_nearby_if_all_a
 
 
 @pytest.mark.parametrize(("limit", "count"), [("sessions", 600), ("rooms", 120)])
-def test_no_join_is_refused_beside_a_node_that_reaches_its_limit_between_two_statuses(limit: str, count: int) -> None:
+def test_joins_succeed_when_another_node_reaches_its_limit_between_two_status_updates(limit: str, count: int) -> None:
     cluster, rooms = DelayedCluster("a", "b", "c", settings=CROWD), room_names(count)
     cluster.set_limits("b", **{limit: 20})
     join_at_once(cluster, "a", rooms)
@@ -202,7 +206,7 @@ def test_rooms_that_the_admin_api_opens_together_avoid_a_node_at_its_limit() -> 
     assert Counter(owners) == {cluster.nodes["a"].member: 27, cluster.nodes["b"].member: 3}
 
 
-def test_a_room_that_outgrows_its_owner_moves_to_a_node_with_enough_places() -> None:
+def test_room_that_exceeds_its_owner_nodes_session_limit_moves_to_a_node_with_capacity() -> None:
     cluster = Cluster("a", "b", "c")
     opener = cluster.enter_at("a", "opener")
     owner, successor = cluster.owner(), cluster.successor()
@@ -223,7 +227,7 @@ def test_a_room_that_outgrows_its_owner_moves_to_a_node_with_enough_places() -> 
     assert [peer["identity"] for peer in alice.take("peerJoined")] == ["bob", "carol"]
 
 
-def test_a_join_that_waits_for_media_follows_its_room_when_the_owner_fills_up() -> None:
+def test_join_pending_at_the_media_node_succeeds_when_its_room_moves_off_a_full_owner_node() -> None:
     cluster = MediaCluster("a", "b")
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
@@ -240,7 +244,7 @@ def test_a_join_that_waits_for_media_follows_its_room_when_the_owner_fills_up() 
     assert cluster.owner() == home
 
 
-def test_a_full_cluster_advises_to_retry_and_admits_the_client_once_any_node_has_places() -> None:
+def test_full_cluster_advises_to_retry_and_admits_the_client_once_any_node_has_capacity() -> None:
     cluster = Cluster("a", "b", settings=node_settings(limits={"sessions": 1}))
     cluster.enter_at("a", "alice")
     (other,) = cluster.others(cluster.owner())

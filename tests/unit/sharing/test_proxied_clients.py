@@ -14,7 +14,7 @@ from palaver.rooms.room import RoomLock
 from palaver.sharing.clients.resume_point import ResumePoint
 
 
-def test_late_reattach_does_not_displace_the_sessions_current_socket() -> None:
+def test_late_reattach_of_a_proxied_client_does_not_displace_the_sessions_current_socket() -> None:
     stage = Stage()
     alice = stage.enter("alice")
     session = stage.plane.sessions.rooms["room"].participants[alice.peer].session
@@ -49,7 +49,7 @@ def test_requests_to_a_room_without_owner_fail_as_unavailable_after_three_second
     assert client.closed[0] == 4010
 
 
-def test_resume_point_handles_batches_notifications_and_invalid_requests() -> None:
+def test_client_proxy_tracks_unanswered_batches_and_invalid_requests_but_no_notifications() -> None:
     bookmark = ResumePoint("s", binary=False)
     batch = b'[{"jsonrpc":"2.0","id":1,"method":"m"},{"jsonrpc":"2.0","id":"x","method":"m"},7]'
     refused, notification = b'{"id":-1}', b'{"jsonrpc":"2.0","method":"m"}'
@@ -62,7 +62,7 @@ def test_resume_point_handles_batches_notifications_and_invalid_requests() -> No
     assert bookmark.take_unanswered() == []
 
 
-def test_resume_point_stays_bounded_when_reply_ids_do_not_match() -> None:
+def test_client_proxy_bounds_its_unanswered_requests_when_reply_ids_do_not_match() -> None:
     bookmark = ResumePoint("s", binary=False)
     for number in range(1000):
         bookmark.record_request(b'{"jsonrpc":"2.0","id":%d,"method":"m","id":0}' % number)
@@ -81,7 +81,9 @@ def test_client_flooding_an_unreachable_room_is_disconnected() -> None:
 
 @pytest.mark.parametrize("codec", [JSON, MSGPACK], ids=["json", "msgpack"])
 @pytest.mark.parametrize("id", [0, 7, 2**62, "a", 'an "id"'])
-def test_resume_point_tracks_unanswered_requests_and_last_seq(codec: Codec, id: int | str) -> None:
+def test_client_proxy_tracks_unanswered_requests_and_the_last_event_seq_for_failover(
+    codec: Codec, id: int | str
+) -> None:
     bookmark = ResumePoint("s", binary=codec is MSGPACK)
     encode = msgspec.json.encode if codec is JSON else msgspec.msgpack.encode
     other = encode({"jsonrpc": "2.0", "id": 1, "method": "m"})
@@ -96,7 +98,7 @@ def test_resume_point_tracks_unanswered_requests_and_last_seq(codec: Codec, id: 
         assert bookmark.last_seq == seq
 
 
-def test_client_refused_by_one_room_does_not_depend_on_its_owner_in_the_next() -> None:
+def test_client_is_unaffected_by_the_failure_of_the_owner_node_of_a_room_that_refused_it() -> None:
     cluster = Cluster("a", "b", "c")
     for room in map(str, range(20)):
         cluster.enter_at("a", "owner", room, role="owner")
@@ -115,7 +117,7 @@ def test_client_refused_by_one_room_does_not_depend_on_its_owner_in_the_next() -
 
 
 @pytest.mark.xfail(strict=True, reason="EventLogTail does not know the receivers of dropped events")
-def test_client_that_mostly_sends_keeps_its_socket_through_a_takeover() -> None:
+def test_client_that_sent_more_than_the_event_log_holds_stays_connected_through_a_room_takeover() -> None:
     takeover = Takeover("killed")
     one, guest = takeover.away[0], takeover.at_owner
     offer = {"transport": "p", "direction": "p2p", "to": guest.peer, "sdp": SDP + "a=x\r\n" * 5000}

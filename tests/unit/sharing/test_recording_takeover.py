@@ -66,7 +66,7 @@ def undrain_all_other_nodes(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("change", [undrain_all_other_nodes, hand_over], ids=["new successor", "new owner"])
-def test_recording_continues_when_the_owner_freezes_right_after_a_planned_change(
+def test_recording_continues_when_the_room_owner_stalls_right_after_a_planned_cluster_change(
     cluster: Cluster, call: RecordedCall, change: Callable[[Cluster], None]
 ) -> None:
     change(cluster)
@@ -82,7 +82,9 @@ def test_recording_continues_when_the_owner_freezes_right_after_a_planned_change
     assert alice.take("recordingEnded", "recordingStarted") == []
 
 
-def test_successor_counts_as_holder_only_once_the_replica_is_sent(cluster: Cluster, call: RecordedCall) -> None:
+def test_new_successor_node_counts_as_replica_holder_only_once_the_replica_is_sent(
+    cluster: Cluster, call: RecordedCall
+) -> None:
     sender = cluster.nodes[call.first_owner].router.replica_sender
     members = cluster.nodes[call.first_owner].router.roster.members
     (other,) = members - {sender.holder("room")}
@@ -93,7 +95,7 @@ def test_successor_counts_as_holder_only_once_the_replica_is_sent(cluster: Clust
 
 
 @pytest.mark.parametrize("is_vacant", [False, True], ids=["new owner keeps the room", "woken owner keeps the room"])
-def test_recording_that_was_stopped_during_a_freeze_is_not_restarted(
+def test_recording_stopped_while_the_former_room_owner_was_stalled_is_not_restarted(
     cluster: Cluster, call: RecordedCall, is_vacant: bool
 ) -> None:
     cluster.stop(call.first_owner)
@@ -107,7 +109,7 @@ def test_recording_that_was_stopped_during_a_freeze_is_not_restarted(
     assert (call.room.recording.requested_id, call.room.recorders) == ("", set())
 
 
-def test_woken_owner_does_not_give_up_a_recording_before_it_knows_the_current_owner(
+def test_room_owner_waking_from_a_stall_ends_no_recording_before_it_learns_the_current_owner(
     cluster: Cluster, call: RecordedCall
 ) -> None:
     """The stale room has no recorder, and the woken node has no `recording.folder` to start one."""

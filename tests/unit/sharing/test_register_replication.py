@@ -26,7 +26,7 @@ def known(cluster: Cluster) -> set[tuple[tuple[str, bytes], ...]]:
     return {tuple((each.id, each.body) for each in register(cluster, name).after("room")) for name in running}
 
 
-def test_register_entry_reaches_all_nodes_and_survives_their_restart(cluster: Cluster) -> None:
+def test_replicated_store_entry_reaches_all_nodes_and_survives_their_restart(cluster: Cluster) -> None:
     heard: list[str] = []
     register(cluster, "d").subscribe("room", lambda entry: heard.append(entry.id))
     register(cluster, "a").put("room", "daily", b"1")
@@ -39,7 +39,7 @@ def test_register_entry_reaches_all_nodes_and_survives_their_restart(cluster: Cl
     assert known(cluster) == {(("daily", b"1"),)}
 
 
-def test_returning_node_catches_up_and_revives_no_deleted_entry(
+def test_returning_node_catches_up_on_the_replicated_store_and_revives_no_deleted_entry(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("palaver.signaling.invitations.KEEP_ENDED_SECONDS", 60.0)  # a day takes a minute to play
@@ -59,7 +59,7 @@ def test_returning_node_catches_up_and_revives_no_deleted_entry(
     assert known(cluster) == {(("changed", b"2"),)}
 
 
-def test_register_converges_on_the_later_write_despite_clock_skew_and_partitions(cluster: Cluster) -> None:
+def test_replicated_store_converges_on_the_later_write_despite_clock_skew_and_partitions(cluster: Cluster) -> None:
     cluster.skews |= {"b": 3600.0}
     register(cluster, "b").put("room", "x", b"by the fast clock")
     cluster.advance(0.1)
@@ -75,7 +75,7 @@ def test_register_converges_on_the_later_write_despite_clock_skew_and_partitions
     assert known(cluster) in ({(("x", b"1"),)}, {(("x", b"2"),)})
 
 
-def test_entry_of_an_unknown_kind_is_kept_for_newer_releases(cluster: Cluster) -> None:
+def test_replicated_store_keeps_entries_of_an_unknown_kind_for_newer_releases(cluster: Cluster) -> None:
     register(cluster, "a").put("pipeline", "x", b"?")
     message = wire.RoomSetupRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
     cluster.nodes["b"].router.received(cluster.nodes["a"].member, [wire.encode(message)])

@@ -41,7 +41,7 @@ def call() -> Call:
     return Call("a", "b", "c", "d")
 
 
-def test_first_participants_home_node_becomes_the_media_node(call: Call) -> None:
+def test_node_that_the_first_participant_connects_to_becomes_the_rooms_media_node(call: Call) -> None:
     call.begin()
     assert call.media_nodes == {call.home}
     assert call.cluster.nodes[call.owner].plane.sessions.rooms["room"].media.media_node == call.home
@@ -61,7 +61,7 @@ def test_audio_levels_reach_clients_from_the_media_node_of_this_and_the_previous
     assert announced == [([call.alice.peer], [0.25]), ([call.bob.peer], None)]
 
 
-def test_a_call_at_a_full_home_goes_to_a_node_that_is_not_full(call: Call) -> None:
+def test_call_started_at_a_full_node_gets_a_media_node_that_is_not_full(call: Call) -> None:
     free = next(name for name in call.cluster.nodes if name not in (call.owner, call.home, call.spare))
     for name in (call.home, call.spare, call.owner):
         call.cluster.nodes[name].router.roster.set_status(load=90, is_full=True)
@@ -80,7 +80,7 @@ def cut(cluster: Cluster, owner: str, home: str) -> None:
     [lambda cluster, owner, _: cluster.kill(owner), lambda cluster, owner, _: drain(cluster, owner), cut],
     ids=["killed", "drained", "cut"],
 )
-def test_loss_of_the_owner_does_not_interrupt_video(
+def test_loss_of_the_rooms_owner_node_does_not_interrupt_video_on_another_media_node(
     call: Call, lose_owner: Callable[[Cluster, str, str], None]
 ) -> None:
     call.begin()
@@ -110,7 +110,7 @@ def test_lost_media_node_is_replaced_immediately(call: Call, lose: Callable[[Clu
     assert call.home not in call.media_nodes
 
 
-def test_successor_that_is_the_media_node_takes_over_without_interruption() -> None:
+def test_media_node_takes_over_the_room_of_a_killed_owner_without_interrupting_video() -> None:
     call = Call("a", "b")
     call.begin()
     call.cluster.kill(call.owner)
@@ -136,7 +136,7 @@ def test_replacement_media_node_keeps_preferred_layers(call: Call) -> None:
 
 
 @pytest.mark.parametrize("sync", [True, False])
-def test_replacement_media_node_keeps_the_sync_setting_of_a_consumer(call: Call, sync: bool) -> None:
+def test_replacement_media_node_keeps_the_lip_sync_setting_of_a_consumer(call: Call, sync: bool) -> None:
     call.begin()
     room = call.cluster.nodes[call.owner].plane.sessions.rooms["room"]
     consumers = room.participants[call.bob.peer].consumers
@@ -171,7 +171,7 @@ def test_media_node_closes_transports_of_a_room_without_owner(call: Call) -> Non
     assert not len(call.cluster.nodes[call.home].router.hosted_media)
 
 
-def test_pending_offer_is_answered_after_the_owner_is_killed(call: Call) -> None:
+def test_pending_sdp_offer_is_answered_after_the_rooms_owner_node_is_killed(call: Call) -> None:
     call.begin()
     for node in call.cluster.nodes.values():
         node.engine.seconds = 0.5
@@ -195,7 +195,7 @@ class Transcript:
         self.messages.append(data)
 
 
-def test_data_channel_messages_wait_for_the_next_owner(call: Call) -> None:
+def test_media_node_buffers_data_channel_messages_until_the_room_has_a_new_owner(call: Call) -> None:
     call.begin()
     handler = Transcript()
     for node in call.cluster.nodes.values():
@@ -217,7 +217,7 @@ def test_data_channel_messages_wait_for_the_next_owner(call: Call) -> None:
     assert handler.messages == [bytes([number]) for number in range(20)]
 
 
-def test_the_answer_to_an_offer_of_the_media_node_reaches_it_although_the_owner_is_killed(call: Call) -> None:
+def test_sdp_answer_reaches_the_media_node_although_the_room_owner_was_killed_after_the_offer(call: Call) -> None:
     call.begin()
     carol = call.cluster.connect_at(call.spare)
     carol.join(token=call.cluster.token("carol"))

@@ -82,7 +82,7 @@ def test_validate_token_reflects_a_demotion_at_every_node(cluster: Cluster) -> N
         assert (told["valid"], told["wouldAllow"]) == (True, False)
 
 
-def test_query_to_a_stalled_owner_fails_as_unavailable(cluster: Cluster) -> None:
+def test_room_info_query_to_a_stalled_room_owner_fails_as_unavailable(cluster: Cluster) -> None:
     cluster.enter_at("a", "alice")
     owner = cluster.owner()
     asker = lobby(cluster, cluster.others(owner)[0])
@@ -94,7 +94,7 @@ def test_query_to_a_stalled_owner_fails_as_unavailable(cluster: Cluster) -> None
         asker.result(request)
 
 
-def test_validate_token_for_a_remote_room_waits_for_the_key_fetch(cluster: Cluster) -> None:
+def test_validate_token_for_a_room_on_another_node_waits_for_the_jwks_fetch(cluster: Cluster) -> None:
     rooms = [f"room {number}" for number in range(6)]
     for room in rooms:
         cluster.enter_at("a", "alice", room)

@@ -75,7 +75,7 @@ def room(monkeypatch: pytest.MonkeyPatch) -> LargeRoom:
     return LargeRoom("a", "b", "c")
 
 
-def test_a_replica_exists_only_after_the_last_slice(room: LargeRoom) -> None:
+def test_room_replica_sent_in_slices_exists_only_after_the_last_slice(room: LargeRoom) -> None:
     room.lose_successor()
     assert (room.staged_participants(), copies(room.cluster), room.sender.holder("room")) == (3, {}, None)
     room.cluster.advance(PEOPLE * TURN_SECONDS)
@@ -83,7 +83,7 @@ def test_a_replica_exists_only_after_the_last_slice(room: LargeRoom) -> None:
     assert room.staged_participants() == 0
 
 
-def test_changes_between_slices_reach_the_replica(room: LargeRoom) -> None:
+def test_room_changes_during_a_sliced_replica_transfer_reach_the_replica(room: LargeRoom) -> None:
     room.lose_successor()
     for index in (0, -1):  # one has been sent, the other not
         room.people.pop(index).call("leave")
@@ -94,7 +94,7 @@ def test_changes_between_slices_reach_the_replica(room: LargeRoom) -> None:
     copy_is_whole(room.cluster)
 
 
-def test_a_transfer_ends_although_participants_keep_changing(room: LargeRoom) -> None:
+def test_room_replica_transfer_completes_although_participants_keep_changing(room: LargeRoom) -> None:
     room.lose_successor()
     for turn in range(PEOPLE):
         for person in room.people[:3]:
@@ -103,7 +103,7 @@ def test_a_transfer_ends_although_participants_keep_changing(room: LargeRoom) ->
     copy_is_whole(room.cluster)
 
 
-def test_joins_are_answered_only_when_a_complete_replica_has_them(room: LargeRoom) -> None:
+def test_joins_during_a_replica_transfer_are_answered_only_when_the_replica_is_complete(room: LargeRoom) -> None:
     room.lose_successor()
     joins = [room.request_join(f"newcomer {number}") for number in range(5)]
     while room.sender.is_transferring("room"):
@@ -121,7 +121,7 @@ def test_incomplete_replica_is_not_used_for_a_takeover(room: LargeRoom) -> None:
     assert (client.result(request)["peers"], room.staged_participants()) == ([], 0)
 
 
-def test_the_previous_successor_misses_nothing_during_a_transfer(room: LargeRoom) -> None:
+def test_previous_replica_node_stays_up_to_date_during_the_transfer_to_a_new_one(room: LargeRoom) -> None:
     room.replace_successor()
     client, request = room.request_join("newcomer")
     assert request in client.replies
@@ -135,7 +135,7 @@ def test_the_previous_successor_misses_nothing_during_a_transfer(room: LargeRoom
     assert len(room.cluster.nodes[room.cluster.owner()].plane.sessions.rooms["room"].participants) == PEOPLE + 1
 
 
-def test_the_previous_successor_drops_its_replica_after_the_transfer(room: LargeRoom) -> None:
+def test_previous_replica_node_drops_its_replica_after_the_transfer_to_a_new_one(room: LargeRoom) -> None:
     target, holders = room.replace_successor(), []
     room.sender.after_transfer("room", lambda: holders.append(room.sender.holder("room")))
     room.cluster.advance(PEOPLE * TURN_SECONDS)
@@ -154,14 +154,14 @@ def test_replica_transfer_survives_the_loss_of_the_old_or_the_new_successor(room
     assert room.staged_participants() == 0
 
 
-def test_a_cancelled_transfer_leaves_no_slices_behind(room: LargeRoom) -> None:
+def test_cancelled_room_replica_transfer_leaves_no_partial_replica_behind(room: LargeRoom) -> None:
     room.replace_successor()
     room.cluster.nodes[room.successor].router.set_capacity(1, 0)
     room.cluster.pump()
     assert (room.staged_participants(), copies(room.cluster)) == (0, {"room": [room.successor]})
 
 
-def test_a_room_that_is_handed_over_during_a_transfer_arrives_whole(room: LargeRoom) -> None:
+def test_room_handed_over_during_a_replica_transfer_keeps_all_participants(room: LargeRoom) -> None:
     room.lose_successor()
     client, request = room.request_join("newcomer")
     assert room.cluster.nodes[room.owner].router.hand_over("room")
@@ -170,7 +170,7 @@ def test_a_room_that_is_handed_over_during_a_transfer_arrives_whole(room: LargeR
     assert len(room.cluster.nodes[room.cluster.owner()].plane.sessions.rooms["room"].participants) == PEOPLE + 1
 
 
-def test_a_successor_of_an_earlier_release_gets_the_replica_at_once(room: LargeRoom) -> None:
+def test_successor_node_of_an_earlier_release_gets_the_room_replica_in_one_piece(room: LargeRoom) -> None:
     (earlier,) = room.cluster.others("home", room.owner, room.successor)
     room.cluster.nodes[room.owner].router.roster.update_status(room.cluster.nodes[earlier].member, wire.NodeStatus(1))
     room.cluster.kill(room.successor)
@@ -178,7 +178,7 @@ def test_a_successor_of_an_earlier_release_gets_the_replica_at_once(room: LargeR
     copy_is_whole(room.cluster)
 
 
-def test_a_new_owner_fetches_the_replica_of_another_node_in_slices(room: LargeRoom) -> None:
+def test_new_room_owner_fetches_the_replica_from_another_node_in_slices(room: LargeRoom) -> None:
     answer = room.people[0].call("sendMessage", topic="chat", data="hello", id="m1")
     holder, home = room.cluster.nodes[room.successor], room.cluster.nodes["home"]
     expected = holder.router.replicas["room"].snapshot()

@@ -56,7 +56,7 @@ def test_two_nodes_starting_together_leave_one_replica_per_room() -> None:
     assert [len(holders) for holders in copies(cluster).values()] == [1] * len(ROOMS)
 
 
-def test_duplicate_replicas_of_a_lost_owner_are_both_dropped() -> None:
+def test_duplicate_room_replicas_are_both_dropped_after_their_owner_node_fails() -> None:
     cluster = DelayedCluster("a", "b", locations=BETTER_SUCCESSORS)
     fill(cluster)
     cluster.start("c")
@@ -70,7 +70,7 @@ def test_duplicate_replicas_of_a_lost_owner_are_both_dropped() -> None:
         assert enter(cluster, room, "b")[1] == []
 
 
-def test_replication_error_does_not_block_replies(
+def test_exception_during_room_replication_does_not_block_replies_to_clients(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster = Cluster("a", "b")
@@ -84,7 +84,7 @@ def test_replication_error_does_not_block_replies(
     assert [each.name for each in copy.snapshot().participants] == ["B"]
 
 
-def test_successor_keeps_its_replica_while_linked_to_the_owner() -> None:
+def test_successor_node_keeps_its_room_replica_against_a_claim_while_it_reaches_the_owner() -> None:
     """Who does not see the owner may ask for the room: here the third node, which has a link with the successor alone."""
     cluster = Cluster("a", "b", "c")
     cluster.enter_at("a", "alice")
@@ -167,7 +167,7 @@ def test_each_new_successor_gets_a_complete_replica() -> None:
     copy_is_whole(cluster)
 
 
-def test_new_owner_replies_first_and_replicates_after_a_delay() -> None:
+def test_new_room_owner_answers_clients_first_and_replicates_the_room_after_a_delay() -> None:
     takeover = Takeover("killed")
     takeover.cause_failure()
     takeover.away[0].call("heartbeat", t=0)
@@ -176,7 +176,7 @@ def test_new_owner_replies_first_and_replicates_after_a_delay() -> None:
     copy_is_whole(takeover.cluster)
 
 
-def test_join_during_the_replication_delay_survives_the_next_takeover() -> None:
+def test_join_before_a_new_room_owner_has_replicated_survives_the_next_takeover() -> None:
     takeover = Takeover("killed")
     cluster = takeover.cluster
     takeover.cause_failure()
@@ -188,7 +188,7 @@ def test_join_during_the_replication_delay_survives_the_next_takeover() -> None:
     takeover.resumed_client(carol)
 
 
-def test_first_join_of_a_room_waits_for_the_successor() -> None:
+def test_first_join_of_a_room_is_answered_only_after_the_replica_node_confirms_it() -> None:
     cluster = Cluster("a", "b")
     cluster.nodes["a"].router.ownership.find("room", lambda owner: None)
     cluster.pump()
@@ -222,12 +222,12 @@ SMALL_CHANGES = {
 """Requests that change something, but not the sender's seat."""
 
 
-def test_all_methods_that_replicate_no_participant_record_are_tested() -> None:
+def test_replication_tests_cover_every_method_that_replicates_no_participant_record() -> None:
     assert LOOKS.keys() | SMALL_CHANGES == {name for name, method in METHODS.items() if method.copied == "never"}
 
 
 @pytest.mark.parametrize("method", SMALL_CHANGES)
-def test_small_change_does_not_replicate_the_participant_record(method: str) -> None:
+def test_minor_state_change_is_replicated_without_resending_the_participant_record(method: str) -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice", agent=True)
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
@@ -253,7 +253,7 @@ def test_message_repeated_after_takeovers_gets_the_same_reply_and_is_delivered_o
     assert [each["id"] for each in bob.take("message")] == ["m1"]
 
 
-def test_transferred_replica_includes_message_replies() -> None:
+def test_transferred_room_replica_includes_the_ids_that_deduplicate_chat_messages() -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice")
     alice.call("sendMessage", topic="chat", data="hello", id="m1")
@@ -265,7 +265,7 @@ def test_transferred_replica_includes_message_replies() -> None:
     assert [*another["room"].snapshot().participants[0].sent_messages] == ["m1"]
 
 
-def test_older_successor_gets_message_replies_in_the_participant_record() -> None:
+def test_replica_node_of_an_older_release_gets_chat_message_ids_in_the_participant_record() -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice")
     successor = cluster.nodes[cluster.successor()]
@@ -289,7 +289,7 @@ def test_read_only_request_does_not_replicate_the_participant_record(method: str
     copy_is_whole(cluster)
 
 
-def test_seq_seen_of_a_heartbeat_is_replicated() -> None:
+def test_event_sequence_number_acknowledged_in_a_heartbeat_is_replicated() -> None:
     cluster = Cluster("a", "b")
     alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")
     bob.call("updatePeer", name="Bob")
@@ -312,7 +312,7 @@ def replication_of_a_join(
 
 
 @pytest.mark.parametrize(("features", "first"), [(wire.FEATURES, wire.ReplicaBatch), (frozenset(), wire.ReplicaChange)])
-def test_a_change_is_one_message_if_the_successor_understands_batches(
+def test_room_change_is_replicated_in_one_message_if_the_successor_node_supports_batches(
     monkeypatch: pytest.MonkeyPatch, features: frozenset[str], first: type[wire.Message]
 ) -> None:
     monkeypatch.setattr(wire, "FEATURES", features)
@@ -324,7 +324,9 @@ def test_a_change_is_one_message_if_the_successor_understands_batches(
 
 
 @pytest.mark.parametrize("hidden", [False, True])
-def test_replicating_a_join_does_not_grow_with_the_room(monkeypatch: pytest.MonkeyPatch, hidden: bool) -> None:
+def test_replication_traffic_of_a_join_does_not_grow_with_the_room_size(
+    monkeypatch: pytest.MonkeyPatch, hidden: bool
+) -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
     sizes = [len(wire.encode(replication_of_a_join(cluster, monkeypatch, hidden=hidden))) for _ in range(40)]

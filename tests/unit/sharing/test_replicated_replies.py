@@ -21,7 +21,9 @@ def request(id: str, method: str, **params: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("last", ["leave", "disconnect"])
-def test_client_that_leaves_immediately_still_gets_its_pending_reply(cluster: Cluster, last: str) -> None:
+def test_client_that_leaves_immediately_still_gets_a_reply_that_waits_for_replication(
+    cluster: Cluster, last: str
+) -> None:
     bob, owner = cluster.enter_at("a", "bob"), cluster.enter_at("a", "owner", role="owner")
     kick, go = request("kick", "kickUser", peer=bob.peer), request("go", last)
     owner.receive(json.dumps(kick).encode(), json.dumps(go).encode())
@@ -30,7 +32,7 @@ def test_client_that_leaves_immediately_still_gets_its_pending_reply(cluster: Cl
     assert owner.replies["kick"]["result"]["kicked"] is True
 
 
-def test_batch_does_not_let_events_overtake_the_join_reply(cluster: Cluster) -> None:
+def test_json_rpc_batch_does_not_let_events_overtake_a_join_reply_that_waits_for_replication(cluster: Cluster) -> None:
     alice, bob = cluster.enter_at("a", "alice"), cluster.connect_at("a")
     bob.receive(json.dumps(request("join", "join", room="room", token=cluster.token("bob"))).encode())
     alice.call("updatePeer", name="Alice")
@@ -72,7 +74,7 @@ def join_beside_a_stalled_successor(cluster: Cluster) -> tuple[ClusterClient, in
     return client, client.request("join", room="room", token=cluster.token("bob", role="owner"))
 
 
-def test_a_join_does_not_wait_for_a_worker_and_survives_a_kill() -> None:
+def test_join_does_not_wait_for_a_replica_on_the_same_machine_and_survives_the_owners_crash() -> None:
     cluster = Workers("a", "b")
     cluster.enter_at("a", "alice")
     successor = cluster.nodes[cluster.successor()]
@@ -84,7 +86,7 @@ def test_a_join_does_not_wait_for_a_worker_and_survives_a_kill() -> None:
     assert peer in successor.plane.sessions.rooms["room"].participants
 
 
-def test_lock_room_waits_for_a_successor_on_the_same_machine() -> None:
+def test_lock_room_reply_waits_for_replication_even_to_a_node_on_the_same_machine() -> None:
     cluster = Workers("a", "b")
     cluster.enter_at("a", "alice")
     bob, _ = join_beside_a_stalled_successor(cluster)
@@ -95,7 +97,7 @@ def test_lock_room_waits_for_a_successor_on_the_same_machine() -> None:
     assert "result" in bob.replies[lock]
 
 
-def test_the_reply_to_a_join_is_not_queued_before_the_link_to_a_worker_is_written(
+def test_join_reply_waits_until_the_join_is_written_to_the_socket_of_a_same_machine_replica(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = Workers("a", "b")
@@ -112,7 +114,7 @@ def test_the_reply_to_a_join_is_not_queued_before_the_link_to_a_worker_is_writte
     assert "result" in bob.replies[join]
 
 
-def test_a_join_waits_for_a_successor_on_another_machine() -> None:
+def test_join_reply_waits_for_the_acknowledgement_of_a_replica_on_another_machine() -> None:
     cluster = Workers("a", "b", "c")
     cluster.enter_at("a", "alice")
     bob, join = join_beside_a_stalled_successor(cluster)

@@ -32,7 +32,7 @@ class Narrated(Cluster):
 
 
 @pytest.mark.parametrize("leave", [drain, Cluster.kill])
-def test_takeover_does_not_emit_room_finished(leave: Callable[[Cluster, str], None]) -> None:
+def test_room_takeover_by_another_node_does_not_emit_room_finished(leave: Callable[[Cluster, str], None]) -> None:
     cluster = Narrated("a", "b", "c")
     alice = cluster.enter_at("a", "alice")
     cluster.advance(0.1)
@@ -108,7 +108,7 @@ def test_sides_of_a_partition_never_share_an_event_sequence_number() -> None:
     assert min(told[len(apart) :]) > max(apart), "whatever comes later has a higher number"
 
 
-def test_sequence_numbers_are_not_reused_after_machine_loss() -> None:
+def test_room_event_sequence_numbers_are_not_reused_after_the_owners_machine_fails() -> None:
     cluster = Distant("a", "b", "c")
     people = {node: cluster.enter_at(node, f"at {node}") for node in cluster.nodes}
     owner = cluster.owner()
@@ -120,7 +120,7 @@ def test_sequence_numbers_are_not_reused_after_machine_loss() -> None:
     assert told == sorted({*told})
 
 
-def test_sequence_numbers_are_not_reused_by_a_successor_that_stalled() -> None:
+def test_room_event_sequence_numbers_are_not_reused_by_a_successor_node_that_stalled() -> None:
     """The owner has gone on alone, and is killed in the moment in which the other one wakes."""
     cluster = Cluster("a", "b")
     people = {name: cluster.enter_at(name, name) for name in cluster.nodes}
@@ -141,7 +141,7 @@ def test_sequence_numbers_are_not_reused_by_a_successor_that_stalled() -> None:
     assert back.resume(people[owner])["missed"] == "snapshot"
 
 
-def test_sequence_numbers_are_not_reused_after_a_one_way_link_failure() -> None:
+def test_room_event_sequence_numbers_are_not_reused_after_a_one_way_link_failure() -> None:
     """The owner has ended the link and gone on alone, while the other one has heard it all the time; then it is killed."""
     cluster = Cluster("a", "b")
     for name in cluster.nodes:

@@ -45,7 +45,7 @@ def test_new_node_does_not_take_over_occupied_rooms(cluster: Cluster) -> None:
     assert len(alice.take("peerJoined")) == 4
 
 
-def test_requests_sent_with_a_join_are_forwarded_with_the_join(cluster: Cluster) -> None:
+def test_requests_pipelined_after_a_join_are_forwarded_with_it_to_the_room_owner(cluster: Cluster) -> None:
     alice, owner = cluster.enter_at("a", "alice"), cluster.owner()
     away = cluster.others(owner)[0]
     bob = cluster.connect_at(away, bearer=cluster.token("bob"))
@@ -61,7 +61,7 @@ def test_requests_sent_with_a_join_are_forwarded_with_the_join(cluster: Cluster)
     assert [each["event"] for each in alice.take()] == ["peerJoined", "producerAdded"] * 2
 
 
-def test_session_id_is_unchanged_by_forwarding_to_the_owner(cluster: Cluster) -> None:
+def test_session_id_is_unchanged_when_a_client_is_proxied_to_the_room_owner(cluster: Cluster) -> None:
     for node in cluster.nodes:
         client = cluster.connect_at(node)
         known = client.call("auth", token=cluster.token(f"user at {node}"))["session"]
@@ -152,7 +152,7 @@ def test_epoch_of_a_reopened_room_increases_after_the_previous_owner_is_lost(clu
     assert epochs == sorted(set(epochs))
 
 
-def test_minority_can_refuse_during_a_partition_while_the_majority_serves_the_room() -> None:
+def test_partition_policy_refuse_rejects_joins_in_the_minority_while_the_majority_serves_them() -> None:
     cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
     clients = {name: cluster.enter_at(name, f"user at {name}") for name in cluster.nodes}
     owner = cluster.owner()
@@ -173,7 +173,7 @@ def test_minority_can_refuse_during_a_partition_while_the_majority_serves_the_ro
     assert all(node.router.replicas.rooms_of(node.member) == [] for node in cluster.nodes.values())
 
 
-def test_router_has_a_handler_for_every_wire_message() -> None:
+def test_room_router_has_a_handler_for_every_inter_node_message() -> None:
     assert set(Cluster("a").nodes["a"].router._handlers) == set(get_args(wire.AnyMessage))
 
 

@@ -27,7 +27,7 @@ def ban(cluster: Cluster, node: str, identity: str) -> None:
 
 @pytest.mark.parametrize("seconds", STALLS)
 @pytest.mark.parametrize("is_at_owner", [False, True], ids=["at another node", "at the owner"])
-def test_join_queued_during_a_stall_is_refused_if_banned_meanwhile(
+def test_join_queued_at_a_stalled_node_is_refused_if_the_identity_was_banned_meanwhile(
     cluster: Cluster, seconds: float, is_at_owner: bool, clients_first: bool
 ) -> None:
     people = {name: cluster.enter_at(name, f"at {name}") for name in cluster.nodes}
@@ -45,7 +45,7 @@ def test_join_queued_during_a_stall_is_refused_if_banned_meanwhile(
     assert not [each for client in people.values() for each in client.take("peerJoined") if "bob" in str(each)]
 
 
-def test_admin_request_after_a_stall_reaches_the_current_owner(clients_first: bool) -> None:
+def test_admin_request_at_a_node_waking_from_a_stall_reaches_the_current_room_owner(clients_first: bool) -> None:
     takeover = Takeover("frozen")
     cluster, before = takeover.cluster, takeover.owner
     takeover.cause_failure()

@@ -47,7 +47,7 @@ def test_room_released_in_a_partition_merge_is_counted_and_logged(caplog: pytest
     assert (line["member"], line["names"], line["people"]) == (owner.member.node, ["room"], 1)
 
 
-def test_drain_handover_is_logged_at_both_nodes(caplog: pytest.LogCaptureFixture) -> None:
+def test_room_handover_during_a_drain_is_logged_at_both_nodes(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
     cluster.advance(0.1)

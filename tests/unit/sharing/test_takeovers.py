@@ -49,7 +49,7 @@ def test_participants_and_producers_survive_a_takeover(takeover: Takeover) -> No
     assert len(people[1].take("peerLeft")) == 1
 
 
-def test_join_during_a_takeover_waits_for_the_new_owner(takeover: Takeover) -> None:
+def test_join_during_a_room_takeover_waits_for_the_new_owner_node(takeover: Takeover) -> None:
     late = takeover.cluster.connect_at(takeover.away[0].node.name)
     takeover.cause_failure()
     request = late.request("join", room="room", token=takeover.cluster.token("late"))
@@ -132,7 +132,7 @@ def test_locks_roles_and_mutes_survive_a_takeover(takeover: Takeover) -> None:
     assert carol.call("createProducer", **TRACK)["paused"] is True
 
 
-def test_operators_lock_and_mute_survive_a_takeover(takeover: Takeover) -> None:
+def test_room_lock_and_mute_set_by_an_operator_survive_a_takeover(takeover: Takeover) -> None:
     lock = RoomLock("closed", "we have begun", frozenset({"bob"}))
     takeover.cluster.nodes[takeover.owner].plane.administration.set_lock(takeover.room, lock, OPERATOR)
     mute_as(takeover.room, OPERATOR, MuteTarget(all_except=[]))  # of people who send nothing
@@ -143,7 +143,7 @@ def test_operators_lock_and_mute_survive_a_takeover(takeover: Takeover) -> None:
 
 
 @pytest.mark.parametrize("fault", KNOWN)
-def test_active_speaker_times_out_after_a_takeover(fault: str) -> None:
+def test_active_speaker_who_falls_silent_still_expires_after_a_room_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     speaker, listener, _ = takeover.away
     speaker.call("audioLevel", level=0.5)
@@ -155,7 +155,7 @@ def test_active_speaker_times_out_after_a_takeover(fault: str) -> None:
 
 
 @pytest.mark.parametrize("fault", KNOWN)
-def test_knocking_client_stays_authenticated_through_a_takeover(fault: str) -> None:
+def test_client_knocking_at_a_locked_room_stays_authenticated_through_a_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     takeover.promote(takeover.away[0])
     takeover.away[0].call("lockRoom", mode="knock")
@@ -181,7 +181,7 @@ REQUESTS: dict[str, tuple[str, dict[str, Any], str, str]] = {
 @pytest.mark.parametrize("milliseconds", [0, 8, 16, 24, 32])
 @pytest.mark.parametrize("fault", KNOWN)
 @pytest.mark.parametrize("request_name", REQUESTS)
-def test_request_racing_a_takeover_succeeds_and_is_announced_once(
+def test_moderation_request_racing_a_room_takeover_succeeds_and_is_announced_once(
     request_name: str, fault: str, milliseconds: int
 ) -> None:
     """Done again by the next owner, it would find nobody to kick, and another version of the room."""
@@ -226,7 +226,7 @@ def test_join_racing_a_takeover_succeeds_and_is_announced_once(fault: str, milli
 
 
 @pytest.mark.parametrize("milliseconds", [0, 10, 25])
-def test_consecutive_drains_close_no_socket_at_other_nodes(milliseconds: int) -> None:
+def test_draining_two_room_owners_in_a_row_disconnects_no_client_of_other_nodes(milliseconds: int) -> None:
     takeover = Takeover("drained", DelayedCluster("a", "b", "c", "d"))
     takeover.cause_failure()
     while not any(node.plane.sessions.rooms for node in takeover.cluster.nodes.values()):
@@ -238,7 +238,7 @@ def test_consecutive_drains_close_no_socket_at_other_nodes(milliseconds: int) ->
     assert [each.closed for each in takeover.away if each.node.name != second] == [None, None]
 
 
-def test_join_waiting_for_the_media_node_follows_a_handover() -> None:
+def test_join_pending_at_the_media_node_completes_after_the_room_is_handed_over() -> None:
     takeover = Takeover("drained", MediaCluster("a", "b", "c"))
     for node in takeover.cluster.nodes.values():
         node.engine.seconds = 0.5

@@ -15,7 +15,7 @@ def two() -> tuple[WebhookCluster, str, str, ClusterClient]:
     return cluster, owner, other, cluster.enter_at(other, "mo", role="owner")
 
 
-def test_delivered_events_are_dropped_by_owner_and_successor() -> None:
+def test_delivered_webhook_events_are_dropped_by_the_room_owner_and_its_replica() -> None:
     cluster, owner, other, mo = two()
     mo.call("lockRoom")
     copy = cluster.nodes[other].router.replicas["room"]
@@ -26,7 +26,7 @@ def test_delivered_events_are_dropped_by_owner_and_successor() -> None:
     assert cluster.nodes[owner].plane.sessions.rooms["room"].undelivered_events.events == {}
 
 
-def test_draining_node_keeps_its_queued_events_after_a_handover() -> None:
+def test_draining_node_keeps_its_queued_webhook_events_after_a_room_handover() -> None:
     cluster, owner, other, mo = two()
     mo.call("lockRoom")
     assert cluster.nodes[owner].router.hand_over("room")

@@ -12,7 +12,7 @@ from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
 
 
-def test_lock_refuses_new_joins_and_removes_no_participant(stage: Stage, owner: Client, bob: Client) -> None:
+def test_room_lock_refuses_new_joins_and_removes_no_participant(stage: Stage, owner: Client, bob: Client) -> None:
     bob.take()
     reply = owner.call("lockRoom", mode="closed", message="we have begun")
     assert reply["changed"] is True
@@ -33,7 +33,7 @@ def test_lock_refuses_new_joins_and_removes_no_participant(stage: Stage, owner: 
     stage.enter("carol")
 
 
-def test_lock_does_not_block_resume_or_session_replacement(stage: Stage, owner: Client, bob: Client) -> None:
+def test_room_lock_does_not_block_resume_or_session_replacement(stage: Stage, owner: Client, bob: Client) -> None:
     bob.lose()
     owner.call("lockRoom", mode="closed")
     again = stage.connect(bearer=stage.token("bob"))
@@ -41,7 +41,7 @@ def test_lock_does_not_block_resume_or_session_replacement(stage: Stage, owner: 
     assert stage.enter("bob").peer != bob.peer
 
 
-def test_moderators_and_admitted_identities_pass_a_lock(stage: Stage, owner: Client) -> None:
+def test_moderators_and_admitted_identities_can_join_a_locked_room(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="closed", admit=["guest"])
     stage.enter("mo", role="moderator")
     stage.enter("guest")
@@ -49,7 +49,7 @@ def test_moderators_and_admitted_identities_pass_a_lock(stage: Stage, owner: Cli
         stage.enter("stranger")
 
 
-def test_keep_admitted_extends_the_admit_list_of_the_previous_lock(stage: Stage, owner: Client) -> None:
+def test_lock_room_with_keep_admitted_extends_the_admit_list_of_the_previous_lock(stage: Stage, owner: Client) -> None:
     for guest in ("ada", "bob"):
         owner.call("lockRoom", mode="knock", admit=[guest], keepAdmitted=True)
     stage.enter("ada")
@@ -61,7 +61,7 @@ def test_keep_admitted_extends_the_admit_list_of_the_previous_lock(stage: Stage,
         stage.enter("dan")
 
 
-def test_knock_is_announced_only_to_moderators(stage: Stage, owner: Client, bob: Client) -> None:
+def test_knock_at_a_locked_room_is_announced_only_to_moderators(stage: Stage, owner: Client, bob: Client) -> None:
     owner.call("lockRoom", mode="knock")
     owner.take()
     bob.take()
@@ -72,7 +72,7 @@ def test_knock_is_announced_only_to_moderators(stage: Stage, owner: Client, bob:
     assert bob.take() == []
 
 
-def test_knocking_join_with_a_token_leaves_the_socket_authenticated(stage: Stage, owner: Client) -> None:
+def test_join_that_knocks_at_a_locked_room_leaves_the_socket_authenticated(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     carol = stage.connect()
     with pytest.raises(Refusal, match="room_locked"):
@@ -92,7 +92,7 @@ def knock(stage: Stage, identity: str) -> None:
         stage.enter(identity)
 
 
-def test_repeated_knock_is_announced_once_in_ten_seconds(stage: Stage, owner: Client) -> None:
+def test_repeated_knock_at_a_locked_room_is_announced_once_in_ten_seconds(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     for _ in range(5):
         knock(stage, "carol")
@@ -106,7 +106,7 @@ def test_repeated_knock_is_announced_once_in_ten_seconds(stage: Stage, owner: Cl
     assert [each["identity"] for each in owner.take()] == ["carol"]
 
 
-def test_at_most_a_hundred_knocks_are_announced_in_ten_seconds(stage: Stage, owner: Client) -> None:
+def test_locked_room_announces_at_most_a_hundred_knocks_in_ten_seconds(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock")
     for number in range(150):
         knock(stage, f"guest{number}")
@@ -116,7 +116,7 @@ def test_at_most_a_hundred_knocks_are_announced_in_ten_seconds(stage: Stage, own
     assert len(owner.take()) == 1
 
 
-def test_a_stale_version_is_a_conflict(stage: Stage, owner: Client) -> None:
+def test_lock_room_with_a_stale_if_version_is_refused_as_a_conflict(stage: Stage, owner: Client) -> None:
     version = owner.call("roomInfo")["version"]
     stage.enter("bob")
     with pytest.raises(Refusal, match="conflict") as refused:
@@ -133,7 +133,7 @@ def test_a_stale_version_is_a_conflict(stage: Stage, owner: Client) -> None:
         ("changeEncoding", {"id": "cam", "encodings": [{"maxBitrate": 1000}]}),
     ],
 )
-def test_conditional_change_repeated_after_a_lost_reply_returns_the_first_result(
+def test_request_with_if_version_repeated_after_a_lost_reply_returns_the_first_result(
     stage: Stage, owner: Client, method: str, params: dict[str, object]
 ) -> None:
     owner.call("createProducer", id="cam", kind="video", source="camera", transport="t")
@@ -233,7 +233,9 @@ def test_bans_and_revocations_survive_a_restart(tmp_path: Path) -> None:
     reopened.close()
 
 
-def test_ban_at_another_worker_ends_only_sessions_of_a_lower_role(ledgers: list[SqliteBanStorage]) -> None:
+def test_ban_at_another_worker_process_ends_only_sessions_ranked_below_the_moderator(
+    ledgers: list[SqliteBanStorage],
+) -> None:
     here, there = (Stage(ledger=ledger) for ledger in ledgers)
     moderator = here.enter("mo", role="moderator")
     here.enter("bob"), here.enter("olivia")
@@ -294,7 +296,7 @@ def test_set_role_is_limited_to_the_callers_own_role(owner: Client, moderator: C
     assert bob.call("lockRoom")["changed"] is True
 
 
-def test_demotion_persists_across_rejoins_until_a_newer_token(stage: Stage, owner: Client) -> None:
+def test_role_demotion_persists_across_rejoins_until_the_client_has_a_newer_token(stage: Stage, owner: Client) -> None:
     stage.advance(2)
     old = stage.token("mo", role="moderator")
     moderator = stage.connect()
@@ -327,13 +329,15 @@ def test_demotion_persists_across_rejoins_until_a_newer_token(stage: Stage, owne
     assert stage.connect().join("elsewhere", token=old)["you"]["role"] == "moderator"
 
 
-def test_reverted_demotion_does_not_affect_a_rejoin(stage: Stage, owner: Client, moderator: Client) -> None:
+def test_moderator_who_was_demoted_and_promoted_again_rejoins_as_a_moderator(
+    stage: Stage, owner: Client, moderator: Client
+) -> None:
     for role in ("participant", "moderator"):
         owner.call("setRole", peer=moderator.peer, role=role)
     assert stage.connect().join(token=stage.token("mo", role="moderator"))["you"]["role"] == "moderator"
 
 
-def test_last_owner_cannot_be_demoted(stage: Stage, owner: Client) -> None:
+def test_last_participant_with_the_owner_role_cannot_be_demoted(stage: Stage, owner: Client) -> None:
     with pytest.raises(Refusal, match="conflict"):
         owner.call("setRole", peer=owner.peer, role="participant")
     second = stage.enter("second")

@@ -42,7 +42,7 @@ def connected(stage: Stage, identity: str, address: str) -> Client:
     return client
 
 
-def test_connection_is_limited_to_its_burst_and_then_its_rate() -> None:
+def test_connection_can_send_a_burst_of_requests_and_is_then_rate_limited() -> None:
     stage = tight(identity_factor=100, address_factor=100)
     client = connected(stage, "alice", "192.0.2.1")
     assert beats_until_refused(client) == (1, 1000)  # auth was the first
@@ -50,7 +50,7 @@ def test_connection_is_limited_to_its_burst_and_then_its_rate() -> None:
     assert beats_until_refused(client) == (1, 1000)
 
 
-def test_connections_of_one_identity_share_its_bucket_whatever_their_address() -> None:
+def test_connections_of_one_identity_share_a_rate_limit_whatever_their_address() -> None:
     stage = tight(identity_factor=2, address_factor=100)
     clients = [connected(stage, "alice", f"192.0.2.{n}") for n in range(5)]
     admitted = [beats_until_refused(client)[0] for client in clients]
@@ -59,7 +59,7 @@ def test_connections_of_one_identity_share_its_bucket_whatever_their_address() -
     assert beats_until_refused(connected(stage, "bob", "192.0.2.1")) == (1, 1000)
 
 
-def test_connections_from_one_address_share_its_bucket_whatever_their_identity() -> None:
+def test_connections_from_one_address_share_a_rate_limit_whatever_their_identity() -> None:
     stage = tight(identity_factor=100, address_factor=3)
     clients = [connected(stage, name, "192.0.2.1") for name in ("alice", "bob", "carol")]
     assert sum(beats_until_refused(client)[0] for client in clients) == 3
@@ -68,7 +68,7 @@ def test_connections_from_one_address_share_its_bucket_whatever_their_identity()
     assert stage.plane.admission.refused["request", "address"] == 1
 
 
-def test_addresses_of_one_ipv6_prefix_share_a_bucket() -> None:
+def test_addresses_of_one_ipv6_prefix_share_a_rate_limit() -> None:
     stage = tight(address_factor=1)
     beats_until_refused(connected(stage, "alice", "2001:db8::1"))
     with pytest.raises(Refusal, match="rate_limited"):
@@ -120,7 +120,7 @@ def test_exceeding_the_byte_rate_of_an_identity_closes_with_4013() -> None:
 
 
 @pytest.mark.parametrize("large", ["createConsumer", "closeConsumer", "pauseConsumer", "join", "roomInfo", "mute"])
-def test_request_with_many_items_is_charged_as_several_requests(large: str) -> None:
+def test_rate_limiter_charges_a_request_with_many_items_as_several_requests(large: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     for number in range(60):
         stage.enter(f"guest{number}")
@@ -144,7 +144,7 @@ def test_request_with_many_items_is_charged_as_several_requests(large: str) -> N
 
 
 @pytest.mark.parametrize("method", ["sendMessage", *slow("updatePeer", "pauseProducer")])
-def test_broadcast_is_charged_one_extra_request_per_400_recipients(method: str) -> None:
+def test_rate_limiter_charges_a_broadcast_one_extra_request_per_400_recipients(method: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     client = stage.enter("alice")
     client.call("createProducer", id="cam", transport="t", kind="video", source="camera")
@@ -158,14 +158,14 @@ def test_broadcast_is_charged_one_extra_request_per_400_recipients(method: str) 
     assert beats_until_refused(client)[0] == 47
 
 
-def test_rate_classes_have_separate_buckets() -> None:
+def test_exhausted_request_rate_limit_does_not_block_network_quality_reports() -> None:
     stage = tight(stats_per_second=1)
     client = stage.enter("alice")
     beats_until_refused(client)
     client.call("networkQuality", rttMs=10)
 
 
-def test_memory_is_flat_under_many_addresses() -> None:
+def test_rate_limit_table_stays_bounded_under_many_addresses_and_keeps_buckets_in_use() -> None:
     meters = RateLimitTable(len(RATE_CLASSES), idle=100)
     kept = meters.of("kept")
     for number in range(100_000):
@@ -197,7 +197,7 @@ def test_too_many_requests_before_authentication_close_with_4505() -> None:
     assert client.closed == (4505, "too many requests before authentication")
 
 
-def test_notifications_count_towards_the_limit_before_authentication() -> None:
+def test_json_rpc_notifications_count_towards_the_request_limit_before_authentication() -> None:
     stage = Stage(node_settings(limits={"requests_before_auth": 3, "errors_per_window": 100}))
     client = stage.connect()
     for _ in range(4):
@@ -236,14 +236,16 @@ def shed(client: Client) -> set[str]:
         (LIMIT * 100, {*FIRST, "networkQuality"}),
     ],
 )
-def test_statistics_are_shed_first_then_quality_and_signaling_never(lag: float, methods: set[str]) -> None:
+def test_overload_sheds_statistics_first_then_quality_reports_and_never_signaling(
+    lag: float, methods: set[str]
+) -> None:
     stage = Stage()
     client = stage.enter("alice")
     stage.plane.admission.update_overload(lag)
     assert shed(client) == methods
 
 
-def test_shed_requests_do_not_count_as_client_errors(stage: Stage, alice: Client) -> None:
+def test_requests_shed_under_overload_do_not_count_as_client_errors(stage: Stage, alice: Client) -> None:
     stage.plane.admission.update_overload(LIMIT * 3)
     for _ in range(30):
         with pytest.raises(Refusal, match="rate_limited"):

@@ -80,7 +80,7 @@ def office() -> Office:
     return Office()
 
 
-def test_a_job_is_offered_to_a_worker_who_joins(office: Office) -> None:
+def test_agent_job_is_offered_to_a_newly_registered_worker_until_its_agent_joins(office: Office) -> None:
     job = office.request(metadata="{}")
     ann = office.worker("ann")
     office.run(0.1)
@@ -96,7 +96,7 @@ def test_a_job_is_offered_to_a_worker_who_joins(office: Office) -> None:
 
 
 @pytest.mark.parametrize("how", ["killed", "frozen"])
-def test_replacement_agent_takes_over_the_same_participant(office: Office, how: str) -> None:
+def test_replacement_agent_keeps_the_peer_id_state_and_messages_of_the_failed_agent(office: Office, how: str) -> None:
     office.request()
     ann, ben = office.worker("ann"), office.worker("ben")
     office.run(0.1)
@@ -131,7 +131,7 @@ def test_replacement_agent_takes_over_the_same_participant(office: Office, how: 
         office.connect(bearer=offer["token"]).resume(agent)
 
 
-def test_only_the_first_of_two_workers_gets_the_job(office: Office) -> None:
+def test_agent_job_offered_to_two_workers_goes_to_the_first_that_joins(office: Office) -> None:
     office.request()
     ann, ben = office.worker("ann"), office.worker("ben")
     office.run(1.0)
@@ -141,7 +141,7 @@ def test_only_the_first_of_two_workers_gets_the_job(office: Office) -> None:
         office.connect().join(token=offers[1]["token"])
 
 
-def test_an_older_offer_is_void_once_a_newer_one_was_accepted(office: Office) -> None:
+def test_older_offer_of_an_agent_job_is_refused_once_a_newer_one_was_accepted(office: Office) -> None:
     office.request()
     ann = office.worker("ann")
     office.run(0.8)
@@ -155,7 +155,7 @@ def test_an_older_offer_is_void_once_a_newer_one_was_accepted(office: Office) ->
     office.connect().join(token=newer["token"])
 
 
-def test_a_job_ends_with_its_agent_or_with_the_last_caller(office: Office) -> None:
+def test_agent_job_ends_when_its_agent_or_the_last_human_participant_leaves(office: Office) -> None:
     job = office.request()
     ann = office.worker("ann")
     office.run(0.1)
@@ -181,7 +181,7 @@ def test_agent_identity_and_worker_registration_require_the_agent_grant(office: 
         office.caller.call("reportAgent", free=5)
 
 
-def test_a_job_without_restart_ends_with_the_loss_of_its_agent(office: Office) -> None:
+def test_agent_job_without_restart_ends_when_its_agent_disconnects(office: Office) -> None:
     office.request(restart=False)
     ann = office.worker("ann")
     office.run(0.1)
@@ -208,7 +208,7 @@ def crash_agent(office: Office, worker: Client, after: float = 0.0) -> None:
     office.report_progress(worker, offer, "failed", "no model")
 
 
-def test_a_job_fails_after_three_crashes_in_a_row(office: Office) -> None:
+def test_agent_job_fails_after_three_crashes_in_a_row(office: Office) -> None:
     job, ann = office.request(), office.worker("ann")
     crash_agent(office, ann, after=40.0)
     for _ in range(2):
@@ -222,7 +222,7 @@ def test_a_job_fails_after_three_crashes_in_a_row(office: Office) -> None:
     assert "room" not in office.plane.sessions.rooms
 
 
-def test_job_failure_count_resets_after_healthy_seconds() -> None:
+def test_failure_count_of_an_agent_job_resets_after_the_agent_has_run_for_healthy_seconds() -> None:
     office = Office(node_settings(agents={"healthy_seconds": 2.0}))
     office.request()
     ann = office.worker("ann")
@@ -232,7 +232,7 @@ def test_job_failure_count_resets_after_healthy_seconds() -> None:
         assert any(event["method"] == "jobOffered" for event in ann.events)
 
 
-def test_a_message_that_kills_three_workers_fails_only_its_own_job(office: Office) -> None:
+def test_chat_message_that_crashes_three_agent_workers_fails_only_the_job_of_its_room(office: Office) -> None:
     office.enter("bob", room="other")
     sessions = office.plane.sessions
     poisoned, bystander = office.request(), sessions.request_agent(sessions.rooms["other"], "helper")
@@ -253,7 +253,7 @@ def test_a_message_that_kills_three_workers_fails_only_its_own_job(office: Offic
     assert (poisoned.attempts, poisoned.error) == (3, "the agent's worker was lost")
 
 
-def test_agent_handover_is_immediate_and_not_counted_as_a_failure(office: Office) -> None:
+def test_agent_job_that_its_agent_releases_is_reoffered_at_once_and_counts_no_failure(office: Office) -> None:
     job, ann = office.request(), office.worker("ann")
     for _ in range(8):
         _, agent = start_agent(office, ann)
@@ -263,7 +263,7 @@ def test_agent_handover_is_immediate_and_not_counted_as_a_failure(office: Office
     assert (job.failures, job.error) == (0, "")
 
 
-def test_an_agent_keeps_its_job_while_it_reconnects_and_its_worker_reports_it(office: Office) -> None:
+def test_agent_keeps_its_job_while_reconnecting_if_its_worker_reports_it_as_running(office: Office) -> None:
     job, ann = office.request(), office.worker("ann")
     offer, agent = start_agent(office, ann)
     agent.lose()
@@ -277,7 +277,7 @@ def test_an_agent_keeps_its_job_while_it_reconnects_and_its_worker_reports_it(of
     assert ann.take("jobOffered"), "an agent that never returns is replaced"
 
 
-def test_a_silent_agent_is_replaced_at_once_but_its_silent_successor_gets_more_time(office: Office) -> None:
+def test_unresponsive_agent_is_replaced_at_once_but_its_replacement_gets_a_longer_timeout(office: Office) -> None:
     job, ann = office.request(), office.worker("ann")
     office.frozen.add(start_agent(office, ann)[1])
     office.run(1.6)
@@ -289,7 +289,7 @@ def test_a_silent_agent_is_replaced_at_once_but_its_silent_successor_gets_more_t
     assert (ann.take("jobOffered"), job.attempts) == ([], 2)
 
 
-def test_an_agent_is_not_replaced_because_the_node_has_stalled(office: Office) -> None:
+def test_stall_of_the_node_does_not_cause_a_healthy_agent_to_be_replaced(office: Office) -> None:
     office.request()
     ann = office.worker("ann")
     start_agent(office, ann)
@@ -299,7 +299,7 @@ def test_an_agent_is_not_replaced_because_the_node_has_stalled(office: Office) -
     assert (ann.take("jobOffered"), office.dispatcher.takeovers) == ([], 0)
 
 
-def test_avatars_and_hidden_participants_do_not_keep_a_job(office: Office) -> None:
+def test_agent_job_ends_when_only_avatars_and_hidden_participants_remain_in_the_room(office: Office) -> None:
     office.request()
     _, agent = start_agent(office, office.worker("ann"))
     avatar, supervisor = office.connect(), office.connect()
@@ -344,7 +344,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
     assert "later" not in office.plane.sessions.rooms
 
 
-def test_room_opened_for_a_dismissed_agent_stays_open_for_a_caller(office: Office) -> None:
+def test_room_opened_for_an_agent_stays_open_for_a_later_participant_after_the_job_ends(office: Office) -> None:
     sessions = office.plane.sessions
     room = office.plane.prepared.open("later", PreparedRoomSettings(empty_seconds=9.0), 5.0)
     sessions.end_job(room, sessions.request_agent(room, "helper").id, "dismissed")
@@ -355,7 +355,7 @@ def test_room_opened_for_a_dismissed_agent_stays_open_for_a_caller(office: Offic
     assert sessions.rooms["later"] is room
 
 
-def test_jobs_waiting_for_the_same_agent_share_one_worker_search(
+def test_pending_jobs_for_the_same_agent_name_share_one_search_for_a_free_worker(
     office: Office, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     jobs = {office.request().id for _ in range(20)}
@@ -371,7 +371,7 @@ def test_jobs_waiting_for_the_same_agent_share_one_worker_search(
     assert {event["job"] for event in ann.take("jobOffered")} == jobs
 
 
-def test_a_job_is_not_offered_again_while_its_agent_is_starting(office: Office) -> None:
+def test_agent_job_is_not_offered_again_while_its_agent_is_starting(office: Office) -> None:
     job = office.request()
     ann = office.worker("ann")
     office.report_progress(ann, office.wait_for_offer(ann), "starting")
@@ -383,7 +383,7 @@ def test_a_job_is_not_offered_again_while_its_agent_is_starting(office: Office) 
 
 
 @pytest.mark.parametrize(("how", "seconds"), [("killed", 0.3), ("frozen", 1.3)])
-def test_job_is_reoffered_if_its_worker_is_lost_while_the_agent_starts(
+def test_agent_job_is_reoffered_if_its_worker_is_lost_while_the_agent_starts(
     office: Office, how: str, seconds: float
 ) -> None:
     office.request()
@@ -399,7 +399,9 @@ def test_job_is_reoffered_if_its_worker_is_lost_while_the_agent_starts(
 
 
 @pytest.mark.parametrize(("state", "restart"), [("done", True), ("failed", False)])
-def test_a_job_can_end_before_its_agent_joins(office: Office, state: str, restart: bool) -> None:
+def test_agent_job_ends_if_its_worker_reports_a_final_state_before_the_agent_joins(
+    office: Office, state: str, restart: bool
+) -> None:
     office.request(restart=restart)
     ann = office.worker("ann")
     office.report_progress(ann, office.wait_for_offer(ann), state)
@@ -422,7 +424,7 @@ def test_agent_failing_before_its_join_is_retried_with_backoff_up_to_max_attempt
     assert job.error == "no model"
 
 
-def test_the_outcome_of_a_worker_that_lost_the_race_does_not_end_the_job(office: Office) -> None:
+def test_agent_job_is_not_ended_by_a_done_report_from_a_worker_that_did_not_get_it(office: Office) -> None:
     job = office.request()
     ann = office.worker("ann")
     first = office.wait_for_offer(ann)
@@ -441,7 +443,7 @@ def texts(messages: list[dict[str, Any]]) -> list[Any]:
     return [message["data"] for message in messages]
 
 
-def test_the_next_agent_gets_the_conversation_and_the_unacknowledged_messages(office: Office) -> None:
+def test_replacement_agent_gets_the_conversation_and_the_unacknowledged_messages(office: Office) -> None:
     caller, other = office.caller, office.enter("other")
     caller.call("sendMessage", topic="chat", data="retained", keep=True)
     office.request()
@@ -471,7 +473,7 @@ def test_the_next_agent_gets_the_conversation_and_the_unacknowledged_messages(of
     assert not office.connect().join(token=offer["token"]).get("messages")
 
 
-def test_job_conversation_is_bounded_and_outlives_the_agents_session(office: Office) -> None:
+def test_stored_conversation_of_an_agent_job_is_bounded_and_outlives_the_agents_session(office: Office) -> None:
     office.request()
     ann = office.worker("ann")
     office.run(0.1)
@@ -485,7 +487,7 @@ def test_job_conversation_is_bounded_and_outlives_the_agents_session(office: Off
     assert [text[0] for text in texts(offer["messages"])] == ["2", "3", "4"]
 
 
-def test_the_token_of_a_later_caller_requests_the_agents_that_the_room_lacks(office: Office) -> None:
+def test_join_token_with_a_room_config_starts_only_the_agents_that_the_open_room_lacks(office: Office) -> None:
     office.request()
     config = {"agents": [{"agentName": "helper"}, {"agentName": "translator"}]}
     token = make_token(KEY_ID, SECRET, "bob", "room", **VALIDITY, roomConfig=config)
@@ -493,7 +495,7 @@ def test_the_token_of_a_later_caller_requests_the_agents_that_the_room_lacks(off
     assert [job.agent for job in office.room.jobs.values()] == ["helper", "translator"]
 
 
-def test_workers_without_a_name_get_jobs_for_rooms_participants_and_publishers() -> None:
+def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publisher() -> None:
     office = Office(node_settings(doors={"livekit": True}))
     office.run(0.5)
     assert office.room.jobs == {}, "there are no such workers yet"

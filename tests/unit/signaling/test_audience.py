@@ -39,7 +39,7 @@ def chat(client: Client) -> list[Any]:
     return [event["data"] for event in client.take("message")]
 
 
-def test_the_audience_is_counted_and_not_listed() -> None:
+def test_audience_of_a_large_room_is_reported_as_a_count_and_left_out_of_the_peer_list() -> None:
     hall = Hall(audience=3)
     version = hall.host.call("roomInfo")["version"]
     newcomer = hall.connect()
@@ -67,7 +67,7 @@ def test_audience_size_is_announced_at_most_every_two_seconds_and_converges() ->
     assert hall.audience[-1].take()[-1] == {"event": "audienceSize", "size": 50, "listed": 1}
 
 
-def test_moderators_publishers_and_recorders_never_join_the_audience() -> None:
+def test_moderators_publishers_and_recorders_are_always_announced_in_a_room_with_an_audience() -> None:
     hall = Hall(audience=1)
     hall.enter("moderator", role="moderator")
     hall.enter("publisher", producers=[MICROPHONE])
@@ -75,7 +75,7 @@ def test_moderators_publishers_and_recorders_never_join_the_audience() -> None:
     assert [event["identity"] for event in hall.host.take("peerJoined")] == ["moderator", "publisher", "recorder"]
 
 
-def test_hidden_viewers_get_batches_and_are_not_counted() -> None:
+def test_hidden_viewers_get_room_events_and_count_neither_as_audience_nor_towards_the_limit() -> None:
     hall = Hall(room_participants=2)
     viewers = [hall.enter_with(f"viewer-{number}", hidden=True) for number in range(5)]
     hall.host.call("sendMessage", topic="chat", data="hello")
@@ -94,7 +94,7 @@ LISTING_REQUESTS = {
 
 
 @pytest.mark.parametrize("method", LISTING_REQUESTS)
-def test_request_visible_to_others_lists_its_unlisted_sender_first(method: str) -> None:
+def test_audience_member_is_announced_as_joined_before_its_first_action_that_others_see(method: str) -> None:
     hall = Hall(audience=4)
     speaker = hall.audience[0]
     speaker.call(method, **LISTING_REQUESTS[method](hall.host))
@@ -108,7 +108,7 @@ def test_request_visible_to_others_lists_its_unlisted_sender_first(method: str) 
 
 
 @pytest.mark.parametrize("method", LISTING_REQUESTS)
-def test_full_list_refuses_listing_requests_and_reserves_places_for_moderators(method: str) -> None:
+def test_full_peer_list_refuses_audience_members_and_reserves_places_for_moderators(method: str) -> None:
     hall = Hall(audience=12, room_participants=10)
     for guest in hall.audience[:8]:
         guest.call("updatePeer", name="listed")
@@ -125,7 +125,7 @@ def test_full_list_refuses_listing_requests_and_reserves_places_for_moderators(m
     hall.enter("one more in the audience")
 
 
-def test_a_promotion_lists_a_participant_and_other_changes_by_a_moderator_do_not() -> None:
+def test_audience_member_joins_the_peer_list_on_promotion_but_not_on_other_moderator_actions() -> None:
     hall = Hall(audience=4)
     promoted, demoted, renamed, witness = hall.audience
     hall.host.call("setRole", peer=demoted.peer, role="observer")
@@ -140,14 +140,14 @@ def test_a_promotion_lists_a_participant_and_other_changes_by_a_moderator_do_not
     assert names(demoted) == ["youRole", "peerJoined", "peerRole", "youKicked"]
 
 
-def test_max_peers_counts_the_audience() -> None:
+def test_max_peers_of_a_room_includes_its_unlisted_audience() -> None:
     hall = Hall(audience=2)
     hall.host.call("updateRoom", maxPeers=3)
     with pytest.raises(Refusal, match="at most 3"):
         hall.enter("late")
 
 
-def test_listed_peers_is_set_by_prepare_room_and_update_room(stage: Stage) -> None:
+def test_audience_threshold_listed_peers_is_set_by_prepare_room_and_update_room(stage: Stage) -> None:
     stage.plane.prepared.prepare(PrepareRoom(id="room", listed_peers=2))
     host, _, third = stage.enter("host", role="owner"), stage.enter("second"), stage.enter("third")
     room = host.call("roomInfo")["room"]
@@ -162,7 +162,7 @@ def test_listed_peers_is_set_by_prepare_room_and_update_room(stage: Stage) -> No
     assert "unlisted" not in stage.connect().join(token=stage.token("sixth"))["you"]
 
 
-def test_audience_snapshot_reflects_changes_of_listed_participants() -> None:
+def test_join_reply_to_an_audience_member_has_the_current_state_of_listed_participants() -> None:
     hall = Hall(audience=1)
     speaker = hall.audience[0]
 
@@ -178,7 +178,7 @@ def test_audience_snapshot_reflects_changes_of_listed_participants() -> None:
     assert seen_by_newcomer()["suspended"]
 
 
-def test_unlisted_participants_chat_under_their_name_and_get_private_replies() -> None:
+def test_audience_members_chat_under_their_name_and_get_private_replies() -> None:
     hall = Hall(audience=4)
     asker = hall.audience[0]
     asker.call("sendMessage", topic="chat", data="a question")
@@ -190,7 +190,7 @@ def test_unlisted_participants_chat_under_their_name_and_get_private_replies() -
     assert chat(hall.audience[1]) == ["a question"]
 
 
-def test_audience_shares_a_message_budget_that_spares_listed_participants() -> None:
+def test_audience_shares_one_chat_rate_limit_that_does_not_apply_to_listed_participants() -> None:
     hall = Hall(audience=MESSAGES_AT_ONCE + 2)
     *senders, refused, listed = hall.audience
     listed.call("updatePeer", name="Speaker")
@@ -209,7 +209,7 @@ def test_audience_shares_a_message_budget_that_spares_listed_participants() -> N
     assert refusal.value.data["afterMs"] == 4000 // MESSAGES_PER_SECOND, "a long message counts as several"
 
 
-def test_audience_batches_go_out_in_slices_and_listed_participants_are_not_delayed() -> None:
+def test_room_events_reach_the_audience_in_staggered_batches_and_listed_participants_at_once() -> None:
     hall = Hall(audience=8)
     listed = hall.enter("moderator", role="moderator")
     hall.settle()
@@ -226,7 +226,7 @@ def test_audience_batches_go_out_in_slices_and_listed_participants_are_not_delay
     assert [chat(guest) for guest in hall.audience] == [[0, 1, 2]] * 8
 
 
-def test_request_flushes_batched_events_only_for_its_sender() -> None:
+def test_request_of_an_audience_member_flushes_batched_events_only_to_that_member() -> None:
     hall = Hall(audience=4)
     asker, other = hall.audience[:2]
     hall.host.call("sendMessage", topic="chat", data="waiting")
@@ -236,7 +236,7 @@ def test_request_flushes_batched_events_only_for_its_sender() -> None:
     assert (chat(asker), chat(other)) == ([], ["waiting"])
 
 
-def test_batch_is_flushed_before_it_outgrows_the_event_log() -> None:
+def test_events_batched_for_the_audience_are_sent_before_they_outgrow_the_event_log() -> None:
     hall = Hall(audience=4, log_events=8)
     for number in range(3):
         hall.host.call("sendMessage", topic="chat", data=number)
@@ -250,7 +250,7 @@ def test_closing_a_room_flushes_batched_events_to_the_audience() -> None:
     assert [(chat(guest), guest.closed) for guest in hall.audience] == [(["goodbye"], (4506, "over"))] * 4
 
 
-def test_batch_for_subscribe_none_has_only_events_of_consumed_producers() -> None:
+def test_audience_member_with_subscribe_none_gets_events_only_of_producers_that_it_consumes() -> None:
     hall = Hall(audience=3)
     choosy = hall.enter("choosy", subscribe="none")
     hall.host.call("createProducer", **MICROPHONE)

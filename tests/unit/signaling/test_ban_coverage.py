@@ -53,7 +53,7 @@ def test_ban_covers_viewers_who_add_suffixes_to_renewed_tokens(stage: Stage) -> 
         watch(stage, token, "new")
 
 
-def test_ban_of_one_viewer_spares_the_others(stage: Stage) -> None:
+def test_ban_of_one_viewer_of_a_shared_token_spares_the_other_viewers(stage: Stage) -> None:
     token = stage.token("audience")
     banned, other = watch(stage, token, "a"), watch(stage, token, "b")
     assert ban(stage, banned.call("validateToken")["claims"]["identity"]) == 1
@@ -83,7 +83,7 @@ def test_banned_identity_cannot_inspect_rooms(stage: Stage, alice: Client) -> No
         stage.connect(bearer=stage.token("mallory", roomList=True)).call("roomInfo", room="room")
 
 
-def test_ban_ends_viewers_at_another_worker(tmp_path: Path) -> None:
+def test_ban_disconnects_viewers_at_another_worker_process(tmp_path: Path) -> None:
     ledgers: list[Any] = [SqliteBanStorage(tmp_path / "rulings.sqlite") for _ in range(2)]
     one, other = (Stage(ledger=ledger) for ledger in ledgers)
     viewer = watch(other, other.token("mallory"), "a")

@@ -61,7 +61,7 @@ def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryBanStora
     rulings.check_ban("bobby~5f1c09a2b4", "room", NOW)
 
 
-def test_storage_readiness_probe_does_not_wait_for_a_file_lock(tmp_path: Path) -> None:
+def test_ban_storage_readiness_probe_does_not_wait_for_a_file_lock(tmp_path: Path) -> None:
     """Some other program has locked the file, and load balancers ask every second."""
     ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
     ledger._file.record_error(OSError("locked"))
@@ -155,7 +155,7 @@ def test_ban_file_stays_readable_by_an_earlier_release(tmp_path: Path) -> None:
     assert (id, until, known["until"], known["identity"]) == ("b1", 4e9, 4e9, "bob")
 
 
-def test_ban_file_of_an_earlier_release_gains_tombstones(tmp_path: Path) -> None:
+def test_ban_file_of_an_earlier_release_is_upgraded_to_store_tombstones_of_lifted_bans(tmp_path: Path) -> None:
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
     ledger.record([ban("b1", 4e9), ban("b2", None, identity="carol")])
@@ -168,7 +168,7 @@ def test_ban_file_of_an_earlier_release_gains_tombstones(tmp_path: Path) -> None
     ledger.close()
 
 
-def test_ban_storage_without_tombstone_support_works() -> None:
+def test_ban_can_be_lifted_in_a_custom_storage_without_tombstone_support() -> None:
     class Earlier:
         """With what the port had in the first release."""
 
@@ -218,7 +218,9 @@ def test_concurrent_bans_at_two_workers_converge(workers: list[BanStore]) -> Non
     assert first.catch_up() == second.catch_up() == []
 
 
-def test_worker_behind_the_change_log_reloads_all_bans(workers: list[BanStore], tmp_path: Path) -> None:
+def test_worker_process_that_missed_entries_of_the_ban_change_log_reloads_all_bans(
+    workers: list[BanStore], tmp_path: Path
+) -> None:
     first, second = workers
     first.add([ban("b1", None), ban("b2", None, identity="carol")])
     second.catch_up()
@@ -262,7 +264,7 @@ times = st.none() | st.integers(1, 10).map(lambda n: NOW + n)
 
 
 @given(untils=st.lists(times, min_size=1, max_size=6))
-def test_merged_bans_expire_with_the_longest(untils: list[float | None]) -> None:
+def test_merged_bans_of_one_identity_keep_the_latest_expiry(untils: list[float | None]) -> None:
     rulings = rulings_of(MemoryBanStorage())
     for number, until in enumerate(untils):
         rulings.add([ban(f"b{number}", until)])
@@ -295,7 +297,7 @@ def test_repeated_bans_of_one_identity_share_one_record(stage: Stage, owner: Cli
     assert refused.value.data["afterMs"] == 500_000
 
 
-def test_a_kick_names_either_a_peer_or_an_identity(owner: Client, bob: Client) -> None:
+def test_kick_user_requires_exactly_one_of_peer_and_identity(owner: Client, bob: Client) -> None:
     for params in ({}, {"peer": bob.peer, "identity": "bob"}, {"peer": bob.peer, "identity": "other"}):
         with pytest.raises(Refusal, match="invalid_params"):
             owner.call("kickUser", **params)
@@ -329,7 +331,7 @@ def test_global_ban_reports_kicked_for_a_session_in_another_room(stage: Stage, o
 
 
 @pytest.mark.parametrize("more", [{"ban": {"scope": "all"}}, {"revokeBefore": 1e10}])
-def test_global_action_is_forbidden_if_the_target_has_a_higher_role_in_another_room(
+def test_global_ban_or_revocation_is_forbidden_if_the_target_has_a_higher_role_elsewhere(
     stage: Stage, more: dict[str, object]
 ) -> None:
     moderator = stage.enter("mo", role="moderator")

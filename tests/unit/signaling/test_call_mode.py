@@ -61,14 +61,14 @@ def test_call_mode_is_p2p_without_a_media_node() -> None:
     assert join(stage(media=False), wish="node")[1] == "p2p"
 
 
-def test_reissued_token_keeps_the_call_claim() -> None:
+def test_reissued_token_keeps_its_call_mode_claim() -> None:
     made = stage()
     verifier = TokenVerifier(made.settings.auth, lambda: made.now + 1_700_000_000)
     first = verifier.verify(claimed(made, "alice", "p2p"))
     assert verifier.verify(verifier.reissue(first) or "").call == "p2p"
 
 
-def test_call_mode_survives_a_takeover() -> None:
+def test_p2p_call_mode_of_a_room_survives_the_failure_of_its_owner_node() -> None:
     cluster = Cluster("a", "b", "c")
     for node in cluster.nodes.values():
         node.plane.streams.nodes = {"media": object()}

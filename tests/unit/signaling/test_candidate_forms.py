@@ -51,7 +51,7 @@ def pair(fast: bool, binary: bool) -> tuple[Client, Client, Stage]:
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
-def test_fast_and_slow_path_relay_every_candidate_form_identically(binary: bool) -> None:
+def test_native_fast_path_and_python_path_relay_every_ice_candidate_form_identically(binary: bool) -> None:
     for fast in (True, False):
         alice, bob, stage = pair(fast, binary)
         for given, told in FORMS:
@@ -79,7 +79,7 @@ class ListeningMedia(SlowMedia):
         self.told += candidates
 
 
-def test_media_node_receives_the_same_normalized_candidates() -> None:
+def test_ice_candidates_of_every_form_reach_the_media_node_normalized() -> None:
     media = ListeningMedia()
     stage = Stage(media={"slow": media})
     alice = stage.enter("alice")

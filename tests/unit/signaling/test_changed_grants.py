@@ -32,7 +32,7 @@ def test_renewed_token_has_the_changed_grants(stage: Stage) -> None:
     assert (grants["canPublish"], grants["canSubscribe"]) == (False, True)
 
 
-def test_later_renewals_keep_the_change_if_the_client_presents_its_old_token(stage: Stage) -> None:
+def test_token_renewal_keeps_a_withdrawn_grant_withdrawn_if_the_client_presents_its_old_token(stage: Stage) -> None:
     alice = stage.enter("alice")
     old = stage.token("alice")
     set_grants(stage.plane, alice, can_publish=False)
@@ -40,7 +40,7 @@ def test_later_renewals_keep_the_change_if_the_client_presents_its_old_token(sta
     assert not grants_at_join(Stage(), alice.call("refreshToken")["token"])["canPublish"]
 
 
-def test_token_for_any_room_gains_nothing_in_other_rooms(stage: Stage) -> None:
+def test_grants_added_in_one_room_do_not_apply_to_the_renewed_token_in_other_rooms(stage: Stage) -> None:
     alice = stage.enter_with("alice", canSubscribe=False, canPublishSources=["camera", "microphone"])
     set_grants(stage.plane, alice, can_subscribe=True, can_publish_sources=("camera", "screen"))
     token = alice.take("youToken")[0]["token"]
@@ -49,7 +49,7 @@ def test_token_for_any_room_gains_nothing_in_other_rooms(stage: Stage) -> None:
     assert (elsewhere["canSubscribe"], elsewhere["canPublishSources"]) == (False, ["camera"])
 
 
-def test_withdrawal_holds_for_the_old_token_until_the_application_issues_a_newer_one(stage: Stage) -> None:
+def test_withdrawn_grant_stays_withdrawn_for_the_old_token_but_not_for_a_newer_one(stage: Stage) -> None:
     alice, old = stage.enter("alice"), stage.token("alice")
     set_grants(stage.plane, alice, can_publish=False, can_update_own_metadata=False)
     stage.advance(1)
@@ -59,7 +59,7 @@ def test_withdrawal_holds_for_the_old_token_until_the_application_issues_a_newer
     assert grants_at_join(stage, stage.token("alice"))["canPublish"]
 
 
-def test_withdrawal_holds_for_a_guest_whose_pass_cannot_be_renewed(stage: Stage, owner: Client) -> None:
+def test_withdrawn_grant_stays_withdrawn_when_an_invited_guest_rejoins(stage: Stage, owner: Client) -> None:
     token, guest = owner.call("createInvitation")["code"] + "~abcdefgh", stage.connect()
     guest.join(token=token)
     set_grants(stage.plane, guest, can_publish=False)
@@ -67,7 +67,7 @@ def test_withdrawal_holds_for_a_guest_whose_pass_cannot_be_renewed(stage: Stage,
     assert not grants_at_join(stage, token)["canPublish"]
 
 
-def test_withdrawal_survives_the_failure_of_the_owner() -> None:
+def test_withdrawn_grant_stays_withdrawn_after_the_rooms_owner_node_fails() -> None:
     cluster = Cluster("a", "b", "c")
     alice, token = cluster.enter_at("a", "alice"), cluster.token("alice")
     owner = cluster.owner()
@@ -78,7 +78,7 @@ def test_withdrawal_survives_the_failure_of_the_owner() -> None:
     assert not cluster.connect_at(cluster.others(owner)[0]).join(token=token)["you"]["grants"]["canPublish"]
 
 
-def test_refresh_reports_changed_grants_in_the_reply_and_as_an_event(stage: Stage, alice: Client) -> None:
+def test_token_refresh_reports_changed_grants_in_the_reply_and_as_an_event(stage: Stage, alice: Client) -> None:
     grants = alice.call("refreshToken", token=stage.token("alice", canPublish=False))["grants"]
     assert not grants["canPublish"]
     assert alice.take() == [{"event": "youRole", "role": "participant", "grants": grants, "by": alice.peer}]
@@ -89,7 +89,9 @@ def test_refresh_reports_changed_grants_in_the_reply_and_as_an_event(stage: Stag
 STRICT = node_settings(auth={"can_update_own_metadata": False})
 
 
-def test_setting_is_the_default_of_can_update_own_metadata_also_after_a_reload(stage: Stage, owner: Client) -> None:
+def test_reloaded_default_of_can_update_own_metadata_applies_to_tokens_that_omit_the_grant(
+    stage: Stage, owner: Client
+) -> None:
     tokens = {
         "silent": stage.token("a"),
         "renewed": stage.enter("b").call("refreshToken")["token"],
@@ -106,7 +108,7 @@ def test_setting_is_the_default_of_can_update_own_metadata_also_after_a_reload(s
     assert allowed() == {"explicit", "agent"}
 
 
-def test_session_follows_a_changed_default_at_its_next_renewal(stage: Stage, alice: Client) -> None:
+def test_session_gets_a_reloaded_default_grant_at_its_next_token_renewal(stage: Stage, alice: Client) -> None:
     stage.plane.prepare(STRICT)()
     stage.advance(1801)
     assert not alice.take("youRole")[0]["grants"]["canUpdateOwnMetadata"]

@@ -28,7 +28,7 @@ def make_events(stage: Stage, actor: Client, count: int = 3) -> None:
         actor.call("createProducer", id=f"{stage.now}-{number}", transport="t", kind="video", source="camera")
 
 
-def test_chaos_is_off_unless_switched_on_and_granted(stage: Stage) -> None:
+def test_chaos_inject_requires_the_chaos_setting_and_the_chaos_grant(stage: Stage) -> None:
     with pytest.raises(Refusal, match="fault injection is disabled"):
         Stage().enter_with("alice", chaos=True).call("chaosInject", fault="drop", scope="self")
     with pytest.raises(Refusal, match="forbidden") as refused:
@@ -39,7 +39,7 @@ def test_chaos_is_off_unless_switched_on_and_granted(stage: Stage) -> None:
         stage.enter_with("carol", chaos=True).call("chaosInject", fault="drop", scope="self", ttlS=301)
 
 
-def test_dropped_events_are_recovered_by_a_resume(stage: Stage) -> None:
+def test_events_dropped_by_fault_injection_are_recovered_by_a_resume(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter_with("bob", chaos=True)
     reply = bob.call("chaosInject", fault="drop", scope="self", ttlS=5)
     assert reply["until"] == int((stage.now + 1_700_000_000 + 5) * 1000)
@@ -61,7 +61,7 @@ def test_dropped_events_are_recovered_by_a_resume(stage: Stage) -> None:
     ("fault", "more", "order"),
     [("duplicate", {}, [3, 3, 4, 4, 5, 5]), ("reorder", {}, [4, 3]), ("delay", {"ms": 500}, []), ("partition", {}, [])],
 )
-def test_message_faults_alter_event_delivery_as_requested(
+def test_injected_message_faults_alter_event_delivery_as_requested(
     stage: Stage, fault: str, more: dict[str, Any], order: list[int]
 ) -> None:
     alice, bob = stage.enter("alice"), stage.enter_with("bob", chaos=True)
@@ -83,7 +83,7 @@ def test_message_faults_alter_event_delivery_as_requested(
     assert [seq for seq, _ in seen(bob)] == late.get(fault, [])
 
 
-def test_fault_expires_after_its_ttl_and_is_counted(stage: Stage) -> None:
+def test_injected_fault_expires_after_its_ttl_and_is_counted(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter_with("bob", chaos=True)
     bob.call("chaosInject", fault="drop", scope="self", ttlS=1)
     make_events(stage, alice, 2)
@@ -94,7 +94,9 @@ def test_fault_expires_after_its_ttl_and_is_counted(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(("fault", "code"), [("killSession", 4010), ("slowConsumer", 4002), ("drain", 4001)])
-def test_session_faults_close_sockets_with_their_code_and_allow_resume(stage: Stage, fault: str, code: int) -> None:
+def test_injected_session_faults_close_sockets_with_their_close_code_and_allow_resume(
+    stage: Stage, fault: str, code: int
+) -> None:
     alice, bob = stage.enter_with("alice", chaos=True), stage.enter("bob")
     assert alice.call("chaosInject", fault=fault, scope="room")["faultId"]
     for name, client in (("alice", alice), ("bob", bob)):
@@ -103,7 +105,7 @@ def test_session_faults_close_sockets_with_their_code_and_allow_resume(stage: St
         assert stage.connect(bearer=stage.token(name)).resume(client)["resumed"] is True
 
 
-def test_drain_fault_refuses_new_joins_until_it_expires(stage: Stage) -> None:
+def test_injected_drain_fault_refuses_new_joins_until_it_expires(stage: Stage) -> None:
     alice = stage.enter_with("alice", chaos=True)
     alice.call("chaosInject", fault="drain", scope="node", ttlS=30)
     assert stage.drains == [30.0], "load balancers are told"

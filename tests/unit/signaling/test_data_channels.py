@@ -77,7 +77,7 @@ def open_channel(stage: Stage, client: Client, transport: str = "t", is_open: bo
     stage.plane.media_reports.data_channel(at(client, transport), label, is_open)
 
 
-def test_message_reaches_the_handler_of_its_label_and_all_open_channels(
+def test_data_channel_message_reaches_the_handler_of_its_label_which_can_send_to_open_channels(
     stage: Stage, media: DataMedia, echo: Echo, alice: Client, bob: Client, carol: Client
 ) -> None:
     open_channel(stage, alice)
@@ -90,7 +90,7 @@ def test_message_reaches_the_handler_of_its_label_and_all_open_channels(
     assert carol.peer in echo.without
 
 
-def test_messages_without_the_right_to_send_data_are_ignored(
+def test_data_channel_messages_are_ignored_if_the_sender_may_not_publish_data(
     stage: Stage, media: DataMedia, echo: Echo, alice: Client
 ) -> None:
     open_channel(stage, alice)
@@ -99,7 +99,7 @@ def test_messages_without_the_right_to_send_data_are_ignored(
     assert media.sent == []
 
 
-def test_a_closed_channel_receives_nothing(
+def test_closed_data_channel_is_removed_from_the_room_and_receives_no_messages(
     stage: Stage, media: DataMedia, echo: Echo, alice: Client, bob: Client, carol: Client
 ) -> None:
     room = stage.plane.sessions.rooms["room"]
@@ -117,7 +117,9 @@ def test_a_closed_channel_receives_nothing(
     assert media.sent == []
 
 
-def test_a_lossy_message_needs_no_handler(stage: Stage, alice: Client) -> None:
+def test_room_tracks_a_lossy_data_channel_without_a_handler_and_ignores_unknown_labels(
+    stage: Stage, alice: Client
+) -> None:
     open_channel(stage, alice, label="lossy")
     open_channel(stage, alice, label="unknown")
     room = stage.plane.sessions.rooms["room"]
@@ -125,7 +127,7 @@ def test_a_lossy_message_needs_no_handler(stage: Stage, alice: Client) -> None:
     assert not room.media.data_channels("unknown")
 
 
-def test_expired_token_blocks_data_in_both_directions_until_a_resume(
+def test_expired_token_blocks_data_channel_messages_in_both_directions_until_a_resume(
     stage: Stage, media: DataMedia, echo: Echo
 ) -> None:
     reports = stage.plane.media_reports

@@ -18,7 +18,9 @@ def trickle(sender: Client, receiver: Client) -> int:
     return sender.request("iceCandidate", transport="p2p", to=receiver.peer, generation=1, candidates=["c"])
 
 
-def test_fast_path_is_created_by_a_relay_or_heartbeat(alice: Client, bob: Client, carol: Client) -> None:
+def test_client_gets_a_native_fast_path_after_its_first_relayed_offer_or_heartbeat(
+    alice: Client, bob: Client, carol: Client
+) -> None:
     offer(alice, bob)
     carol.call("heartbeat", t=0)
     assert [each.fast_path is not None for each in (alice, bob, carol)] == [True, False, True]
@@ -32,7 +34,7 @@ def answers(client: Client, **heartbeat: Any) -> bool:
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
-def test_fast_path_answers_an_unchanged_heartbeat(stage: Stage, binary: bool) -> None:
+def test_native_fast_path_answers_a_heartbeat_that_acknowledges_no_new_events(stage: Stage, binary: bool) -> None:
     client = stage.enter("alice", binary=binary)
     client.call("heartbeat", t=0, seqSeen=client.seq)
     assert answers(client, t=7, rttMs=3, seqSeen=client.seq)
@@ -40,7 +42,7 @@ def test_fast_path_answers_an_unchanged_heartbeat(stage: Stage, binary: bool) ->
     assert (reply["t"], reply["seq"], sorted(reply)) == (7, client.seq, ["seq", "serverTime", "t"])
 
 
-def test_heartbeat_with_new_seq_seen_or_changed_nodes_takes_the_slow_path(
+def test_heartbeat_leaves_the_fast_path_if_it_acknowledges_events_or_failover_nodes_changed(
     stage: Stage, alice: Client, bob: Client
 ) -> None:
     alice.call("heartbeat", t=0)
@@ -62,7 +64,7 @@ def test_fast_path_accepts_a_heartbeat_notification_without_replying(alice: Clie
     assert len(alice.raw) == before
 
 
-def test_a_suspended_sender_is_refused_while_its_socket_is_open() -> None:
+def test_ice_candidate_of_a_suspended_session_is_refused_although_its_socket_is_still_open() -> None:
     """It has said goodbye in a batch, whose other request the media node still works on."""
     stage = Stage(media={"slow": SlowMedia()})
     alice, bob = stage.enter("alice"), stage.enter("bob")
@@ -80,7 +82,7 @@ def test_a_suspended_sender_is_refused_while_its_socket_is_open() -> None:
     assert bob.take() == []
 
 
-def test_fast_path_keeps_no_reference_to_departed_clients_or_the_node() -> None:
+def test_signaling_fast_path_leaks_no_reference_to_departed_clients_or_the_node() -> None:
     stage = Stage()
     alice, bob = stage.enter("alice"), stage.enter("bob")
     offer(alice, bob)

@@ -13,17 +13,17 @@ from palaver.signaling.media import MAX_TURN_NAME, ice_servers, turn_name
 
 
 @pytest.mark.parametrize("identity", ["alice", "a.b@example.org", "user:42", "x" * MAX_TURN_NAME])
-def test_turn_name_of_a_plain_identity_is_unchanged(identity: str) -> None:
+def test_turn_username_of_a_plain_identity_is_the_identity_itself(identity: str) -> None:
     assert turn_name(identity) == identity
 
 
-def test_turn_name_of_an_identity_with_special_characters_gets_a_hash_suffix() -> None:
+def test_turn_username_of_an_identity_with_special_characters_gets_a_hash_suffix() -> None:
     digits = sha256(b"Anna O'Neill").hexdigest()[:8]
     assert turn_name("Anna O'Neill") == f"Anna_O_Neill-{digits}"
 
 
 @given(st.text(min_size=1, max_size=128))
-def test_turn_name_is_always_short_plain_ascii(identity: str) -> None:
+def test_turn_username_is_always_short_plain_ascii(identity: str) -> None:
     name = turn_name(identity.encode(errors="replace").decode())
     assert 0 < len(name) <= MAX_TURN_NAME
     assert name.isascii()

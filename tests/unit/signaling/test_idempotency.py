@@ -74,7 +74,7 @@ def test_moderator_can_pause_and_close_a_private_producer_by_id(stage: Stage) ->
         eve.call("closeProducer", id="cam")
 
 
-def test_every_repeated_setter_and_closer_reports_unchanged(stage: Stage) -> None:
+def test_repeating_a_pause_resume_lock_or_close_request_reports_no_change_and_emits_no_event(stage: Stage) -> None:
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
     bob.call("createProducer", id="cam", **CAMERA)
     owner.call("createConsumer", id="c", producer="cam", transport="r")

@@ -34,7 +34,7 @@ def why_not(stage: Stage, invitation: dict[str, Any], own: str) -> tuple[str, An
     return said[0]
 
 
-def test_each_guest_gets_a_distinct_stable_identity(stage: Stage) -> None:
+def test_each_guest_of_an_invitation_gets_a_distinct_stable_identity(stage: Stage) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", name="A friend")
     anna, ben = guest(stage, invitation, "anna", name="Anna"), guest(stage, invitation, "ben")
     seen = {each.peer: each for each in (anna, ben)}
@@ -97,7 +97,7 @@ def test_used_expired_or_revoked_invitation_is_refused_with_the_reason(stage: St
 
 @pytest.mark.parametrize("options", [{}, {"uses": 1}, {"knock": True}], ids=str)
 @pytest.mark.parametrize("end", ["ended", "revoked"])
-def test_guest_can_rejoin_after_expiry_until_the_rejoin_deadline_or_revocation(
+def test_guest_can_rejoin_with_an_expired_invitation_until_the_rejoin_deadline_or_revocation(
     stage: Stage, owner: Client, options: dict[str, Any], end: str
 ) -> None:
     invitation = owner.call("createInvitation", ttlS=60, **options)
@@ -117,14 +117,14 @@ def test_guest_can_rejoin_after_expiry_until_the_rejoin_deadline_or_revocation(
     assert why_not(stage, invitation, "anna") == ("invitation_over", end)
 
 
-def test_a_stream_key_ends_with_its_invitation(stage: Stage, owner: Client) -> None:
+def test_invitation_used_as_an_encoders_stream_key_is_refused_once_it_expires(stage: Stage, owner: Client) -> None:
     invitation = owner.call("createInvitation", ttlS=60)
     guest(stage, invitation, ENCODER_SUFFIX).call("leave")
     stage.advance(61)
     assert why_not(stage, invitation, ENCODER_SUFFIX) == ("invitation_over", "ended")
 
 
-def test_authenticated_guest_cannot_join_after_the_invitation_is_swept(stage: Stage) -> None:
+def test_authenticated_guest_cannot_join_after_the_expired_invitation_is_deleted(stage: Stage) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", ttlS=60)
     anna = stage.connect(bearer=f"{invitation['code']}~abcdefgh")
     stage.advance(KEEP_ENDED_SECONDS + 120)
@@ -134,7 +134,7 @@ def test_authenticated_guest_cannot_join_after_the_invitation_is_swept(stage: St
         anna.join()
 
 
-def test_revoked_invitations_leave_no_live_register_entries(stage: Stage, owner: Client) -> None:
+def test_revoked_invitations_are_no_longer_listed_in_the_replicated_store(stage: Stage, owner: Client) -> None:
     made = [owner.call("createInvitation", ttlS=None, uses=3) for _ in range(3)]
     for invitation in made:
         guest(stage, invitation, "anna")
@@ -153,7 +153,9 @@ def test_revoking_an_invitation_lets_joined_guests_stay_and_resume(stage: Stage,
     assert back.resume(anna)["resumed"] is True
 
 
-def test_guest_of_a_knock_invitation_needs_admission_only_once(stage: Stage, owner: Client) -> None:
+def test_guest_whose_invitation_requires_knocking_needs_a_moderators_admission_only_once(
+    stage: Stage, owner: Client
+) -> None:
     invitation = owner.call("createInvitation", knock=True)
     with pytest.raises(Refusal, match="room_locked") as refused:
         guest(stage, invitation, "anna", name="Anna")
@@ -169,14 +171,14 @@ def test_guest_of_a_knock_invitation_needs_admission_only_once(stage: Stage, own
         guest(stage, invitation, "carl")
 
 
-def test_knocking_guest_does_not_open_a_room(stage: Stage) -> None:
+def test_guest_who_knocks_at_a_room_that_is_not_open_does_not_create_the_room(stage: Stage) -> None:
     made = stage.plane.administration.invite("room", CreateInvitation(knock=True), OPERATOR)
     with pytest.raises(Refusal, match="room_locked"):
         stage.connect().join(token=f"{made.code}~abcdefgh")
     assert not stage.plane.sessions.rooms
 
 
-def test_admit_lets_one_identity_pass_a_lock(stage: Stage, owner: Client) -> None:
+def test_admit_request_lets_only_the_named_identity_join_a_locked_room(stage: Stage, owner: Client) -> None:
     owner.call("lockRoom", mode="knock", message="one moment")
     with pytest.raises(Refusal, match="one moment"):
         stage.enter("anna")
@@ -194,7 +196,7 @@ def test_banned_guest_cannot_rejoin(stage: Stage, owner: Client) -> None:
         guest(stage, invitation, "anna")
 
 
-def test_a_repeated_request_gets_the_first_invitation(stage: Stage) -> None:
+def test_create_invitation_repeated_with_the_same_key_returns_the_first_invitation(stage: Stage) -> None:
     olga, mona = stage.enter("olga", role="owner"), stage.enter("mona", role="moderator")
     first = olga.call("createInvitation", key="k", uses=2)
     assert olga.call("createInvitation", key="k", uses=2) == first

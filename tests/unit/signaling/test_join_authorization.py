@@ -59,7 +59,9 @@ def join(stage: Stage, token: str = "", **params: Any) -> Client:
     return client
 
 
-def test_authorization_request_has_identity_room_grants_and_address(stage: Stage, application: Application) -> None:
+def test_join_authorization_request_has_identity_room_grants_and_address(
+    stage: Stage, application: Application
+) -> None:
     alice = join(stage, name="Alice", attributes={"team": "red"})
     (question,) = application.questions
     told = msgspec.to_builtins(question)
@@ -77,7 +79,7 @@ def test_authorization_request_has_identity_room_grants_and_address(stage: Stage
     assert alice.call("roomInfo")["counts"]["peers"] == 1
 
 
-def test_invited_guests_also_need_authorization(stage: Stage, application: Application) -> None:
+def test_join_authorization_is_also_requested_for_invited_guests(stage: Stage, application: Application) -> None:
     invitation = join(stage, stage.token("olivia", role="owner")).call("createInvitation")
     guest = join(stage, f"{invitation['code']}~abcdefgh", name="Gustav")
     identity = guest.call("join", room="room")["you"]["identity"]
@@ -94,7 +96,7 @@ def test_invited_guests_also_need_authorization(stage: Stage, application: Appli
         (ProtocolError("unavailable", "it is away", after_ms=1000), "unavailable", "it is away"),
     ],
 )
-def test_denied_join_opens_no_room_and_is_listed_as_refused(
+def test_join_denied_by_the_application_opens_no_room_and_is_listed_as_refused(
     stage: Stage, application: Application, reply: JoinAuthorizationResponse | ProtocolError, reason: str, message: str
 ) -> None:
     application.reply = reply
@@ -106,7 +108,9 @@ def test_denied_join_opens_no_room_and_is_listed_as_refused(
     assert (refusal.identity, refusal.room, refusal.reason) == ("alice", "room", reason)
 
 
-def test_authorized_role_and_grants_survive_resume_and_token_renewal(stage: Stage, application: Application) -> None:
+def test_role_and_grants_from_join_authorization_survive_resume_and_token_renewal(
+    stage: Stage, application: Application
+) -> None:
     application.reply = JoinAuthorizationResponse(
         True,
         role="moderator",
@@ -132,7 +136,7 @@ def test_authorized_role_and_grants_survive_resume_and_token_renewal(stage: Stag
     assert (claims.role, claims.grants.can_publish) == ("participant", True), "its token is what it was"
 
 
-def test_newer_token_overrides_the_authorized_grants(stage: Stage, application: Application) -> None:
+def test_newer_token_overrides_the_grants_from_join_authorization(stage: Stage, application: Application) -> None:
     application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=False))
     alice = join(stage)
     stage.advance(10.0)
@@ -140,7 +144,9 @@ def test_newer_token_overrides_the_authorized_grants(stage: Stage, application: 
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
 
 
-def test_lock_set_during_authorization_refuses_the_join(stage: Stage, application: Application) -> None:
+def test_room_lock_set_while_join_authorization_is_pending_refuses_the_join(
+    stage: Stage, application: Application
+) -> None:
     olivia = join(stage, stage.token("olivia", role="owner"))
     application.meanwhile = lambda: olivia.call("lockRoom")
     for _ in range(2):
@@ -157,14 +163,14 @@ def test_client_that_disconnects_during_authorization_does_not_join(stage: Stage
     assert stage.plane.sessions.rooms == {}
 
 
-def test_authorization_can_grant_publishing_beyond_the_token(stage: Stage, application: Application) -> None:
+def test_join_authorization_can_grant_publishing_beyond_the_token(stage: Stage, application: Application) -> None:
     application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=True))
     producer = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}
     alice = join(stage, stage.token("alice", canPublish=False), producers=[producer])
     assert [each["id"] for each in alice.call("join", room="room")["you"]["producers"]] == ["cam"]
 
 
-def test_recorder_started_by_the_node_skips_authorization(stage: Stage, application: Application) -> None:
+def test_recorder_started_by_the_node_skips_join_authorization(stage: Stage, application: Application) -> None:
     join(stage)
     stage.plane.sessions.rooms["room"].recording.request("monday")
     for identity, questions in ("monday", 1), ("tuesday", 2):

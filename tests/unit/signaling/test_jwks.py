@@ -80,7 +80,7 @@ NAMELESS = jwk(ED, OKPAlgorithm, kid="")
         ([jwk(OTHER, OKPAlgorithm)], None, False),
     ],
 )
-def test_only_key_of_an_algorithm_is_used_if_token_or_key_has_no_kid(
+def test_only_jwks_key_of_an_algorithm_is_used_if_token_or_key_has_no_kid(
     published: list[dict[str, Any]], kid: str | None, is_meant: bool
 ) -> None:
     one = verifier(*published)
@@ -92,7 +92,7 @@ def test_only_key_of_an_algorithm_is_used_if_token_or_key_has_no_kid(
     assert refused.value.may_be_published, "an issuer may have changed a key that has no name"
 
 
-def test_several_issuers_may_each_have_one_key_without_kid() -> None:
+def test_several_token_issuers_may_each_publish_one_jwks_key_without_kid() -> None:
     one = TokenVerifier(AuthSettings(), lambda: NOW)
     one.set_published_keys(
         {**published_keys(document(NAMELESS)), **published_keys(document(jwk(OTHER, OKPAlgorithm, kid="")))}
@@ -108,24 +108,24 @@ def test_configured_key_named_by_iss_takes_precedence_over_a_key_without_kid() -
         both.verify(token(ED, "EdDSA", None, iss="own"))
 
 
-def test_token_without_kid_is_refused_if_the_set_has_several_matching_keys() -> None:
+def test_token_without_kid_is_refused_if_the_jwks_has_several_matching_keys() -> None:
     with pytest.raises(
         ProtocolError, match="contains several keys for EdDSA, so the issuer must add the kid to the header"
     ):
         verifier(jwk(ED, OKPAlgorithm), jwk(OTHER, OKPAlgorithm, kid="k2")).verify(token(ED, "EdDSA", None))
 
 
-def test_several_keys_of_one_algorithm_without_kid_are_skipped() -> None:
+def test_several_jwks_keys_of_one_algorithm_without_kid_are_skipped() -> None:
     _, passed_over = read_key_set(document(NAMELESS, jwk(OTHER, OKPAlgorithm, kid="")))
     assert passed_over == ("a key for EdDSA has no kid, and is not the only one",) * 2
 
 
-def test_unknown_kid_falls_back_to_iss() -> None:
+def test_token_with_an_unknown_kid_is_verified_with_the_key_named_by_iss() -> None:
     both = verifier(jwk(ED, OKPAlgorithm), own={"own": SECRET})
     assert both.verify(token(SECRET, "HS256", "other", iss="own")).key_id == "own"
 
 
-def test_a_published_key_verifies_with_its_own_algorithm_only() -> None:
+def test_jwks_key_verifies_tokens_only_with_its_own_algorithm() -> None:
     one = verifier(jwk(RSA, RSAAlgorithm))
     forged = jwt.encode({"iss": "x", "sub": "a", "exp": NOW + 60}, SECRET, "HS256", headers={"kid": "k1"})
     with pytest.raises(ProtocolError, match="can only sign with RS256"):
@@ -161,14 +161,14 @@ def test_a_published_key_verifies_with_its_own_algorithm_only() -> None:
         ([{}], "key 1 has an unsupported key type (kty)"),
     ],
 )
-def test_unusable_key_is_skipped_with_a_reason(key: Any, why: str) -> None:
+def test_unusable_jwks_key_is_skipped_with_a_reason(key: Any, why: str) -> None:
     keys, passed_over = read_key_set(document(key, jwk(ED, OKPAlgorithm, kid="good")))
     assert set(keys) == {"good"}
     assert passed_over[0].startswith(why)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_key_set_is_read_in_common_text_encodings(encoding: str) -> None:
+def test_jwks_document_is_read_in_common_text_encodings(encoding: str) -> None:
     text = document(jwk(ED, OKPAlgorithm)).decode()
     assert set(published_keys(text.encode(encoding))) == {"k1"}
 
@@ -188,7 +188,7 @@ def test_ed25519_and_eddsa_are_both_accepted_as_algorithm_names() -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"[]", b'["error"]', b"{}", b'{"keys":{}}', b"\xff", b"[" * 9999])
-def test_invalid_key_set_is_refused(text: bytes) -> None:
+def test_document_that_is_not_a_json_web_key_set_is_refused(text: bytes) -> None:
     with pytest.raises(ValueError, match="is not a JSON Web Key Set"):
         published_keys(text)
 
@@ -205,17 +205,17 @@ def test_single_jwk_is_accepted_as_a_key_set(form: bytes) -> None:
         (b"-----BEGIN PUBLIC KEY-----\n", r"a PEM text belongs in auth\.keys"),
     ],
 )
-def test_document_mistaken_for_a_key_set_is_refused_with_advice(text: bytes, way_out: str) -> None:
+def test_document_commonly_mistaken_for_a_jwks_is_refused_with_advice(text: bytes, way_out: str) -> None:
     with pytest.raises(ValueError, match=way_out):
         published_keys(text)
 
 
-def test_key_set_size_is_limited() -> None:
+def test_jwks_with_more_than_128_keys_is_refused() -> None:
     with pytest.raises(ValueError, match="more than 128"):
         published_keys(document(*[{}] * (MAX_PUBLISHED + 1)))
 
 
-def test_a_withdrawn_key_is_refused_at_once_also_for_tokens_seen_before() -> None:
+def test_token_of_a_key_removed_from_the_jwks_is_refused_even_if_verified_before() -> None:
     one = verifier(jwk(ED, OKPAlgorithm))
     good = token(ED, "EdDSA")
     one.verify(good)
@@ -229,7 +229,7 @@ def test_jwks_token_is_not_reissued_with_a_secret_of_the_same_key_id() -> None:
     assert one.reissue(one.verify(token(ED, "EdDSA", "own"))) is None
 
 
-def test_unresponsive_jwks_issuer_yields_unavailable(stage: Stage) -> None:
+def test_validate_token_fails_as_unavailable_if_the_jwks_issuer_does_not_respond(stage: Stage) -> None:
     stage.plane = make_plane(stage, refetch_keys=PendingOffer)
     alice = stage.enter("alice")
     asked = alice.request("validateToken", token=token(ED, "EdDSA"))

@@ -62,7 +62,7 @@ def test_consumer_layers_event_reaches_only_the_subscriber_with_a_reason(stage: 
     assert alice.take("consumerLayers") == carol.take("consumerLayers") == []
 
 
-def test_the_spatial_layers_of_an_svc_encoding_are_chosen_by_size(stage: Stage, media: NotingMedia) -> None:
+def test_preferred_video_height_selects_the_spatial_layer_of_an_svc_encoding(stage: Stage, media: NotingMedia) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     encoding = {"scalabilityMode": "L3T3_KEY", "scaleResolutionDownTo": {"maxWidth": 1280, "maxHeight": 720}}
     alice.call("createProducer", id="camera", transport="s", kind="video", source="camera", encodings=[encoding])
@@ -76,7 +76,9 @@ def test_the_spatial_layers_of_an_svc_encoding_are_chosen_by_size(stage: Stage, 
     assert [event["layers"] for event in alice.take("producerWanted")] == [[2], [0], [1], [2]]
 
 
-def test_a_size_does_not_limit_a_video_whose_layers_are_not_announced(stage: Stage, media: NotingMedia) -> None:
+def test_preferred_video_height_sets_no_layer_limit_if_the_publisher_declared_no_layers(
+    stage: Stage, media: NotingMedia
+) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     share(alice, "camera")
     bob.call("createConsumer", id="c", producer="camera", transport="r")

@@ -72,7 +72,7 @@ def test_leaving_ends_the_participants_leases(alice: Client, bob: Client) -> Non
     assert told == ["leaseEnded", "peerLeft"]
 
 
-def test_moderator_releases_a_lease_only_with_its_current_number(stage: Stage) -> None:
+def test_moderator_releases_a_lease_only_with_its_current_fencing_number(stage: Stage) -> None:
     alice, boss = stage.enter("alice"), stage.enter("boss", role="moderator")
     number = alice.call("claim", name="wheel")["number"]
     assert boss.call("release", name="wheel", number=number - 1) == {"changed": False}
@@ -92,7 +92,7 @@ def test_losing_the_publish_data_grant_ends_leases(stage: Stage) -> None:
     ]
 
 
-def test_lease_number_increases_across_reopenings_of_a_room(stage: Stage) -> None:
+def test_lease_fencing_number_increases_across_reopenings_of_a_room(stage: Stage) -> None:
     numbers = []
     for _ in range(5):
         alice = stage.enter("alice")
@@ -112,7 +112,7 @@ def test_leases_per_room_are_limited(stage: Stage, alice: Client) -> None:
     alice.call("claim", name="0")
 
 
-def test_lease_survives_a_takeover_and_still_expires() -> None:
+def test_lease_survives_the_failure_of_the_rooms_owner_node_and_still_expires() -> None:
     cluster = Cluster("a", "b", "c")
     cluster.enter_at("a", "first")
     owner = cluster.owner()

@@ -44,7 +44,7 @@ def test_lone_surrogates_in_messages_names_and_attributes_are_replaced(stage: St
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["json", "msgpack"])
-def test_lone_surrogate_in_a_fast_path_relay_is_replaced(stage: Stage, binary: bool) -> None:
+def test_lone_utf16_surrogate_in_an_offer_relayed_on_the_fast_path_is_replaced(stage: Stage, binary: bool) -> None:
     alice, bob = stage.enter("alice", binary=binary), stage.enter("bob", binary=binary)
     offer = {"transport": "call", "direction": "p2p", "to": bob.peer}
     ask(alice, "sdpOffer", **offer, generation=1, sdp=SDP)
@@ -54,7 +54,7 @@ def test_lone_surrogate_in_a_fast_path_relay_is_replaced(stage: Stage, binary: b
     assert [each["sdp"] for each in bob.take("transportOffer")] == [SDP, f"{SDP}a={WHOLE}\r\n"]
 
 
-def test_batch_with_lone_surrogates_is_answered_completely(alice: Client, bob: Client) -> None:
+def test_json_rpc_batch_with_lone_utf16_surrogates_is_answered_completely(alice: Client, bob: Client) -> None:
     said = {"jsonrpc": "2.0", "method": "sendMessage", "params": {"topic": "chat", "data": HALF}}
     alice.receive(json.dumps([said | {"id": 5}, said | {"id": 6}]).encode())
     assert "result" in alice.replies[5] and "result" in alice.replies[6]

@@ -69,7 +69,7 @@ def test_producer_closed_by_a_moderator_carries_the_reason(alice: Client, modera
     assert alice.take() == [{"event": "producerClosed", "id": "mic", "peer": alice.peer, "reason": "noise"}]
 
 
-def test_self_and_moderator_pause_emit_events_only_when_the_effective_state_changes(stage: Stage) -> None:
+def test_producer_paused_by_publisher_and_moderator_emits_events_only_on_effective_changes(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     moderator = stage.enter("mo", role="moderator")
     publish(alice)
@@ -138,7 +138,7 @@ def test_moderators_unmute_only_requests_the_participant_to_resume(alice: Client
     assert alice.call("resumeProducer", id="mic") == {"paused": {"self": False, "moderator": False}, "changed": True}
 
 
-def test_mute_all_applies_to_later_participants(stage: Stage, alice: Client, moderator: Client) -> None:
+def test_mute_all_also_mutes_participants_who_join_later(stage: Stage, alice: Client, moderator: Client) -> None:
     publish(alice)
     publish(moderator, "mo-mic")
     target = {"allExcept": [], "source": "microphone"}
@@ -165,7 +165,7 @@ def test_offer_without_a_media_node_is_refused_as_media_unavailable(alice: Clien
     assert refused.value.data["retry"] == "elsewhere"
 
 
-def test_debug_ping_shows_the_path_only_with_the_diag_grant(stage: Stage) -> None:
+def test_debug_ping_shows_the_nodes_on_its_route_only_with_the_diag_grant(stage: Stage) -> None:
     reply = stage.enter("alice").call("debugPing")
     assert reply["owner"] == "stage"
     assert reply["path"] == []

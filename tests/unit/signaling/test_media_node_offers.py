@@ -68,7 +68,9 @@ def test_request_offer_returns_an_offer_with_the_clients_consumers(
         call(stage, bob, "sdpAnswer", sdp=SDP, generation=1)
 
 
-def test_answer_must_match_the_newest_offer(stage: Stage, media: OfferingMedia, alice: Client) -> None:
+def test_sdp_answer_must_match_the_newest_offer_of_the_media_node(
+    stage: Stage, media: OfferingMedia, alice: Client
+) -> None:
     call(stage, alice, "requestOffer")
     assert call(stage, alice, "requestOffer", restart="ice")["generation"] == 2
     assert media.offered == [None, "ice"]
@@ -79,7 +81,7 @@ def test_answer_must_match_the_newest_offer(stage: Stage, media: OfferingMedia, 
     assert call(stage, alice, "sdpAnswer", sdp=SDP, generation=2) == {}
 
 
-def test_restarts_have_a_rate_limit(stage: Stage, alice: Client) -> None:
+def test_connection_restarts_through_request_offer_are_rate_limited(stage: Stage, alice: Client) -> None:
     call(stage, alice, "requestOffer", restart="connection")
     with pytest.raises(Refusal, match="rate_limited"):
         call(stage, alice, "requestOffer", restart="connection")

@@ -80,7 +80,7 @@ def test_transports_per_session_are_limited(stage: Stage, media: CountingMedia, 
 
 
 @pytest.mark.parametrize("method", ["createProducer", "iceCandidate", "connectTransport"])
-def test_transport_limit_applies_to_requests_that_only_name_a_transport(
+def test_transport_limit_also_applies_to_transports_created_without_an_offer(
     stage: Stage, alice: Client, method: str
 ) -> None:
     for n in range(CAP):
@@ -94,7 +94,9 @@ def test_transport_limit_applies_to_requests_that_only_name_a_transport(
         alice.call(method, transport="more", **params)
 
 
-def test_failed_unused_transport_is_evicted_at_the_limit(stage: Stage, media: CountingMedia) -> None:
+def test_failed_unused_transport_is_evicted_when_a_session_reaches_its_transport_limit(
+    stage: Stage, media: CountingMedia
+) -> None:
     client = stage.enter("alice")
     for n in range(CAP):
         answered(stage, client, f"t{n}")
@@ -141,7 +143,7 @@ def test_pending_offers_per_transport_are_limited(stage: Stage, alice: Client) -
     assert answered(stage, alice, "t", 20) == 20
 
 
-def test_duplicate_offer_in_a_batch_is_processed_once(stage: Stage, alice: Client) -> None:
+def test_duplicate_sdp_offer_in_a_json_rpc_batch_reaches_the_media_node_once(stage: Stage, alice: Client) -> None:
     params = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
     batch = [{"jsonrpc": "2.0", "id": id, "method": "sdpOffer", "params": params} for id in (71, 72)]
     alice.receive(json.dumps(batch).encode())
@@ -152,7 +154,9 @@ def test_duplicate_offer_in_a_batch_is_processed_once(stage: Stage, alice: Clien
         alice.result(72)
 
 
-def test_socket_has_one_pending_join_with_an_offer_at_a_time(stage: Stage, media: CountingMedia) -> None:
+def test_second_join_with_an_sdp_offer_is_refused_while_the_sockets_first_is_pending(
+    stage: Stage, media: CountingMedia
+) -> None:
     client = stage.connect(bearer=stage.token("mallory"))
     join = {"room": "room", "offer": {"transport": "t", "sdp": SDP}}
     requests = [client.request("join", **join) for _ in range(9)]

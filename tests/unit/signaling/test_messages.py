@@ -67,7 +67,7 @@ def test_json_that_is_not_a_request_is_an_invalid_request_error(stage: Stage, te
         ('{"t":1,"deep":' + "[" * 40 + "]" * 40 + "}", "$"),
     ],
 )
-def test_bad_params_are_named_by_their_path(alice: Client, params: str, path: str) -> None:
+def test_invalid_params_error_has_the_json_path_of_the_bad_field(alice: Client, params: str, path: str) -> None:
     reply = send(alice, '{"jsonrpc":"2.0","id":9,"method":"heartbeat","params":' + params + "}")
     assert reply["id"] == 9
     assert reply["error"]["code"] == -32602
@@ -75,7 +75,7 @@ def test_bad_params_are_named_by_their_path(alice: Client, params: str, path: st
     assert alice.call("heartbeat", t=1)["t"] == 1
 
 
-def test_unknown_fields_are_ignored_and_unknown_methods_refused(alice: Client) -> None:
+def test_json_rpc_ignores_unknown_params_and_refuses_unknown_methods(alice: Client) -> None:
     assert alice.call("heartbeat", t=1, later="addition", __proto__={"x": 1})["t"] == 1
     with pytest.raises(Refusal, match="method_not_found") as refused:
         alice.call("selfDestruct")
@@ -112,7 +112,7 @@ def test_join_validates_the_room_name(stage: Stage, name: str, good: bool) -> No
     assert stage.plane.sessions.rooms == {}
 
 
-def test_a_notification_is_never_answered(alice: Client) -> None:
+def test_json_rpc_notification_is_never_answered(alice: Client) -> None:
     alice.raw.clear()
     deep = "[" * 40 + "]" * 40
     for params in ('{"t":1}', '{"t":"x"}', '{"t":1,"deep":' + deep + "}"):
@@ -122,7 +122,7 @@ def test_a_notification_is_never_answered(alice: Client) -> None:
     assert alice.call("heartbeat", t=1)["t"] == 1
 
 
-def test_a_batch_gets_one_batch_of_replies_without_the_notifications(alice: Client) -> None:
+def test_json_rpc_batch_gets_one_batch_of_replies_without_the_notifications(alice: Client) -> None:
     beat = {"jsonrpc": "2.0", "method": "heartbeat", "params": {"t": 1}}
     alice.receive(json.dumps([{**beat, "id": 1}, beat, {**beat, "id": "two"}, 7]).encode())
     replies = json.loads(alice.raw[-1])
@@ -133,7 +133,9 @@ def test_a_batch_gets_one_batch_of_replies_without_the_notifications(alice: Clie
 
 
 @pytest.mark.parametrize("in_batch", [False, True])
-def test_the_reply_of_a_kick_comes_before_its_events(owner: Client, bob: Client, in_batch: bool) -> None:
+def test_reply_to_kick_user_is_sent_before_the_events_that_the_kick_causes(
+    owner: Client, bob: Client, in_batch: bool
+) -> None:
     bob.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     owner.raw.clear(), bob.raw.clear()
     kick = {"jsonrpc": "2.0", "id": 1, "method": "kickUser", "params": {"peer": bob.peer}}
@@ -145,7 +147,7 @@ def test_the_reply_of_a_kick_comes_before_its_events(owner: Client, bob: Client,
     assert [json.loads(each)["method"] for each in bob.raw] == ["youKicked"]
 
 
-def test_events_of_others_wait_for_a_batch_that_the_media_node_works_on() -> None:
+def test_room_events_are_held_back_until_the_clients_pending_json_rpc_batch_is_answered() -> None:
     stage = Stage(media={"slow": SlowMedia()})
     alice, bob = stage.enter("alice"), stage.enter("bob")
     for generation in range(3):
@@ -161,7 +163,7 @@ def test_events_of_others_wait_for_a_batch_that_the_media_node_works_on() -> Non
     assert joined["method"] == "peerJoined"
 
 
-def test_a_reused_request_id_is_answered_again(alice: Client) -> None:
+def test_request_that_reuses_a_json_rpc_id_is_answered_again(alice: Client) -> None:
     for _ in range(2):
         assert send(alice, '{"jsonrpc":"2.0","id":1,"method":"heartbeat","params":{"t":1}}')["id"] == 1
 
@@ -186,7 +188,7 @@ def test_messages_after_the_one_that_closes_the_connection_are_ignored(stage: St
     assert sum(stage.plane.messages.errors.values()) == 10
 
 
-def test_ten_errors_in_ten_seconds_close_with_4505(stage: Stage, alice: Client) -> None:
+def test_ten_invalid_requests_in_ten_seconds_close_the_socket_with_4505(stage: Stage, alice: Client) -> None:
     for number in range(9):
         send(alice, "{")
         stage.advance(1.0 if number < 8 else 0.0)
@@ -200,7 +202,9 @@ def test_ten_errors_in_ten_seconds_close_with_4505(stage: Stage, alice: Client) 
     assert patient.closed is None
 
 
-def test_expected_refusals_do_not_count_towards_the_error_limit(stage: Stage, alice: Client, bob: Client) -> None:
+def test_lease_held_and_not_found_errors_do_not_count_towards_the_clients_error_limit(
+    stage: Stage, alice: Client, bob: Client
+) -> None:
     alice.call("claim", name="wheel")
     for _ in range(20):
         with pytest.raises(Refusal, match="held"):
@@ -211,7 +215,7 @@ def test_expected_refusals_do_not_count_towards_the_error_limit(stage: Stage, al
     assert stage.plane.messages.errors == {"held": 20, "not_found": 20}
 
 
-def test_an_sdp_over_the_limit_is_too_large(alice: Client, bob: Client) -> None:
+def test_oversized_sdp_and_too_many_ice_candidates_are_refused(alice: Client, bob: Client) -> None:
     sdp = "v=0\r\n" + "a=x\r\n" * 41_000
     with pytest.raises(Refusal, match="too_large"):
         alice.call("sdpOffer", transport="t", direction="p2p", to=bob.peer, sdp=sdp, generation=1)
@@ -233,7 +237,7 @@ def test_handler_exception_is_an_internal_error_with_a_log_reference(
     assert alice.call("roomInfo")["counts"]["peers"] == 1
 
 
-def test_binary_garbage_is_refused(stage: Stage) -> None:
+def test_invalid_messagepack_gets_a_parse_or_invalid_request_error(stage: Stage) -> None:
     client = stage.enter("alice", binary=True)
     for garbage in (b"", b"\xc1", b"\xff\xff", b"\x81" * 5000, b"\x90"):
         before = len(client.raw)

@@ -38,7 +38,7 @@ def test_moderator_is_exempt_from_own_mute_all_and_can_lift_anothers(stage: Stag
     assert other.call("unmute", target="self")["affected"] == 1
 
 
-def test_unmute_of_one_source_partly_lifts_a_mute_of_all_sources(stage: Stage, moderator: Client) -> None:
+def test_unmuting_microphones_after_mute_all_leaves_other_sources_muted(stage: Stage, moderator: Client) -> None:
     moderator.call("mute", target={"allExcept": []})
     moderator.call("unmute", target={"allExcept": [], "source": "microphone"})
     bob = stage.enter("bob")
@@ -90,7 +90,7 @@ def test_moderator_with_a_room_token_cannot_ban_above_own_role_or_outside_the_ro
         stage.connect().call("join", room="room", token=old)
 
 
-def test_shed_events_leave_no_sequence_gap(alice: Client, bob: Client) -> None:
+def test_events_dropped_for_a_slow_client_leave_no_sequence_gap(alice: Client, bob: Client) -> None:
     bob.sheds = True
     alice.call("networkQuality", rttMs=20, lossUp=0.0)
     bob.sheds = False
@@ -125,7 +125,7 @@ def test_producer_and_consumer_with_the_same_id_have_separate_statistics(alice: 
     assert bob.call("audioStats", producer="v")["stats"] == []
 
 
-def test_initial_layers_of_a_consumer_count_towards_producer_wanted(alice: Client, bob: Client) -> None:
+def test_producer_wanted_event_includes_the_initial_layers_of_a_new_consumer(alice: Client, bob: Client) -> None:
     encodings = [{"rid": rid} for rid in "lmh"]
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera", encodings=encodings)
     bob.call("createConsumer", producer="cam", transport="r", layers={"spatial": 0}, paused=False)

@@ -28,7 +28,7 @@ def refused(client: Client, method: str = "kickUser", **params: Any) -> tuple[st
     return refusal.value.reason, refusal.value.data.get("need")
 
 
-def test_promoted_owner_cannot_ban_globally(stage: Stage) -> None:
+def test_participant_promoted_to_the_owner_role_cannot_ban_globally(stage: Stage) -> None:
     friend, victim = made_owner(stage), stage.enter("victim")
     for identity in ("victim", "stranger"):
         assert refused(friend, identity=identity, **ALL) == ("forbidden", "role")
@@ -37,7 +37,7 @@ def test_promoted_owner_cannot_ban_globally(stage: Stage) -> None:
     assert len(stage.plane.rulings) == 0
 
 
-def test_promoted_owner_has_full_owner_rights_in_the_room(stage: Stage) -> None:
+def test_participant_promoted_to_the_owner_role_can_ban_lock_and_revoke_in_that_room(stage: Stage) -> None:
     friend, victim = made_owner(stage), stage.enter("victim")
     moderator, elsewhere = stage.enter("mo", role="moderator"), stage.enter("victim", room="unrelated")
     for identity in ("mo", "stranger"):
@@ -50,7 +50,7 @@ def test_promoted_owner_has_full_owner_rights_in_the_room(stage: Stage) -> None:
     assert elsewhere.closed is None
 
 
-def test_revocation_by_a_promoted_owner_applies_only_to_the_room(stage: Stage) -> None:
+def test_token_revocation_by_a_participant_promoted_to_owner_applies_only_to_that_room(stage: Stage) -> None:
     friend, old = made_owner(stage), stage.token("victim")
     bound = stage.token("victim", room="room")
     stage.advance(2)
@@ -85,14 +85,14 @@ def test_global_ban_or_revocation_needs_a_moderator_token_above_the_target(
         assert [each.room for each in stage.plane.rulings.records()] == ["" if may else "room"]
 
 
-def test_demoted_owner_bans_globally_only_with_the_lower_role(stage: Stage) -> None:
+def test_participant_demoted_from_owner_to_moderator_loses_the_owners_global_ban_rights(stage: Stage) -> None:
     owner, second = stage.enter("olivia", role="owner"), stage.enter("second", role="owner")
     second.call("setRole", peer=second.peer, role="moderator")
     assert refused(second, identity="stranger", **ALL) == ("forbidden", "role")
     assert refused(second, peer=owner.peer, **ALL) == ("forbidden", "role")
 
 
-def test_room_ban_by_a_promoted_owner_does_not_enforce_an_older_global_ban_elsewhere(stage: Stage) -> None:
+def test_room_ban_by_a_promoted_participant_does_not_enforce_an_older_global_ban_elsewhere(stage: Stage) -> None:
     """A moderator at another worker has banned their equal in another room, who stays there."""
     friend = made_owner(stage)
     victim = stage.enter("victim", room="unrelated", role="moderator")
@@ -106,7 +106,7 @@ def test_room_ban_by_a_promoted_owner_does_not_enforce_an_older_global_ban_elsew
 
 
 @pytest.mark.parametrize("how", ["at once", "after a takeover", "after a resume", "with a renewed token"])
-def test_promotion_stays_limited_to_the_room_across_nodes_and_session_changes(how: str) -> None:
+def test_role_promotion_stays_limited_to_its_room_after_failover_resume_or_token_renewal(how: str) -> None:
     cluster = Cluster("a", "b", "c")
     owner, friend = cluster.enter_at("a", "olivia", role="owner"), cluster.enter_at("b", "friend")
     owner.call("setRole", peer=friend.peer, role="owner")

@@ -74,19 +74,23 @@ def flood(stage: Stage, how: str) -> None:
 
 
 @pytest.mark.parametrize("how", FLOODS)
-def test_flood_is_rate_limited_before_the_recipients_queue_is_full(stage: Stage, how: str) -> None:
+def test_sender_flooding_a_participant_is_rate_limited_before_the_recipients_queue_is_full(
+    stage: Stage, how: str
+) -> None:
     victim = stage.enter("victim")
     with pytest.raises(Refusal, match="rate_limited"):
         flood(stage, how)
     assert told(victim) < QUEUE
 
 
-def test_attribute_size_is_measured_after_json_escaping(stage: Stage) -> None:
+def test_participant_attribute_size_limit_is_measured_after_json_escaping(stage: Stage) -> None:
     with pytest.raises(Refusal, match="too_large"):
         stage.enter("mallory", binary=True, attributes={"a": "\x01" * 4000})
 
 
-def test_legitimate_large_calls_stay_within_the_byte_limit(stage: Stage, alice: Client, bob: Client) -> None:
+def test_large_renegotiations_and_a_mesh_of_forty_stay_within_the_outbound_byte_limit(
+    stage: Stage, alice: Client, bob: Client
+) -> None:
     large = large_sdp(LIMITS.sdp_bytes)
     for generation in range(3):  # renegotiations of the largest size, some seconds apart
         alice.call("sdpOffer", transport="p", direction="p2p", to=bob.peer, sdp=large, generation=generation)
@@ -101,7 +105,7 @@ def test_legitimate_large_calls_stay_within_the_byte_limit(stage: Stage, alice: 
         bob.call("sdpOffer", transport="p", direction="p2p", to=other.peer, sdp=usual, generation=1)
 
 
-def test_told_burst_bytes_setting_raises_the_byte_limit() -> None:
+def test_outbound_byte_limit_of_a_sender_can_be_raised_by_a_setting() -> None:
     stage = Stage(node_settings(limits={"told_burst_bytes": 1 << 30}))
     stage.enter("victim")
     for _ in range(60):

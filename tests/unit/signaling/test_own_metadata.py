@@ -25,7 +25,9 @@ def shown(found: dict[str, Any]) -> tuple[str, dict[str, str]]:
     return found["name"], found["attributes"]
 
 
-def test_a_join_shows_the_name_and_attributes_of_the_token(stage: Stage, alice: Client) -> None:
+def test_join_without_can_update_own_metadata_uses_the_name_and_attributes_of_the_token(
+    stage: Stage, alice: Client
+) -> None:
     for _ in range(2):  # the second takes the seat over
         kid = stage.connect()
         assert shown(kid.join(token=pupil(stage), **CHOSEN)["you"]) == SHOWN
@@ -33,7 +35,7 @@ def test_a_join_shows_the_name_and_attributes_of_the_token(stage: Stage, alice: 
         assert [shown(each) for each in alice.call("roomInfo")["peers"] if each["identity"] == "kid"] == [SHOWN]
 
 
-def test_rejoin_update_peer_and_resume_cannot_override_token_metadata(stage: Stage) -> None:
+def test_client_without_can_update_own_metadata_cannot_rename_itself_by_rejoin_update_or_resume(stage: Stage) -> None:
     kid = stage.connect()
     kid.join(token=pupil(stage))
     assert shown(kid.join(**CHOSEN)["you"]) == SHOWN
@@ -45,7 +47,9 @@ def test_rejoin_update_peer_and_resume_cannot_override_token_metadata(stage: Sta
     assert shown(again.call("join", room="room", resume=resume, **CHOSEN)["you"]) == SHOWN
 
 
-def test_knock_is_announced_with_the_name_from_the_token(stage: Stage, owner: Client) -> None:
+def test_knock_without_can_update_own_metadata_is_announced_with_the_name_from_the_token(
+    stage: Stage, owner: Client
+) -> None:
     owner.call("lockRoom", mode="knock")
     with pytest.raises(Refusal, match="room_locked"):
         stage.connect().join(token=pupil(stage), **CHOSEN)

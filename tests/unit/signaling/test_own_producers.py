@@ -37,7 +37,9 @@ def test_join_reply_reports_the_state_of_producers_created_by_the_join(stage: St
 
 
 @pytest.mark.parametrize("more", [{"producers": [MICROPHONE]}, {"offer": {"transport": "t", "sdp": "v=0\r\n"}}])
-def test_a_resume_takes_neither_producers_nor_an_offer(stage: Stage, more: dict[str, Any]) -> None:
+def test_resume_request_with_producers_or_an_offer_is_refused_as_invalid_params(
+    stage: Stage, more: dict[str, Any]
+) -> None:
     bob = stage.enter("bob")
     bob.lose()
     again = stage.connect(bearer=stage.token("bob"))
@@ -47,7 +49,7 @@ def test_a_resume_takes_neither_producers_nor_an_offer(stage: Stage, more: dict[
     again.resume(bob)
 
 
-def test_resume_and_repeated_join_report_the_current_own_producers(stage: Stage) -> None:
+def test_replies_to_resume_and_repeated_join_list_the_clients_current_producers(stage: Stage) -> None:
     moderator, bob = stage.enter("mo", role="moderator"), stage.enter("bob")
     for id in ("a", "b"):
         bob.call("createProducer", id=id, **MICROPHONE)

@@ -18,7 +18,7 @@ def token_with(stage: Stage, **claims: Any) -> str:
     return make_token(KEY_ID, SECRET, "phone", "room", iat=now, nbf=now, exp=now + 600, **claims)
 
 
-def test_join_with_another_kind_is_refused(stage: Stage, owner: Client) -> None:
+def test_join_with_a_participant_kind_that_differs_from_the_token_is_refused(stage: Stage, owner: Client) -> None:
     guest = owner.call("createInvitation")["code"] + "~abcdefgh"
     for token in stage.token("bob"), stage.token("mo", "owner"), token_with(stage, kind="sip"), guest:
         with pytest.raises(Refusal, match=r"forbidden.*lk\.kind") as refused:
@@ -28,7 +28,9 @@ def test_join_with_another_kind_is_refused(stage: Stage, owner: Client) -> None:
 
 
 @pytest.mark.parametrize("kind", ["agent", "", None])
-def test_neither_a_participant_nor_an_owner_can_change_the_kind(stage: Stage, owner: Client, kind: str | None) -> None:
+def test_update_peer_cannot_change_the_participant_kind_even_with_the_owner_role(
+    stage: Stage, owner: Client, kind: str | None
+) -> None:
     phone = stage.connect()
     phone.join(token=token_with(stage, kind="sip"))
     for client in phone, owner:
@@ -38,7 +40,9 @@ def test_neither_a_participant_nor_an_owner_can_change_the_kind(stage: Stage, ow
 
 
 @pytest.mark.parametrize("claims", [{"kind": "sip"}, {"attributes": {"lk.kind": "sip"}}])
-def test_unchanged_kind_may_be_sent_back_also_with_a_renewed_token(stage: Stage, claims: dict[str, Any]) -> None:
+def test_client_may_repeat_its_own_participant_kind_in_attributes_also_after_token_renewal(
+    stage: Stage, claims: dict[str, Any]
+) -> None:
     token, attributes = token_with(stage, **claims), {"lk.kind": "sip", "hand": "up"}
     for _ in range(2):
         phone = stage.connect()
@@ -47,13 +51,13 @@ def test_unchanged_kind_may_be_sent_back_also_with_a_renewed_token(stage: Stage,
         token = phone.call("refreshToken")["token"]
 
 
-def test_agent_cannot_join_as_another_kind(stage: Stage, alice: Client) -> None:
+def test_agent_cannot_join_with_another_participant_kind(stage: Stage, alice: Client) -> None:
     job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "helper")
     with pytest.raises(Refusal, match="forbidden"):
         stage.connect().join(token=stage.token(job.id, agent=True, job=1), attributes={"lk.kind": "standard"})
 
 
-def test_operator_can_change_the_kind(stage: Stage, alice: Client) -> None:
+def test_operator_can_change_the_participant_kind_attribute(stage: Stage, alice: Client) -> None:
     room, change = stage.plane.sessions.rooms["room"], UpdatePeer(attributes={"lk.kind": "sip"})
     result = stage.plane.administration.update_peer(room, room.participants[alice.peer], change, OPERATOR)
     assert result.attributes == {"lk.kind": "sip"}

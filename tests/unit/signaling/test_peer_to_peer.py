@@ -77,7 +77,7 @@ def test_offer_is_relayed_only_to_the_addressed_peer(stage: Stage, one: Client, 
     assert carol.take() == []
 
 
-def test_a_repeated_offer_or_answer_is_delivered_once(one: Client, two: Client) -> None:
+def test_repeated_p2p_offer_or_answer_is_delivered_once(one: Client, two: Client) -> None:
     offer(one, two)
     assert offer(one, two) == {"delivered": True}
     assert len(two.take()) == 1
@@ -86,7 +86,7 @@ def test_a_repeated_offer_or_answer_is_delivered_once(one: Client, two: Client) 
     assert len(one.take()) == 1
 
 
-def test_glare_refuses_the_smaller_peer_id_and_names_the_winner(pair: tuple[Client, Client]) -> None:
+def test_offer_glare_refuses_the_offer_of_the_smaller_peer_id_and_names_the_winner(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(larger, smaller)
     with pytest.raises(Refusal, match="conflict") as refused:
@@ -97,7 +97,7 @@ def test_glare_refuses_the_smaller_peer_id_and_names_the_winner(pair: tuple[Clie
     assert [each["event"] for each in larger.take()] == ["transportAnswer"]
 
 
-def test_glare_lets_the_larger_peer_ids_late_offer_replace_the_open_one(pair: tuple[Client, Client]) -> None:
+def test_offer_glare_lets_the_larger_peer_id_replace_the_pending_offer(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(smaller, larger)
     assert offer(larger, smaller) == {"delivered": True}
@@ -107,7 +107,7 @@ def test_glare_lets_the_larger_peer_ids_late_offer_replace_the_open_one(pair: tu
     assert answer(smaller, larger) == {}
 
 
-def test_glare_does_not_lower_the_generation(pair: tuple[Client, Client]) -> None:
+def test_offer_that_would_win_glare_is_refused_if_its_generation_is_stale(pair: tuple[Client, Client]) -> None:
     smaller, larger = pair
     offer(smaller, larger, generation=9)
     with pytest.raises(Refusal, match="stale_generation") as refused:
@@ -121,7 +121,9 @@ def test_glare_does_not_lower_the_generation(pair: tuple[Client, Client]) -> Non
     offer(smaller, larger, generation=11)
 
 
-def test_an_answer_needs_an_open_offer_of_its_generation(stage: Stage, one: Client, two: Client) -> None:
+def test_p2p_answer_is_refused_without_a_pending_offer_of_the_same_generation(
+    stage: Stage, one: Client, two: Client
+) -> None:
     with pytest.raises(Refusal, match="wrong_state"):
         answer(two, one)
     assert stage.plane.sessions.rooms["room"].negotiation.connections == {}
@@ -150,14 +152,16 @@ def test_either_peer_can_renegotiate_with_a_higher_generation(one: Client, two: 
     assert [each["generation"] for each in two.take("transportOffer")] == [1, 3]
 
 
-def test_early_candidates_are_buffered_until_their_offer(one: Client, two: Client) -> None:
+def test_early_ice_candidates_are_buffered_until_their_offer_is_relayed(one: Client, two: Client) -> None:
     trickle(one, two, generation=1, count=2)
     assert two.take() == []
     offer(one, two)
     assert [each["event"] for each in two.take()] == ["transportOffer", "transportIce"]
 
 
-def test_early_candidates_are_freed_on_expiry_or_when_a_peer_leaves(stage: Stage, one: Client, two: Client) -> None:
+def test_ice_candidates_buffered_before_their_offer_are_freed_on_expiry_or_leave(
+    stage: Stage, one: Client, two: Client
+) -> None:
     trickle(one, two, count=5)
     one.call("iceCandidate", transport="send", generation=3, candidates=["c"])
     stage.advance(30)
@@ -180,7 +184,9 @@ def test_early_candidates_are_freed_on_expiry_or_when_a_peer_leaves(stage: Stage
     assert (kept(), bool(transport.early_candidates)) == (0, False)
 
 
-def test_early_candidates_are_bounded_in_number_and_time(stage: Stage, one: Client, two: Client) -> None:
+def test_ice_candidates_buffered_before_their_offer_are_bounded_in_number_and_time(
+    stage: Stage, one: Client, two: Client
+) -> None:
     trickle(one, two, count=32)
     trickle(one, two, count=32)
     with pytest.raises(Refusal, match="limit"):
@@ -268,7 +274,9 @@ def test_offer_to_a_disconnected_peer_is_delivered_on_resume(stage: Stage, one: 
 
 
 @pytest.mark.parametrize(("before", "after"), [(False, True), (True, False)], ids=["to msgpack", "to json"])
-def test_missed_relays_are_replayed_on_a_resume_with_another_encoding(stage: Stage, before: bool, after: bool) -> None:
+def test_missed_p2p_signaling_is_replayed_on_a_resume_that_switches_between_json_and_msgpack(
+    stage: Stage, before: bool, after: bool
+) -> None:
     one, two = stage.enter("alice"), stage.enter("bob", binary=before)
     offer(one, two)
     trickle(one, two)
@@ -279,7 +287,7 @@ def test_missed_relays_are_replayed_on_a_resume_with_another_encoding(stage: Sta
     assert again.take() == told and len(told) == 2
 
 
-def test_another_fingerprint_needs_a_new_generation(alice: Client) -> None:
+def test_connect_transport_with_a_changed_dtls_fingerprint_is_refused_as_a_conflict(alice: Client) -> None:
     dtls = {"role": "auto", "fingerprints": [{"algorithm": "sha-256", "value": "AA:BB"}]}
     assert alice.call("connectTransport", transport="t", dtls=dtls) == {"state": "new"}
     assert alice.call("connectTransport", transport="t", dtls=dtls) == {"state": "new"}

@@ -73,14 +73,14 @@ def test_missing_data_grant_rejects_only_the_data_channel_section(stage: Stage) 
         "a=inactive\r\na=sendrecv",
     ],
 )
-def test_direction_spelling_variants_do_not_bypass_the_publish_grant(stage: Stage, line: str) -> None:
+def test_sdp_direction_spelling_variants_do_not_bypass_the_publish_grant(stage: Stage, line: str) -> None:
     alice, viewer = stage.enter("alice"), stage.enter_with("viewer", **VIEWER)
     told = tell(viewer, alice, offer(media("VP8", line)))
     assert [each for each in told.splitlines() if each[2:].strip().lower().startswith("send")] == []
     assert directions(told) == ["recvonly"]
 
 
-def test_only_connections_with_restricted_grants_leave_the_fast_path(stage: Stage) -> None:
+def test_node_inspects_the_sdp_of_a_p2p_connection_only_if_a_peer_has_restricted_grants(stage: Stage) -> None:
     room = stage.plane.sessions
     alice, bob, viewer = stage.enter("alice"), stage.enter("bob"), stage.enter_with("viewer", **VIEWER)
     tell(alice, bob), tell(alice, viewer)
@@ -91,7 +91,7 @@ def test_only_connections_with_restricted_grants_leave_the_fast_path(stage: Stag
     }
 
 
-def test_client_offers_continue_after_a_node_initiated_renegotiation(stage: Stage) -> None:
+def test_p2p_offers_still_work_after_the_node_renegotiates_for_changed_grants(stage: Stage) -> None:
     boss = stage.enter("boss", role="owner")
     alice, viewer = stage.enter("alice"), stage.enter("viewer", role="observer")
     tell(viewer, alice)

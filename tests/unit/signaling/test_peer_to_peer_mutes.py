@@ -35,7 +35,7 @@ def test_mute_of_a_peer_without_producers_is_announced_to_connected_peers(stage:
     assert mutes(bob) == mutes(mo) == mutes(eve) == []
 
 
-def test_mute_names_the_producer_if_visible_and_otherwise_the_source(stage: Stage) -> None:
+def test_mute_event_names_the_producer_if_the_peer_knows_it_and_otherwise_the_source(stage: Stage) -> None:
     mo, ben, alice = stage.enter("mo", role="moderator"), stage.enter("ben"), stage.enter("alice")
     choosy = stage.enter("carol", subscribe="none")
     connect(ben, alice)

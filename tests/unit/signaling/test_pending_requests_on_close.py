@@ -52,7 +52,7 @@ def test_offer_repeated_after_a_resume_is_answered(stage: Stage, bob: Client) ->
     assert again.call("sdpOffer", **OFFER)["generation"] == 1
 
 
-def test_pending_batch_is_answered_completely_on_leave(stage: Stage) -> None:
+def test_json_rpc_batch_with_a_pending_offer_is_answered_completely_when_the_client_leaves(stage: Stage) -> None:
     bob: Client = stage.enter("bob")
     beat = {"jsonrpc": "2.0", "id": "beat", "method": "heartbeat", "params": {"t": 1}}
     offer = {"jsonrpc": "2.0", "id": "offer", "method": "sdpOffer", "params": OFFER}

@@ -194,7 +194,7 @@ def is_refused(what: str, refusal: Refusal | None) -> bool:
         for token in TOKENS
     ],
 )
-def test_each_request_is_allowed_exactly_as_documented(role: str, token: str) -> None:
+def test_each_request_is_allowed_for_exactly_the_documented_roles_and_grants(role: str, token: str) -> None:
     stage, grants = (Stage(node_settings(limits=LIMITS, chaos=True, recording={"folder": "recordings"})), TOKENS[token])
     stage.enter("somebody", "elsewhere")
     may_join = rules()["join"].allows(role, grants, "authed")

@@ -82,7 +82,7 @@ def test_prepared_room_admits_only_between_opens_at_and_ends_at_and_then_closes(
     stage.enter("carol")
 
 
-def test_changed_ends_at_applies_to_an_open_room(stage: Stage) -> None:
+def test_changed_end_time_of_a_prepared_room_applies_while_the_room_is_open(stage: Stage) -> None:
     now = stage.now + WALL
     prepare(stage.plane, endsAt=now + 60)
     alice = stage.enter("alice")
@@ -110,7 +110,7 @@ def test_empty_prepared_room_stays_open_for_its_empty_timeout(stage: Stage) -> N
     assert stage.plane.sessions.rooms == {}
 
 
-def test_changing_prepared_settings_keeps_other_state_of_an_open_room(stage: Stage) -> None:
+def test_changing_prepared_room_settings_keeps_other_changes_by_moderators_of_the_open_room(stage: Stage) -> None:
     prepare(stage.plane, attributes={"title": "Plenum", "floor": "1"}, maxPeers=9)
     mona = stage.enter("mona", role="moderator")
     mona.call("updateRoom", attributes={"title": "Lunch"})
@@ -154,7 +154,7 @@ plans = st.fixed_dictionaries(
 
 
 @given(st.lists(plans, max_size=6))
-def test_changed_prepared_settings_affect_open_and_unopened_rooms_alike(changes: list[Any]) -> None:
+def test_changed_prepared_room_settings_affect_open_and_unopened_rooms_alike(changes: list[Any]) -> None:
     stage = Stage()
     for id in ("room", "other"):
         prepare(stage.plane, id, attributes={"a": "x"})

@@ -73,7 +73,7 @@ def test_events_of_producers_sharing_an_id_reach_only_their_own_viewers(
     assert dave.take() == eve.take() == []
 
 
-def test_shadowed_producer_is_announced_when_the_older_one_with_its_id_closes(stage: Stage) -> None:
+def test_producer_hidden_by_an_id_collision_is_announced_when_the_older_producer_closes(stage: Stage) -> None:
     alice, carol = stage.enter("alice"), stage.enter("carol")
     eve, dave = stage.enter("eve"), stage.enter("dave")
     publish(alice, "x", allow=["carol"])
@@ -112,7 +112,7 @@ def test_join_with_producers_does_not_reveal_a_private_producer_id(stage: Stage,
         stage.enter("dave", producers=[{"id": "x", **CAMERA}])
 
 
-def test_the_names_in_the_allow_lists_of_a_participant_are_bounded(stage: Stage, alice: Client) -> None:
+def test_total_length_of_a_participants_producer_allow_lists_is_limited(stage: Stage, alice: Client) -> None:
     for id in "ab":
         publish(alice, id, allow=[f"{id}{n}" for n in range(1000)])
     with pytest.raises(Refusal, match="limit"):
@@ -125,7 +125,7 @@ def test_the_names_in_the_allow_lists_of_a_participant_are_bounded(stage: Stage,
         stage.enter("bob", producers=many)
 
 
-def test_number_of_producers_sharing_an_id_is_limited(stage: Stage) -> None:
+def test_number_of_private_producers_sharing_an_id_is_limited(stage: Stage) -> None:
     for n in range(9):
         publish(stage.enter(f"alice{n}"), "x", allow=[])
     with pytest.raises(Refusal, match="conflict"):

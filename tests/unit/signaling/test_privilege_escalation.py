@@ -87,7 +87,9 @@ STEPS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
         ("moderator", {"is_hidden": True}),
     ],
 )
-def test_refused_action_stays_refused_after_any_other_action(role: Role, other: Role, how: dict[str, Any]) -> None:
+def test_forbidden_moderation_action_cannot_be_unlocked_by_any_allowed_action(
+    role: Role, other: Role, how: dict[str, Any]
+) -> None:
     refused, after, scene = [], {}, Scene(role, other, **how)
     for step in STEPS:
         if scene.may(step):

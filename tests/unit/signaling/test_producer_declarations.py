@@ -15,7 +15,7 @@ def publish(client: Client, **declared: object) -> dict[str, object]:
     return client.call("createProducer", id="cam", transport="t", kind="video", source="camera", **declared)
 
 
-def test_others_learn_the_declarations_and_changes_of_the_metadata(stage: Stage) -> None:
+def test_producers_declared_encryption_codecs_and_metadata_updates_are_announced_to_others(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     assert publish(alice, **DECLARED)["encrypted"] is True
     (added,) = bob.take("producerAdded")
@@ -29,14 +29,14 @@ def test_others_learn_the_declarations_and_changes_of_the_metadata(stage: Stage)
         alice.call("updateProducer", id="cam", metadata="x" * 1025)
 
 
-def test_a_producer_without_a_backup_codec_takes_no_backup_section(stage: Stage) -> None:
+def test_update_producer_refuses_a_backup_mid_if_the_producer_has_no_backup_codec(stage: Stage) -> None:
     publish(alice := stage.enter("alice"))
     with pytest.raises(Refusal, match="invalid_params"):
         alice.call("updateProducer", id="cam", backupMid="1")
 
 
 @pytest.mark.parametrize("allow", [None, ["bob"]])
-def test_a_successor_continues_an_encrypted_producer_that_release_0_2_would_hide(
+def test_room_snapshot_restores_an_encrypted_producer_and_hides_it_from_release_0_2(
     stage: Stage, allow: list[str] | None
 ) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")

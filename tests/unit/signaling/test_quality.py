@@ -18,7 +18,9 @@ def publish(client: Client, id: str = "cam", **more: object) -> None:
 
 
 @given(st.floats(0, 5000), st.floats(0, 1000), st.floats(0, 1), st.floats(0, 1000))
-def test_a_worse_connection_never_scores_better(rtt: float, jitter: float, loss: float, worse: float) -> None:
+def test_mean_opinion_score_never_rises_with_more_rtt_jitter_or_loss(
+    rtt: float, jitter: float, loss: float, worse: float
+) -> None:
     best = mean_opinion_score(rtt, jitter, loss)
     assert 0 <= best <= 5
     assert mean_opinion_score(rtt + worse, jitter, loss) <= best
@@ -26,7 +28,7 @@ def test_a_worse_connection_never_scores_better(rtt: float, jitter: float, loss:
     assert mean_opinion_score(rtt, jitter, min(1.0, loss + worse / 1000)) <= best
 
 
-def test_the_worst_measured_transport_decides_unless_the_client_reports(stage: Stage) -> None:
+def test_connection_quality_follows_the_worst_transport_unless_the_client_reports_its_own(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     room = next(iter(stage.plane.sessions.rooms.values()))
     for transport in ("up", "down"):
@@ -47,7 +49,7 @@ def test_the_worst_measured_transport_decides_unless_the_client_reports(stage: S
     assert measure("down", 0.9) == []
 
 
-def test_quality_is_announced_on_a_bucket_change_at_most_every_two_seconds(stage: Stage) -> None:
+def test_connection_quality_is_announced_on_a_level_change_at_most_every_two_seconds(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     good = alice.call("networkQuality", rttMs=20, lossUp=0, lossDown=0, jitterMs=2)
     assert good["score"] > 4.4
@@ -68,7 +70,7 @@ def test_quality_is_announced_on_a_bucket_change_at_most_every_two_seconds(stage
         alice.call("networkQuality", lossUp=1.5)
 
 
-def test_statistics_are_kept_for_five_minutes(stage: Stage) -> None:
+def test_track_statistics_reported_by_a_client_are_kept_for_five_minutes(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     moderator = stage.enter("mo", role="moderator")
     publish(alice)
@@ -93,7 +95,9 @@ def test_statistics_are_kept_for_five_minutes(stage: Stage) -> None:
     assert len(kept) == STATS_BYTES // size
 
 
-def test_five_minutes_of_typical_statistics_fit_in_the_budget(stage: Stage, alice: Client, bob: Client) -> None:
+def test_five_minutes_of_typical_track_statistics_fit_in_a_participants_memory_budget(
+    stage: Stage, alice: Client, bob: Client
+) -> None:
     """Two tracks sent and eight received, a sample of 430 bytes a second of each."""
     for number in range(8):
         bob.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -111,7 +115,7 @@ def test_five_minutes_of_typical_statistics_fit_in_the_budget(stage: Stage, alic
 
 
 @pytest.mark.parametrize("sample", [{}, {"a": 1}, {"filler": "x" * 250}, {f"k{n}": "x" * 250 for n in range(100)}])
-def test_statistics_of_a_participant_stay_within_their_budget(sample: dict[str, str]) -> None:
+def test_track_statistics_of_a_participant_stay_within_their_memory_budget(sample: dict[str, str]) -> None:
     budget = 200_000
     stage = Stage(
         node_settings(
@@ -134,7 +138,7 @@ def test_statistics_of_a_participant_stay_within_their_budget(sample: dict[str, 
     assert len(alice.call("videoStats", producer="p63")["stats"]) >= 1
 
 
-def test_flood_of_samples_evicts_only_samples_of_the_same_track() -> None:
+def test_flood_of_statistics_samples_evicts_only_samples_of_the_same_track() -> None:
     stage = Stage(node_settings(limits={"stats_bytes_per_peer": 50_000, "stats_per_second": 100_000}))
     alice = stage.enter("alice")
     for id in ("calm", "flood"):
@@ -189,7 +193,7 @@ def test_replace_track_keeps_the_producer_and_its_consumers(alice: Client, bob: 
     assert bob.call("pauseConsumer", id="c")["changed"] is False
 
 
-def test_a_new_source_is_checked_against_the_grant(stage: Stage) -> None:
+def test_replace_track_refuses_a_source_that_can_publish_sources_does_not_allow(stage: Stage) -> None:
     alice = stage.enter_with("alice", canPublishSources=["camera"])
     publish(alice)
     with pytest.raises(Refusal, match="forbidden"):
@@ -211,7 +215,7 @@ def test_encoding_changes_are_versioned_and_announced_to_subscribers(stage: Stag
         alice.call("changeEncoding", id="cam", encodings=encodings, ifVersion=1)
 
 
-def test_producer_wanted_lists_the_layers_that_subscribers_use(stage: Stage) -> None:
+def test_producer_wanted_event_lists_the_simulcast_layers_that_subscribers_use(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     rids = [{"rid": rid} for rid in "lmh"]
     publish(alice, encodings=rids)
@@ -231,7 +235,7 @@ def test_producer_wanted_lists_the_layers_that_subscribers_use(stage: Stage) -> 
     ]  # fmt: skip
 
 
-def test_preferred_size_selects_the_layer_by_encoding_resolution(alice: Client, bob: Client) -> None:
+def test_preferred_video_size_selects_the_simulcast_layer_by_encoding_resolution(alice: Client, bob: Client) -> None:
     sizes = [{"maxWidth": width, "maxHeight": width * 9 // 16} for width in (320, 640)]
     publish(alice, encodings=[{"rid": f"{n}", "scaleResolutionDownTo": size} for n, size in enumerate(sizes)])
     bob.call("createConsumer", id="c", producer="cam", transport="r")
@@ -254,7 +258,7 @@ def test_trace_events_reach_subscribers_with_the_diag_grant(stage: Stage, alice:
     assert doctor.take("trace") == []
 
 
-def test_samples_accept_bounded_webrtc_stats_records(alice: Client) -> None:
+def test_video_stats_accept_nested_webrtc_stats_records_only_of_bounded_size_and_depth(alice: Client) -> None:
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
     sample = {
         "type": "outbound-rtp",

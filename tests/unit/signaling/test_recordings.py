@@ -120,7 +120,7 @@ def test_start_recording_is_refused_without_a_folder_or_in_a_p2p_call(stage: Sta
         direct.call("startRecording")
 
 
-def test_observers_get_recording_started_and_ended_events() -> None:
+def test_room_observers_get_recording_started_and_ended_events() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(**SETTINGS), observer=seen.append)
     stage.enter("alice")
@@ -131,7 +131,7 @@ def test_observers_get_recording_started_and_ended_events() -> None:
     assert told["recording_ended"] == ("rec", "the disk is full")
 
 
-def test_recording_request_survives_takeover_and_merge(stage: Stage, wanted: str) -> None:
+def test_requested_recording_survives_a_room_takeover_and_a_partition_merge(stage: Stage, wanted: str) -> None:
     room = stage.plane.sessions.rooms["room"]
     successor, other_side = Stage(stage.settings), Stage(stage.settings)
     restore_room(take_snapshot(room), successor.plane.sessions, 0.0)
@@ -144,7 +144,9 @@ def test_recording_request_survives_takeover_and_merge(stage: Stage, wanted: str
 
 
 @pytest.mark.parametrize(("params", "layout"), [({}, "grid"), ({"mix": "speaker"}, "speaker"), ({"mix": "none"}, None)])
-def test_a_request_overrides_the_mix_of_the_settings(params: dict[str, str], layout: str | None) -> None:
+def test_mix_layout_in_start_recording_overrides_the_configured_layout(
+    params: dict[str, str], layout: str | None
+) -> None:
     stage = Stage(node_settings(recording={"folder": "recordings", "mix": "grid"}), media={"slow": SlowMedia()})
     stage.enter("olivia", role="owner").call("startRecording", **params)
     mix = stage.plane.sessions.rooms["room"].recording.mix
@@ -155,7 +157,7 @@ def test_a_request_overrides_the_mix_of_the_settings(params: dict[str, str], lay
     ("layout", "options"),
     [("none", {}), ("audio", {"audio": False}), ("grid", {"file": "../a.mp4"}), ("grid", {"file": "/tmp/a.mp4"})],
 )
-def test_mp4_options_that_cannot_take_effect_are_refused(
+def test_start_recording_refuses_mp4_options_that_cannot_take_effect(
     stage: Stage, owner: Client, layout: Any, options: Any
 ) -> None:
     room = stage.plane.sessions.rooms["room"]
@@ -164,7 +166,7 @@ def test_mp4_options_that_cannot_take_effect_are_refused(
     assert (refusal.value.reason, room.recording.requested_id) == ("invalid_params", "")
 
 
-def test_a_mix_gets_the_error_of_its_recorder(stage: Stage, owner: Client) -> None:
+def test_composite_recording_stores_the_error_with_which_its_recorder_stopped(stage: Stage, owner: Client) -> None:
     owner.call("startRecording", mix="grid")
     mix = stage.plane.sessions.rooms["room"].recording.mix
     assert mix is not None

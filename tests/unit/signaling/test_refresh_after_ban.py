@@ -27,7 +27,7 @@ def test_room_ban_blocks_refresh_of_a_token_for_that_room(stage: Stage, owner: C
     stage.connect(bearer=stage.token("bob", room="elsewhere")).call("refreshToken")
 
 
-def test_global_ban_blocks_refresh_before_a_join(stage: Stage) -> None:
+def test_global_ban_blocks_token_refresh_before_a_join(stage: Stage) -> None:
     owner = stage.enter("olivia", role="owner")
     owner.call("kickUser", identity="bob", ban={"scope": "all"})
     bob = stage.connect(bearer=stage.token("bob"))

@@ -13,7 +13,7 @@ def turned_away(clock: Clock | None = None) -> RefusedJoins:
     return RefusedJoins(clock or Clock(1e9), lambda token: None)
 
 
-def test_repeated_refusals_of_one_identity_and_room_are_one_entry() -> None:
+def test_refused_join_list_groups_repeated_refusals_of_one_identity_and_room() -> None:
     clock = Clock(1e9)
     away = turned_away(clock)
     for message in ("the room is locked", "come back tomorrow"):
@@ -28,7 +28,7 @@ def test_repeated_refusals_of_one_identity_and_room_are_one_entry() -> None:
     assert [each.identity for each in away.recent()] == ["bob"]
 
 
-def test_flood_from_one_address_does_not_evict_other_entries() -> None:
+def test_refused_join_list_keeps_other_entries_during_a_flood_from_one_address() -> None:
     away = turned_away()
     away.record("192.0.2.7", "token_expired", "the token has expired", "alice", "demo")
     for number in range(10 * MAX_REFUSALS_LISTED):
@@ -39,7 +39,7 @@ def test_flood_from_one_address_does_not_evict_other_entries() -> None:
     assert (found[0].room, found[0].times) == ("", 10 * MAX_REFUSALS_LISTED - MAX_REFUSALS_PER_ADDRESS)
 
 
-def test_flood_from_one_ipv6_prefix_does_not_evict_other_entries() -> None:
+def test_refused_join_list_keeps_other_entries_during_a_flood_from_one_ipv6_prefix() -> None:
     away = turned_away()
     away.record("192.0.2.7", "token_expired", "the token has expired", "alice", "demo")
     for number in range(2 * MAX_REFUSALS_LISTED):
@@ -53,7 +53,7 @@ def test_flood_from_one_ipv6_prefix_does_not_evict_other_entries() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 200)), max_size=400))
-def test_refusal_counts_are_exact_and_the_list_is_bounded(who: list[tuple[int, int]]) -> None:
+def test_refused_join_list_is_bounded_and_counts_refusals_exactly(who: list[tuple[int, int]]) -> None:
     away = turned_away()
     for address, room in who:
         away.record(str(address), "forbidden", "no", room=str(room))
@@ -67,7 +67,7 @@ def test_refusal_counts_are_exact_and_the_list_is_bounded(who: list[tuple[int, i
     assert len(away._of_address) == MAX_REFUSALS_LISTED
 
 
-def test_token_in_a_room_name_or_message_is_redacted() -> None:
+def test_refused_join_list_redacts_a_token_in_a_room_name_or_message() -> None:
     away = turned_away()
     token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl"
     away.record("192.0.2.7", "forbidden", f"there is no {token}", "alice", f"http://a/#token={token}&room=demo")

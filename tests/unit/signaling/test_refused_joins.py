@@ -52,7 +52,7 @@ def test_join_with_invalid_producers_does_not_replace_the_existing_session(stage
         again.call("join", room="room")
 
 
-def test_a_refused_join_applies_no_token(stage: Stage) -> None:
+def test_refused_join_changes_neither_the_identity_nor_the_grants_of_the_socket(stage: Stage) -> None:
     fresh = stage.connect()
     with pytest.raises(Refusal, match="forbidden"):
         fresh.call("join", room="other", token=stage.token("alice", room="room"))
@@ -97,7 +97,7 @@ def test_resume_with_a_weaker_token_applies_its_grants(stage: Stage, alice: Clie
         again.call("createProducer", transport="t", kind="audio", source="microphone")
 
 
-def test_missed_events_chain_from_the_clients_last_seq(stage: Stage) -> None:
+def test_events_replayed_on_resume_start_after_the_clients_join_and_link_to_its_last_seq(stage: Stage) -> None:
     """And has nothing from before the client's own join."""
     stage.enter("alice")
     stage.enter("gone").call("leave")
@@ -109,13 +109,13 @@ def test_missed_events_chain_from_the_clients_last_seq(stage: Stage) -> None:
     assert [each["params"]["prev"] for each in again.resume(bob)["missed"]] == [1]
 
 
-def test_total_size_of_attributes_is_limited(stage: Stage) -> None:
+def test_join_with_attributes_above_the_total_size_limit_is_refused(stage: Stage) -> None:
     many = {f"key{n}": "x" * 4000 for n in range(5)}
     with pytest.raises(Refusal, match="too_large"):
         stage.connect(bearer=stage.token("alice")).call("join", room="room", attributes=many)
 
 
-def test_events_wait_for_the_reply_of_a_join_in_a_batch() -> None:
+def test_room_events_are_held_back_until_the_json_rpc_batch_with_the_join_is_answered() -> None:
     stage = Stage(media={"slow": SlowMedia()})
     alice = stage.enter("alice")
     bob = stage.connect(bearer=stage.token("bob"))
@@ -130,7 +130,7 @@ def test_events_wait_for_the_reply_of_a_join_in_a_batch() -> None:
     assert [each["method"] for each in bob.events] == ["producerAdded"]
 
 
-def test_join_refused_by_a_knock_lock_during_its_offer_stays_authenticated() -> None:
+def test_socket_stays_authenticated_if_the_room_is_locked_for_knocking_during_its_join() -> None:
     stage = Stage(media={"slow": SlowMedia()})
     owner, bob = stage.enter("olivia", role="owner"), stage.connect()
     offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}

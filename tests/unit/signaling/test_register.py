@@ -39,7 +39,7 @@ def ids(register: ReplicatedEntryStore, after: str = "", kind: str = "room") -> 
     return [each.id for each in register.after(kind, after)]
 
 
-def test_latest_version_of_an_entry_survives_a_restart(ledger: Ledger, clock: Clock) -> None:
+def test_replicated_store_keeps_the_latest_version_of_an_entry_across_a_restart(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock)
     register.put("room", "daily", b"first")
     register.put("invitation", "daily", b"x")
@@ -53,7 +53,7 @@ def test_latest_version_of_an_entry_survives_a_restart(ledger: Ledger, clock: Cl
     assert after.get("room", "daily").gone
 
 
-def test_page_starts_after_an_id_and_lists_only_live_entries(ledger: Ledger, clock: Clock) -> None:
+def test_replicated_store_lists_only_live_entries_after_a_given_id(ledger: Ledger, clock: Clock) -> None:
     register = register_of(ledger, clock)
     for number in range(9):
         register.put("room", str(number), b"", until=clock.now + 10 if number % 3 == 0 else None)
@@ -64,7 +64,9 @@ def test_page_starts_after_an_id_and_lists_only_live_entries(ledger: Ledger, clo
     assert len(register) == 5
 
 
-def test_expired_and_dropped_entries_do_not_count_towards_the_limit(ledger: Ledger, clock: Clock) -> None:
+def test_replicated_store_does_not_count_expired_or_deleted_entries_towards_its_limit(
+    ledger: Ledger, clock: Clock
+) -> None:
     register = register_of(ledger, clock, prepared=2)
     register.put("room", "a", b"", until=clock.now + 10)
     register.put("invitation", "b", b"")
@@ -77,7 +79,9 @@ def test_expired_and_dropped_entries_do_not_count_towards_the_limit(ledger: Ledg
     register.put("room", "d", b"")
 
 
-def test_ended_entry_is_kept_for_a_day_after_its_latest_expiry(ledger: Ledger, clock: Clock) -> None:
+def test_replicated_store_keeps_an_expired_entry_for_a_day_after_its_latest_expiry(
+    ledger: Ledger, clock: Clock
+) -> None:
     register = register_of(ledger, clock)
     register.put("room", "a", b"", until=clock.now + 3600)
     register.put("room", "a", b"", until=clock.now)
@@ -90,7 +94,7 @@ def test_ended_entry_is_kept_for_a_day_after_its_latest_expiry(ledger: Ledger, c
     assert register_of(ledger, clock).get("room", "a") is None
 
 
-def test_tombstones_are_bounded_by_the_prepared_limit(clock: Clock) -> None:
+def test_replicated_store_bounds_the_number_of_its_tombstones(clock: Clock) -> None:
     ledger = MemoryBanStorage()
     register = register_of(ledger, clock, prepared=10)
     for number in range(MAX_EXCESS_ENTRIES + 100):
@@ -103,7 +107,7 @@ def test_tombstones_are_bounded_by_the_prepared_limit(clock: Clock) -> None:
     assert {each.id for each in ledger.entries.load()} == {str(MAX_EXCESS_ENTRIES + 90 + each) for each in range(10)}
 
 
-def test_local_write_is_refused_and_replicated_write_is_retried_on_storage_failure(
+def test_replicated_store_on_a_full_disk_refuses_local_writes_and_retries_those_of_other_nodes(
     clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ledger = MemoryBanStorage()
@@ -126,13 +130,15 @@ def test_local_write_is_refused_and_replicated_write_is_retried_on_storage_failu
     assert ledger.entries.load() == [told]
 
 
-def test_storage_without_entry_support_refuses_prepared_rooms(clock: Clock) -> None:
+def test_room_cannot_be_prepared_if_the_storage_backend_does_not_support_it(clock: Clock) -> None:
     register = ReplicatedEntryStore(None, LiveSettings(node_settings()), clock)
     with pytest.raises(ProtocolError, match="cannot store prepared rooms"):
         register.put("room", "a", b"")
 
 
-def test_workers_sharing_a_file_converge_on_the_later_write(ledgers: list[SqliteBanStorage], clock: Clock) -> None:
+def test_worker_processes_sharing_the_prepared_room_store_converge_on_the_later_write(
+    ledgers: list[SqliteBanStorage], clock: Clock
+) -> None:
     first, second = (register_of(each, clock) for each in ledgers)
     heard: list[bytes] = []
     second.subscribe("room", lambda entry: heard.append(entry.body))
@@ -146,7 +152,7 @@ def test_workers_sharing_a_file_converge_on_the_later_write(ledgers: list[Sqlite
     assert first.get("room", "a").body == b"3"
 
 
-def test_corrupted_entry_prevents_startup(tmp_path: Path, clock: Clock) -> None:
+def test_corrupted_entry_in_the_prepared_room_store_prevents_startup(tmp_path: Path, clock: Clock) -> None:
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
     register_of(ledger, clock).put("room", "a", b"abc")

@@ -133,7 +133,7 @@ each_method = pytest.mark.parametrize("method", GOOD)
 
 @each_encoding
 @each_method
-def test_fast_path_knows_every_params_field_of_its_methods(method: str, binary: bool) -> None:
+def test_native_fast_path_parser_knows_every_params_field_of_the_methods_it_handles(method: str, binary: bool) -> None:
     """It steps over what it does not know, but leaves a message to the long way in which a field that it knows stands twice."""
     kind = METHODS[method].params
     exchange = Exchange(method, binary)
@@ -147,7 +147,7 @@ def test_fast_path_knows_every_params_field_of_its_methods(method: str, binary: 
 
 @each_encoding
 @each_method
-def test_the_fast_path_knows_every_field_of_a_request(method: str, binary: bool) -> None:
+def test_native_fast_path_parser_knows_every_field_of_the_json_rpc_envelope(method: str, binary: bool) -> None:
     exchange = Exchange(method, binary)
     for field in fields_of(Request):
         params = list(exchange.next_params().items())
@@ -158,7 +158,7 @@ def test_the_fast_path_knows_every_field_of_a_request(method: str, binary: bool)
 
 @each_encoding
 @each_method
-def test_fast_and_slow_path_treat_every_field_value_identically(method: str, binary: bool) -> None:
+def test_native_fast_path_and_python_path_treat_every_params_value_identically(method: str, binary: bool) -> None:
     kind = METHODS[method].params
     for field in fields_of(kind):
         short, long = (Exchange(method, binary, fast) for fast in (True, False))

@@ -23,7 +23,7 @@ def register(stage: Stage, identity: str, **grants: object) -> Client:
     return worker
 
 
-def test_token_without_the_grant_agent_cannot_join(stage: Stage) -> None:
+def test_token_without_the_agent_grant_cannot_join_an_agent_registry_room(stage: Stage) -> None:
     viewer = stage.token("worker", room=REGISTRY, agent=True) + "~abcdefgh"
     for token in stage.token("bob"), stage.token("olivia", "owner", room=REGISTRY), viewer:
         client = stage.connect(bearer=token)
@@ -33,7 +33,7 @@ def test_token_without_the_grant_agent_cannot_join(stage: Stage) -> None:
     assert stage.plane.sessions.rooms == {}
 
 
-def test_worker_cannot_keep_other_workers_out(stage: Stage) -> None:
+def test_agent_worker_cannot_lock_limit_or_kick_in_the_agent_registry_room(stage: Stage) -> None:
     now, config = int(stage.plane.wall()), {"maxParticipants": 1, "agents": [{"agentName": "bot"}]}
     times = {"iat": now, "nbf": now, "exp": now + 600}
     first = stage.connect()
@@ -47,7 +47,7 @@ def test_worker_cannot_keep_other_workers_out(stage: Stage) -> None:
     assert stage.plane.sessions.rooms[REGISTRY].jobs == {}
 
 
-def test_registry_gets_no_invitations_settings_or_jobs(stage: Stage) -> None:
+def test_agent_registry_room_refuses_invitations_prepared_settings_and_jobs(stage: Stage) -> None:
     plane = stage.plane
     room = plane.prepared.open(REGISTRY, PreparedRoomSettings(), 60)
     for change in (
@@ -60,7 +60,7 @@ def test_registry_gets_no_invitations_settings_or_jobs(stage: Stage) -> None:
             change()
 
 
-def test_settings_that_an_earlier_release_has_stored_keep_no_worker_out(stage: Stage) -> None:
+def test_agent_registry_room_ignores_a_lock_and_limits_stored_by_an_earlier_release(stage: Stage) -> None:
     ends = stage.plane.wall() + 10
     plan = PreparedRoomSettings(max_peers=1, lock=RoomLock("closed"), ends_at=ends)
     stage.plane.register.put("room", REGISTRY, msgspec.msgpack.encode(plan), ends)
@@ -70,7 +70,7 @@ def test_settings_that_an_earlier_release_has_stored_keep_no_worker_out(stage: S
     assert first.is_open
 
 
-def test_tokens_of_workers_and_jobs_reach_no_other_room(stage: Stage, alice: Client) -> None:
+def test_tokens_of_agent_workers_and_jobs_are_refused_in_other_rooms(stage: Stage, alice: Client) -> None:
     job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "bot")
     for token, rooms in (
         (stage.token(job.id, room="room", agent=True, job=1), [REGISTRY, "other"]),

@@ -8,7 +8,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 
 
-def test_a_room_outlives_its_last_participant_with_its_lock_and_epoch() -> None:
+def test_empty_room_keeps_its_lock_and_epoch_until_its_empty_timeout() -> None:
     stage = Stage(node_settings(rooms={"empty_seconds": 30.0}))
     owner = stage.enter("olivia", role="owner")
     owner.call("lockRoom")

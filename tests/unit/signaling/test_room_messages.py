@@ -25,7 +25,7 @@ def stage() -> Stage:
     return Stage(node_settings(limits={"kept_messages": 3, "kept_bytes": 4096, "log_events": 8}))
 
 
-def test_message_reaches_everyone_except_its_sender(stage: Stage) -> None:
+def test_send_message_reaches_every_participant_except_the_sender(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(each, binary=each == "carol") for each in ("alice", "bob", "carol"))
     data = {"text": "hello\nthere", "n": [1, 2.5, None, True]}
     reply = alice.call("sendMessage", topic="chat", data=data)
@@ -51,7 +51,7 @@ def test_message_with_a_repeated_id_is_delivered_once(stage: Stage, alice: Clien
     assert said(bob) == ["once"]
 
 
-def test_a_stored_message_names_a_sender_who_has_left(stage: Stage, bob: Client) -> None:
+def test_retained_chat_message_keeps_the_name_of_a_sender_who_has_left(stage: Stage, bob: Client) -> None:
     eva = stage.connect()
     eva.join(token=stage.token("eva"), name="Eva")
     eva.call("sendMessage", topic="chat", data="bye", keep=True)
@@ -99,7 +99,9 @@ def test_resume_delivers_missed_messages_without_duplicates(stage: Stage) -> Non
         ({"keep": True, "lossy": True}, "invalid_params"),
     ],
 )
-def test_refused_message_is_not_delivered(alice: Client, bob: Client, params: dict[str, Any], reason: str) -> None:
+def test_refused_send_message_request_reaches_no_participant(
+    alice: Client, bob: Client, params: dict[str, Any], reason: str
+) -> None:
     with pytest.raises(Refusal, match=reason):
         alice.call("sendMessage", **{"topic": "chat", "data": "x"} | params)
     assert said(bob) == []
@@ -137,7 +139,7 @@ def test_data_channel_messages_are_subject_to_grants_and_size_limits(stage: Stag
     assert said(bob) == ["allowed"]
 
 
-def test_data_channels_have_the_rate_limit_of_the_socket() -> None:
+def test_data_channel_messages_have_the_same_rate_limit_as_websocket_requests() -> None:
     stage = Stage(node_settings(limits={"requests_per_second": 10, "request_burst": 20}))
     alice, bob, carol = (stage.enter(each) for each in ("alice", "bob", "carol"))
     stage.advance(5.0)

@@ -21,7 +21,7 @@ def updates(seen: list[RoomChangeEvent]) -> list[RoomChangeEvent]:
     return [each for each in seen if each.event == "participant_updated"]
 
 
-def test_participant_updates_are_rate_limited_and_coalesced_without_loss() -> None:
+def test_participant_update_events_for_observers_are_rate_limited_and_coalesced_without_loss() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     people = [stage.enter(f"guest {number}") for number in range(UPDATES_AT_ONCE + 20)]
@@ -39,7 +39,7 @@ def test_participant_updates_are_rate_limited_and_coalesced_without_loss() -> No
     assert sum(each.changes for each in told) == 3 * (len(people) - 1)
 
 
-def test_moderators_update_bypasses_the_update_rate_limit() -> None:
+def test_participant_update_by_a_moderator_reaches_room_observers_despite_the_rate_limit() -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
@@ -84,7 +84,7 @@ class Observed(Cluster):
         return self.seen.append
 
 
-def test_pending_participant_updates_are_emitted_by_the_successor() -> None:
+def test_rate_limited_participant_update_events_are_emitted_by_the_new_owner_after_failover() -> None:
     cluster = Observed("a", "b")
     clients = {name: cluster.enter_at(name, name) for name in cluster.nodes}
     owner = cluster.owner()
@@ -100,7 +100,7 @@ def test_pending_participant_updates_are_emitted_by_the_successor() -> None:
 
 
 @pytest.mark.parametrize("topics", [("chat",), ("*",), ()])
-def test_messages_are_observed_only_for_configured_topics(topics: tuple[str, ...]) -> None:
+def test_room_observers_get_message_sent_events_only_for_configured_topics(topics: tuple[str, ...]) -> None:
     seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(events={"messages": topics, "message_bytes": 100}), observer=seen.append)
     alice, bob = stage.enter("alice"), stage.enter("bob")

@@ -31,7 +31,7 @@ def test_requests_without_a_token_are_refused_as_unauthenticated(stage: Stage) -
     assert client.join(token=stage.token("alice"))["you"]["identity"] == "alice"
 
 
-def test_a_second_auth_is_refused_and_changes_nothing(stage: Stage) -> None:
+def test_second_auth_request_on_a_socket_is_refused_and_keeps_the_first_identity(stage: Stage) -> None:
     client = stage.connect()
     client.call("auth", token=stage.token("alice"))
     with pytest.raises(Refusal, match="wrong_state"):
@@ -87,7 +87,7 @@ def test_join_with_a_token_returns_a_snapshot_and_notifies_others(stage: Stage) 
     assert bob.take() == []
 
 
-def test_joining_the_same_room_again_is_the_same_snapshot_and_no_event(alice: Client, bob: Client) -> None:
+def test_repeated_join_of_the_same_room_keeps_the_session_and_emits_no_event(alice: Client, bob: Client) -> None:
     alice.take()
     again = bob.call("join", room="room")
     assert again["you"]["peer"] == bob.peer
@@ -175,7 +175,7 @@ def test_resume_replays_missed_events_in_order(stage: Stage, alice: Client, bob:
     assert [each["event"] for each in again.take()] == ["producerResumed"]
 
 
-def test_resume_over_a_trimmed_log_is_a_snapshot() -> None:
+def test_resume_returns_a_snapshot_if_the_event_log_has_dropped_missed_events() -> None:
     stage = Stage(node_settings(limits={"log_events": 4}))
     alice, bob = stage.enter("alice"), stage.enter("bob")
     bob.lose()
@@ -207,7 +207,7 @@ def test_event_log_drops_entries_older_than_log_seconds() -> None:
     assert len(log) == 0
 
 
-def test_a_ticket_works_once_and_only_for_its_identity(stage: Stage) -> None:
+def test_resume_ticket_works_once_and_only_for_its_identity(stage: Stage) -> None:
     stage.enter("alice")
     bob = stage.enter("bob")
     bob.lose()
@@ -262,7 +262,7 @@ def test_client_displaced_by_a_late_older_resume_can_resume_again(stage: Stage) 
     assert older.closed == (4504, "resumed on another socket")
 
 
-def test_resume_with_another_epoch_gets_a_snapshot(stage: Stage) -> None:
+def test_resume_with_another_room_epoch_gets_a_snapshot_instead_of_missed_events(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     epoch = stage.plane.sessions.rooms["room"].log.epoch
@@ -272,7 +272,7 @@ def test_resume_with_another_epoch_gets_a_snapshot(stage: Stage) -> None:
         assert (reply["missed"] != "snapshot") is is_told, named
 
 
-def test_resume_before_the_loss_was_noticed_takes_the_session_over(stage: Stage, bob: Client) -> None:
+def test_resume_while_the_old_socket_is_still_open_takes_the_session_over(stage: Stage, bob: Client) -> None:
     again = stage.connect(bearer=stage.token("bob"))
     again.resume(bob)
     assert bob.closed == (4504, "resumed on another socket")
@@ -310,7 +310,7 @@ def test_the_same_identity_replaces_its_earlier_session(stage: Stage, alice: Cli
         stage.connect().call("join", room="room", token=stage.token("bob"), onDuplicate="reject")
 
 
-def test_room_limits_are_exact_and_allow_replacing_a_session() -> None:
+def test_participant_and_room_count_limits_are_exact_and_allow_replacing_a_session() -> None:
     stage = Stage(node_settings(limits={"room_participants": 2, "rooms": 1}))
     stage.enter("alice")
     stage.enter("bob")
@@ -372,7 +372,7 @@ def test_event_log_keeps_events_that_a_disconnected_participant_missed(stage: St
     assert [missed["params"]["id"] for missed in back["missed"]] == ["p3", "p4", "p5"]
 
 
-def test_resume_replays_events_after_the_log_dropped_those_for_others(stage: Stage) -> None:
+def test_resume_replays_missed_events_after_the_event_log_dropped_events_meant_for_others(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     for number in range(3):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -384,7 +384,7 @@ def test_resume_replays_events_after_the_log_dropped_those_for_others(stage: Sta
     assert [(event["params"]["prev"], event["params"]["id"]) for event in missed] == [(alice.seq, "q")]
 
 
-def test_leave_drops_events_that_only_the_leaver_had_not_acknowledged(stage: Stage) -> None:
+def test_event_log_drops_events_once_the_only_participant_not_to_acknowledge_them_leaves(stage: Stage) -> None:
     alice, bob, carol = (stage.enter(name) for name in ("alice", "bob", "carol"))
     for number in range(3):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
@@ -396,7 +396,7 @@ def test_leave_drops_events_that_only_the_leaver_had_not_acknowledged(stage: Sta
     assert len(log) == 1, "that she left"
 
 
-def test_room_info_of_the_own_room_and_of_others_with_room_list(stage: Stage, alice: Client) -> None:
+def test_room_info_describes_the_own_room_and_with_the_room_list_grant_other_rooms(stage: Stage, alice: Client) -> None:
     info = alice.call("roomInfo")
     assert info["counts"] == {"peers": 1, "producers": 0}
     assert alice.call("roomInfo", ifVersion=info["version"]) == {"unchanged": True}
@@ -415,7 +415,7 @@ def test_room_info_paginates_peers(stage: Stage) -> None:
     assert "cursor" not in second
 
 
-def test_subscribe_none_gets_no_producer_events(stage: Stage, alice: Client) -> None:
+def test_participant_who_joins_with_subscribe_none_gets_no_producer_events(stage: Stage, alice: Client) -> None:
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
     sender = stage.enter("sender", subscribe="none")
     alice.call("closeProducer", id="cam")
@@ -423,7 +423,7 @@ def test_subscribe_none_gets_no_producer_events(stage: Stage, alice: Client) -> 
     assert [each["event"] for each in sender.take()] == ["peerJoined"]
 
 
-def test_messagepack_speaks_the_same_protocol(stage: Stage) -> None:
+def test_messagepack_and_json_clients_share_a_room_and_can_switch_encoding_on_resume(stage: Stage) -> None:
     alice = stage.enter("alice", binary=True)
     bob = stage.enter("bob")
     assert alice.take()[0]["identity"] == "bob"

@@ -67,7 +67,7 @@ RECORDS = {
 
 
 @pytest.mark.parametrize("kind", LEFT_BEHIND)
-def test_every_record_field_is_replicated_or_explicitly_excluded(kind: type) -> None:
+def test_every_field_of_a_class_in_the_room_snapshot_is_replicated_or_explicitly_excluded(kind: type) -> None:
     fields = set(getattr(kind, "__struct_fields__", kind.__slots__))
     kept = set(RECORDS[kind].__struct_fields__)
     assert fields - kept == set(LEFT_BEHIND[kind])
@@ -129,7 +129,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
     assert known - set(replica.RoomRecord.__struct_fields__) == whole | of_the_process
 
 
-def test_successor_restored_from_a_snapshot_gives_the_same_replies() -> None:
+def test_successor_node_restored_from_a_room_snapshot_gives_the_same_replies_as_the_owner() -> None:
     """The stage compares each answer with that of a successor, which has nothing but the records."""
     stage = ReplicationCheckStage()
     alice, bob = stage.enter("alice", role="owner"), stage.enter("bob", binary=True)
@@ -149,7 +149,7 @@ def test_successor_restored_from_a_snapshot_gives_the_same_replies() -> None:
     assert stage.successions == 9
 
 
-def test_records_of_a_later_release_can_be_read(stage: Stage) -> None:
+def test_room_snapshot_with_extra_fields_of_a_later_release_can_be_decoded(stage: Stage) -> None:
     stage.enter("alice")
     known = replica.take(stage.plane.sessions.rooms["room"])
     later = [*msgspec.msgpack.decode(msgspec.msgpack.encode(known)), "what this release does not know"]
@@ -157,7 +157,7 @@ def test_records_of_a_later_release_can_be_read(stage: Stage) -> None:
     assert again.participants[0].identity == "alice"
 
 
-def test_a_room_with_events_of_a_later_release_is_taken_over(stage: Stage) -> None:
+def test_room_can_be_taken_over_although_its_event_log_has_kinds_of_a_later_release(stage: Stage) -> None:
     """As by a node that is upgraded last. Its clients resume, and get a snapshot where they would have needed such an event."""
     alice = stage.enter("alice", role="owner")
     missed = alice.seq

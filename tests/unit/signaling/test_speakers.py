@@ -52,7 +52,7 @@ def levels(client: Client) -> list[list[float] | None]:
     return [event.get("levels") for event in client.take("activeSpeakers")]
 
 
-def test_levels_are_announced_again_only_after_a_clear_change(
+def test_speaker_audio_levels_are_announced_again_only_after_a_clear_change(
     stage: Stage, alice: Client, bob: Client, carol: Client
 ) -> None:
     for level in (0.50001, 0.6, 0.4, 0.2, 0.2):
@@ -64,14 +64,16 @@ def test_levels_are_announced_again_only_after_a_clear_change(
     assert levels(carol) == [[0.2, 0.05, 0.1], [0.2, 0.05, 0.8]]
 
 
-def test_levels_are_omitted_if_the_media_node_reports_none(stage: Stage, alice: Client, bob: Client) -> None:
+def test_active_speakers_event_omits_audio_levels_if_the_media_node_reports_none(
+    stage: Stage, alice: Client, bob: Client
+) -> None:
     alice.call("audioLevel", level=0.3)
     stage.plane.media_reports.speakers("room", [bob.peer])
     assert levels(bob) == [[0.3], None]
 
 
 @pytest.mark.parametrize(("size", "updates"), [(2, 20), (100, 10)])
-def test_a_larger_room_gets_fewer_level_updates(stage: Stage, size: int, updates: int) -> None:
+def test_larger_room_gets_fewer_audio_level_updates(stage: Stage, size: int, updates: int) -> None:
     speaker, listener, *_ = (stage.enter(f"guest-{number}") for number in range(size))
     stage.plane.media_reports.speakers("room", [speaker.peer], [1.0])
     listener.take("activeSpeakers")

@@ -14,7 +14,7 @@ from unit.signaling.test_tokens import NOW, token, verifier
 
 
 @pytest.mark.parametrize("form", ["{}\n", " {}\r\n", '"{}"', "Bearer {}", "bearer {}\n"])
-def test_text_around_a_token_is_stripped(form: str) -> None:
+def test_token_verifier_strips_text_around_a_token(form: str) -> None:
     assert verifier().verify(form.format(token())).identity == "alice"
 
 
@@ -52,14 +52,16 @@ RANDOM = bytes(range(200, 232))
         (RANDOM.hex(), RANDOM.hex().encode() + b"\n", "the secret plus a line break"),
     ],
 )
-def test_signature_with_a_differently_decoded_secret_is_diagnosed(secret: str, signed_with: bytes, what: str) -> None:
+def test_token_error_says_so_if_the_token_was_signed_with_a_differently_decoded_secret(
+    secret: str, signed_with: bytes, what: str
+) -> None:
     one = TokenVerifier(AuthSettings(keys={"hs": secret}), lambda: NOW)
     assert one.verify(token(secret)).identity == "alice"
     with pytest.raises(ProtocolError, match=f"is invalid: it is signed with {what}"):
         one.verify(token(signed_with))
 
 
-def test_key_id_in_kid_instead_of_iss_is_diagnosed() -> None:
+def test_token_error_says_so_if_a_configured_key_is_named_in_kid_instead_of_iss() -> None:
     with pytest.raises(ProtocolError, match=r"iss is for keys in auth\.keys, kid for keys in auth\.jwks"):
         verifier().verify(token(iss="https://app.example", headers={"kid": "hs"}))
 

@@ -101,7 +101,7 @@ OTHERS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("claims", OTHERS.values(), ids=OTHERS)
-def test_foreign_claims_of_an_unexpected_type_are_ignored(claims: dict[str, Any]) -> None:
+def test_third_party_token_claims_of_an_unexpected_type_are_ignored(claims: dict[str, Any]) -> None:
     one = read(video={"room": "r", "roomJoin": True}, **claims)
     assert (one.identity, one.role, one.grants.admits("r")) == (claims.get("sub", "alice"), "participant", True)
     assert not (one.grants.diag or one.grants.chaos or one.attributes)
@@ -146,14 +146,14 @@ def test_malformed_restrictive_claim_refuses_the_token_and_is_named(claims: dict
     assert refused.value.reason == "token_invalid"
 
 
-def test_timestamps_in_milliseconds_are_refused_with_a_hint() -> None:
+def test_token_with_exp_or_nbf_in_milliseconds_is_refused_with_a_hint() -> None:
     for name in ("exp", "nbf"):
         with pytest.raises(ProtocolError, match="not milliseconds"):
             read(**{name: NOW * 1000})
 
 
 @pytest.mark.parametrize("nothing", [None, ""])
-def test_unset_grant_is_treated_as_missing(nothing: str | None) -> None:
+def test_token_grant_with_an_empty_value_is_treated_as_missing(nothing: str | None) -> None:
     named = dict.fromkeys(("room", "roomJoin", "roomAdmin", "roomList", "hidden"), nothing)
     assert read(video=named, nbf=nothing).grants == read().grants
     assert read(video=dict.fromkeys(("canPublish", "canSubscribe", "canPublishData", "canPublishSources"))) == read()
@@ -177,7 +177,7 @@ def test_name_claim_is_normalized_to_one_line() -> None:
     assert {name: read(name=name).name for name in names} == names
 
 
-def test_invalid_attributes_are_dropped_and_valid_ones_kept() -> None:
+def test_token_parser_drops_invalid_attributes_and_keeps_valid_ones() -> None:
     found = {"city": "Malmo\u0308", "floor": 3, "tags": ["a"], "none": None, "a\nb": "x", "": "x", "long": "x" * 16_385}
     assert read(attributes=found).attributes == {"city": "Malmö"}
 

@@ -21,7 +21,9 @@ def stage() -> Stage:
     return Stage(node_settings(auth={"leeway_seconds": 0.0}))
 
 
-def test_validate_token_gives_an_owner_the_reason_for_refusing_another_token(stage: Stage, owner: Client) -> None:
+def test_validate_token_tells_a_room_admin_why_the_token_of_another_user_would_be_refused(
+    stage: Stage, owner: Client
+) -> None:
     other = stage.token("bob", room="room", canPublish=False)
     assert owner.call("validateToken", token=other, action="publish")["why"] == "canPublish"
     assert owner.call("validateToken", token=other, room="elsewhere")["why"] == "room"
@@ -37,7 +39,7 @@ def test_refresh_accepts_a_newer_token_only_for_the_same_identity(stage: Stage, 
         alice.call("refreshToken", token=stage.token("mallory"))
 
 
-def test_refresh_without_a_token_issues_a_new_one(stage: Stage, alice: Client) -> None:
+def test_refresh_token_request_without_a_token_makes_the_node_issue_a_new_one(stage: Stage, alice: Client) -> None:
     stage.advance(600)
     reply = alice.call("refreshToken")
     assert reply["expiresAt"] == int(stage.now + EPOCH + 3600)
@@ -59,7 +61,7 @@ def test_token_without_iat_is_renewed_for_its_observed_lifetime(stage: Stage) ->
     assert bob.call("refreshToken")["expiresAt"] == int(stage.now + EPOCH + 600)
 
 
-def test_a_revocation_holds_for_older_tokens_without_iat_and_not_for_newer(stage: Stage) -> None:
+def test_revocation_refuses_older_tokens_without_iat_and_accepts_newer_ones(stage: Stage) -> None:
     owner, older = stage.enter("olivia", role="owner"), without_iat(stage)
     stage.advance(5)
     owner.call("kickUser", identity="bob", revokeBefore=stage.now + EPOCH)
@@ -96,7 +98,7 @@ def renewed(stage: Stage, token: str, room: str = "") -> str:
     return fresh
 
 
-def test_renewal_before_a_join_does_not_extend_the_expiry(stage: Stage) -> None:
+def test_token_renewal_before_a_join_does_not_extend_the_expiry(stage: Stage) -> None:
     token = stage.token("guest", ttl_seconds=3)
     for _ in range(3):
         token = renewed(stage, token)
@@ -106,7 +108,7 @@ def test_renewal_before_a_join_does_not_extend_the_expiry(stage: Stage) -> None:
         stage.connect().join(token=token)
 
 
-def test_renewal_before_a_join_does_not_shorten_later_renewals(stage: Stage) -> None:
+def test_token_renewal_before_a_join_does_not_shorten_later_renewals(stage: Stage) -> None:
     token = stage.token("alice")
     stage.advance(3000)
     alice = stage.connect(bearer=renewed(stage, token))
@@ -124,7 +126,7 @@ def test_refresh_does_not_keep_an_unjoined_socket_open_past_token_expiry() -> No
     assert guest.closed == (4005, "the token has expired")
 
 
-def test_session_outlasts_its_first_token_by_renewal_seconds() -> None:
+def test_node_renews_a_sessions_token_until_renewal_seconds_after_the_original_expiry() -> None:
     stage = Stage(node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 7200.0}))
     first = stage.token("alice")
     alice = stage.connect(bearer=first)
@@ -139,7 +141,7 @@ def test_session_outlasts_its_first_token_by_renewal_seconds() -> None:
     assert (alice.closed[0], 0 <= stage.now + EPOCH - ends <= 100) == (4005, True)
 
 
-def test_renewal_limit_persists_across_rejoins() -> None:
+def test_time_limit_on_token_renewal_persists_across_rejoins() -> None:
     stage = Stage(node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 7200.0}))
     token = stage.token("alice")
     for number in range(18):
@@ -160,7 +162,7 @@ def test_newer_token_from_the_issuer_resets_the_renewal_limit() -> None:
     assert alice.closed is None
 
 
-def test_renewal_seconds_zero_allows_unlimited_renewals() -> None:
+def test_renewal_seconds_zero_allows_unlimited_token_renewals() -> None:
     stage = Stage(node_settings(auth={"renewal_seconds": 0.0}))
     alice = stage.connect()
     alice.join(token=stage.token("alice", ttl_seconds=86_400))

@@ -21,18 +21,18 @@ def shown(clock: Clock, **outcomes: int) -> TokenStatistics:
     return tokens
 
 
-def test_most_frequent_refusal_reason_is_reported(clock: Clock) -> None:
+def test_token_statistics_report_the_most_frequent_refusal_reason(clock: Clock) -> None:
     tokens = shown(clock, accepted=20, token_expired=9, token_invalid=12)
     assert tokens.why_refused() == "because of token_invalid"
     assert tokens.totals == {"accepted": 20, "token_expired": 9, "token_invalid": 12}
 
 
-def test_few_refusals_or_no_more_than_acceptances_are_not_reported(clock: Clock) -> None:
+def test_token_statistics_report_no_problem_if_refusals_are_few_or_not_the_majority(clock: Clock) -> None:
     assert shown(clock, token_expired=NORMAL_REFUSALS).why_refused() is None
     assert shown(clock, token_expired=20, accepted=20).why_refused() is None
 
 
-def test_refusals_are_forgotten_after_some_minutes(clock: Clock) -> None:
+def test_token_statistics_forget_refusals_after_some_minutes(clock: Clock) -> None:
     tokens = shown(clock, token_expired=20)
     clock.now += (STATISTICS_MINUTES - 1) * MINUTE
     assert tokens.why_refused() == "because of token_expired"

@@ -77,12 +77,12 @@ def refused(text: str, now: float = NOW, **settings: Any) -> str:
         ("ed", ED_PRIVATE, "EdDSA"),
     ],
 )
-def test_each_key_verifies_with_its_own_algorithm(iss: str, key: str, alg: str) -> None:
+def test_each_configured_key_verifies_tokens_with_its_own_algorithm(iss: str, key: str, alg: str) -> None:
     claims = verifier().verify(token(key, alg, iss=iss))
     assert (claims.identity, claims.key_id) == ("alice", iss)
 
 
-def test_a_livekit_token_is_understood() -> None:
+def test_livekit_token_is_mapped_to_grants_attributes_and_role() -> None:
     video = {
         "room": "r",
         "roomJoin": True,
@@ -112,12 +112,12 @@ def test_hs256_with_a_public_key_as_secret_is_refused() -> None:
 
 
 @pytest.mark.parametrize("header", ["crit", "jku", "jwk", "x5u", "x5c"])
-def test_token_with_key_or_verification_headers_is_refused(header: str) -> None:
+def test_token_whose_jwt_header_supplies_keys_or_verification_options_is_refused(header: str) -> None:
     assert refused(token(headers={header: ["x"]})) == "token_invalid"
 
 
 @pytest.mark.parametrize("iss", ["../../hs", "unknown", "", 5, None, ["hs"]])
-def test_an_unknown_key_id_is_refused(iss: object) -> None:
+def test_token_whose_iss_names_no_configured_key_is_refused(iss: object) -> None:
     payload = {"iss": iss, "sub": "alice", "exp": NOW + 60}
     assert refused(jwt.PyJWS().encode(json.dumps(payload).encode(), SECRET, "HS256")) == "token_invalid"
 
@@ -130,7 +130,7 @@ def test_exp_and_nbf_are_checked_with_sixty_seconds_of_leeway() -> None:
     verifier().verify(token(nbf=NOW + 59))
 
 
-def test_a_token_that_lives_too_long_is_refused() -> None:
+def test_token_with_a_lifetime_above_the_maximum_is_refused() -> None:
     assert refused(token(exp=NOW + 86_400 + 61)) == "token_invalid"
     assert refused(token(exp=NOW + 86_400 + 61, without="iat")) == "token_invalid"
     assert refused(token(iat=NOW + 86_400, exp=NOW + 2 * 86_400)) == "token_invalid"
@@ -187,7 +187,7 @@ def test_malformed_tokens_are_refused(text: str) -> None:
     assert refused(text) == "token_invalid"
 
 
-def test_weak_keys_are_refused_at_start() -> None:
+def test_weak_or_invalid_token_keys_are_refused_at_startup() -> None:
     for key in ("short", "-----BEGIN PUBLIC KEY-----\nrubbish\n-----END PUBLIC KEY-----"):
         with pytest.raises(SettingsError, match=r"auth\.keys\.k"):
             TokenVerifier(AuthSettings(keys={"k": key}), lambda: NOW)
@@ -197,7 +197,7 @@ def test_weak_keys_are_refused_at_start() -> None:
 
 
 @pytest.mark.parametrize("text", ["ssh-rsa " + "A" * 40, '{"kty":"oct","k":"' + "A" * 43 + '"}'])
-def test_unsupported_key_format_is_not_accepted_as_a_secret(text: str) -> None:
+def test_auth_key_in_an_unsupported_format_is_not_accepted_as_an_hmac_secret(text: str) -> None:
     with pytest.raises(SettingsError, match=r"auth\.keys\.k: this cannot be used as a secret"):
         load_keys(AuthSettings(keys={"k": text}))
 
@@ -222,7 +222,7 @@ def test_padded_secret_verifies_tokens_signed_with_or_without_the_padding(form: 
     assert verifier().verify(one.reissue(one.verify(token(text))) or "").identity == "alice"
 
 
-def test_whitespace_only_secret_is_not_trimmed() -> None:
+def test_whitespace_only_token_secret_is_not_trimmed() -> None:
     one = TokenVerifier(AuthSettings(keys={"hs": " " * 40}), lambda: NOW)
     with pytest.raises(ProtocolError, match="is invalid"):
         one.verify(token(" " * 39))
@@ -244,7 +244,7 @@ def test_viewers_who_share_a_token_only_watch_and_have_their_own_identities() ->
     assert refused(f"{shared}~short") == "token_invalid"
 
 
-def test_the_identity_of_a_viewer_stays_within_the_limit() -> None:
+def test_identity_derived_for_a_viewer_of_a_shared_token_stays_within_128_characters() -> None:
     tokens = verifier()
     viewer = tokens.verify(f"{token(sub='a' * 128)}~viewer-1")
     assert len(viewer.identity) == 128

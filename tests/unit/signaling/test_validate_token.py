@@ -66,7 +66,9 @@ def test_validate_token_predicts_the_outcome_of_each_action(token: dict[str, Any
         stage.advance(2)
 
 
-def test_validating_other_tokens_depends_on_the_role_in_the_room(stage: Stage, owner: Client) -> None:
+def test_validate_token_for_another_users_token_depends_on_the_callers_role_in_the_room(
+    stage: Stage, owner: Client
+) -> None:
     bob, moderator = stage.enter("bob"), stage.enter("mo", role="moderator")
     owner.call("setRole", peer=bob.peer, role="moderator")
     owner.call("setRole", peer=moderator.peer, role="participant")
