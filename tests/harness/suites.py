@@ -22,11 +22,11 @@ QUICK = (
     "tests/test_docs.py",
     "tests/test_readme.py",
     "tests/integration/test_admin_docs.py",
-    "tests/integration/test_agents.py::test_documented_counter_agent_continues_after_its_worker_exits",
+    "tests/integration/test_agents.py::test_documented_word_counting_agent_keeps_its_count_after_its_worker_exits",
     "tests/integration/test_client_guide.py",
     "tests/integration/test_migration_guides.py",
     "tests/integration/test_js_package.py::test_nodejs_example_joins_a_call",
-    "tests/integration/test_node_protocol.py::test_documented_first_conversation_matches_the_node",
+    "tests/integration/test_node_protocol.py::test_example_message_exchange_in_the_protocol_docs_matches_a_real_node",
     "tests/integration/test_token_docs.py",
     # The README's commands, among them a call with native media through two nodes, one of which is killed.
     "tests/integration/test_readme_commands.py",

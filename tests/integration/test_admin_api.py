@@ -71,7 +71,7 @@ async def test_admin_api_is_disabled_without_an_admin_token() -> None:
     ],
 )
 @pytest.mark.parametrize("path", ["/v1/rooms", "/v1/openapi.json", "/v1/nothing"])
-async def test_request_without_the_admin_token_gets_401(
+async def test_admin_api_request_without_the_admin_token_gets_401(
     operator: Operator, header: str | None, why: str, path: str
 ) -> None:
     raw = b"" if header is None else b"Authorization: " + header.encode("utf-8", "surrogateescape") + b"\r\n"
@@ -84,7 +84,7 @@ async def test_request_without_the_admin_token_gets_401(
     assert b"WWW-Authenticate: Bearer" in reply
 
 
-async def test_rooms_participants_and_sessions_are_shown(operator: Operator) -> None:
+async def test_admin_api_lists_rooms_participants_and_sessions(operator: Operator) -> None:
     node = operator.node
     async with (
         joined_client(node, "alice", "a", name="Alice") as alice,
@@ -114,7 +114,7 @@ async def test_rooms_participants_and_sessions_are_shown(operator: Operator) -> 
         assert "ticket" not in str(sessions)
 
 
-async def test_patch_updates_the_metadata_of_rooms_and_participants(operator: Operator) -> None:
+async def test_admin_api_patch_updates_the_metadata_of_rooms_and_participants(operator: Operator) -> None:
     async with joined_client(operator.node, "alice", "a") as alice:
         body = {"attributes": {"title": "Plenum"}, "maxPeers": 2}
         assert (await operator("PATCH", "/v1/rooms/a", body))[1]["changed"]
@@ -154,7 +154,7 @@ async def test_operator_mutes_one_or_all_participants_and_invalid_targets_are_re
             assert (await operator("POST", "/v1/rooms/a/mute", {"target": target}))[0] == status
 
 
-async def test_room_list_is_paginated(operator: Operator) -> None:
+async def test_admin_api_room_list_is_paginated(operator: Operator) -> None:
     node = operator.node
     async with joined_client(node, "x", "a"), joined_client(node, "x", "b"), joined_client(node, "x", "c/d?é"):
         _, first = await operator("GET", "/v1/rooms?limit=2")
@@ -171,7 +171,7 @@ async def test_room_list_is_paginated(operator: Operator) -> None:
         assert (status, room["id"]) == (200, "c/d?é")
 
 
-async def test_room_is_found_by_a_name_with_special_characters(operator: Operator) -> None:
+async def test_admin_api_finds_a_room_whose_name_has_special_characters(operator: Operator) -> None:
     admin = Admin(operator.node.http, ADMIN_TOKEN)
     for name in ("a/b", "{a}", "a%2Fb", "100%", "?#&=+;", "\\", "..", "//", "💬" * 128):
         async with joined_client(operator.node, "alice", name):
@@ -188,7 +188,7 @@ async def test_local_admin_clients_bypass_the_http_proxy(operator: Operator, mon
     assert await asyncio.to_thread(Admin(url, ADMIN_TOKEN).rooms) == []
 
 
-async def test_unknown_resources_and_methods_get_protocol_errors(operator: Operator) -> None:
+async def test_admin_api_answers_unknown_paths_with_404_and_unknown_methods_with_405(operator: Operator) -> None:
     for method, path in [
         ("GET", "/v1/rooms/none"),
         ("GET", "/v1/rooms/none/participants"),
@@ -218,7 +218,7 @@ async def test_unknown_resources_and_methods_get_protocol_errors(operator: Opera
         ("/v1/drain", {"deadlineS": -1}, "$.deadlineS"),
     ],
 )
-async def test_invalid_body_gets_400_with_the_path_of_the_field(
+async def test_admin_api_answers_an_invalid_body_with_400_and_the_path_of_the_field(
     operator: Operator, path: str, body: Any, where: str
 ) -> None:
     status, reply = await operator("POST", path, body)
@@ -227,7 +227,7 @@ async def test_invalid_body_gets_400_with_the_path_of_the_field(
     assert reply["error"]["data"]["path"] == where
 
 
-async def test_invalid_request_changes_no_state(operator: Operator) -> None:
+async def test_invalid_admin_api_request_is_refused_and_changes_no_state(operator: Operator) -> None:
     for query in ("limit=0", "limit=1001", "limit=x", "limit=1&limit=2", "page=2"):
         assert reason(await operator("GET", f"/v1/rooms?{query}")) == (400, "invalid_params")
     large = b'{"identity":"' + b"x" * MAX_BODY_BYTES + b'"}'
@@ -245,7 +245,7 @@ async def test_invalid_request_changes_no_state(operator: Operator) -> None:
     assert await operator("GET", "/v1/bans") == (200, {"bans": []})
 
 
-async def test_truncated_or_malformed_requests_log_no_traceback(
+async def test_truncated_or_malformed_admin_api_requests_log_no_traceback(
     operator: Operator, caplog: pytest.LogCaptureFixture
 ) -> None:
     head = f"POST /v1/bans HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {ADMIN_TOKEN}\r\n"
@@ -266,7 +266,7 @@ async def test_truncated_or_malformed_requests_log_no_traceback(
     assert [each.exc_info[1] for each in caplog.records if each.exc_info] == []
 
 
-async def test_lock_and_unlock_are_announced_to_the_room(operator: Operator) -> None:
+async def test_room_lock_and_unlock_by_the_admin_api_are_announced_to_participants(operator: Operator) -> None:
     async with joined_client(operator.node, "alice") as alice:
         status, locked = await operator("POST", "/v1/rooms/room/lock", {"mode": "closed", "message": "full"})
         assert (status, locked["changed"]) == (200, True)
@@ -286,7 +286,7 @@ async def test_lock_and_unlock_are_announced_to_the_room(operator: Operator) -> 
         ]
 
 
-async def test_the_operator_kicks_even_owners(operator: Operator) -> None:
+async def test_admin_api_can_kick_a_participant_with_the_owner_role(operator: Operator) -> None:
     async with (
         joined_client(operator.node, "olivia", role="owner") as owner,
         joined_client(operator.node, "bob") as bob,
@@ -326,7 +326,7 @@ async def test_a_lifted_ban_stays_lifted_after_a_restart(tmp_path: Path) -> None
         assert (await operator("GET", "/v1/bans"))[1]["bans"] == [kept["ban"]]
 
 
-async def test_ban_that_cannot_be_persisted_gets_503_and_has_no_effect(tmp_path: Path) -> None:
+async def test_admin_api_ban_that_cannot_be_persisted_gets_503_and_has_no_effect(tmp_path: Path) -> None:
     async with operated(state_dir=str(tmp_path)) as operator, joined_client(operator.node, "bob") as bob:
         with sqlite3.connect(tmp_path / "rulings.sqlite") as other:
             other.execute("DROP TABLE rulings")
@@ -343,7 +343,7 @@ async def test_closing_a_room_ends_all_its_sessions(operator: Operator) -> None:
         assert await operator("GET", "/v1/sessions") == (200, {"sessions": []})
 
 
-async def test_drain_fails_readiness_and_undrain_restores_it(operator: Operator) -> None:
+async def test_node_drain_fails_readiness_and_undrain_restores_it(operator: Operator) -> None:
     async with joined_client(operator.node, "alice") as alice:
         status, state = await operator("POST", "/v1/drain", {"deadlineS": 0})
         assert (status, state) == (200, {"draining": True, "sessions": 1})
@@ -358,7 +358,7 @@ async def test_drain_fails_readiness_and_undrain_restores_it(operator: Operator)
         pass
 
 
-async def test_openapi_document_lists_every_operation(operator: Operator) -> None:
+async def test_openapi_document_lists_the_admin_api_operations(operator: Operator) -> None:
     _, document = await operator("GET", "/v1/openapi.json")
     assert document["openapi"] == "3.1.0"
     assert len([1 for path in document["paths"].values() for _ in path]) >= 14

@@ -19,7 +19,9 @@ def told(caplog: pytest.LogCaptureFixture, event: str) -> list[dict[str, Any]]:
     return [{name: each[name] for name in names if name in each} for each in found]
 
 
-async def test_the_log_names_operation_room_target_and_address(caplog: pytest.LogCaptureFixture) -> None:
+async def test_admin_audit_log_names_the_operation_room_target_and_caller_address(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     parts = {"http": {"admin_token": ADMIN_TOKEN}, "gateway": {"trusted_proxies": ("127.0.0.1",)}}
     headers = OPERATOR | {"X-Forwarded-For": f"203.0.113.9, {CLIENT}"}
     async with (

@@ -41,7 +41,7 @@ def examples() -> list[str]:
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
-async def test_documented_admin_examples_succeed() -> None:
+async def test_documented_admin_api_examples_succeed() -> None:
     commands = examples()
     assert len(commands) > 10
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, AsyncExitStack() as people:
@@ -120,7 +120,7 @@ async def test_example_join_hook_sets_the_role_of_a_participant(
             assert alice.room.you.role == "observer"
 
 
-async def test_every_admin_operation_is_documented() -> None:
+async def test_every_admin_api_operation_is_documented() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = node.node.side_port._admin
         assert admin is not None

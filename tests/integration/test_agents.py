@@ -51,7 +51,7 @@ async def running_worker(node: RunningNode, function: JobFunction) -> AsyncItera
         await asyncio.wait([task])
 
 
-async def test_a_killed_worker_is_replaced_in_the_same_seat() -> None:
+async def test_agent_of_a_killed_worker_is_replaced_with_the_same_peer_id_and_saved_state() -> None:
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}) as node,
         connect(node.url, node.token("alice", "r")) as alice,
@@ -74,7 +74,7 @@ async def test_a_killed_worker_is_replaced_in_the_same_seat() -> None:
             print(f"the room was without an agent for {pause:.2f} s")
 
 
-async def test_documented_counter_agent_continues_after_its_worker_exits(
+async def test_documented_word_counting_agent_keeps_its_count_after_its_worker_exits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (counter,) = code_blocks("docs/agents.md", "python", "Run agents")
@@ -136,7 +136,7 @@ async def test_agent_function_that_returns_without_joining_is_called_once(fails:
     assert attempts == [1]
 
 
-async def test_a_message_that_makes_every_agent_raise_fails_the_job_until_it_is_retried() -> None:
+async def test_agent_job_fails_after_three_attempts_raise_and_runs_again_when_the_operator_retries_it() -> None:
     attempts = []
 
     async def divide(job: Job) -> None:
@@ -174,7 +174,7 @@ async def test_a_message_that_makes_every_agent_raise_fails_the_job_until_it_is_
         assert (await next_message(alice))["result"] == 3
 
 
-async def test_a_worker_that_stops_hands_its_jobs_over_without_a_failure() -> None:
+async def test_stopping_agent_worker_hands_over_its_jobs_without_counting_a_failed_attempt() -> None:
     async def greet(job: Job) -> None:
         async with job.connect() as client:
             await client.join(job.room)

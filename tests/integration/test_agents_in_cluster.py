@@ -59,7 +59,7 @@ async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expir
                 assert len(caller.client.room.peers) == 1
 
 
-async def test_an_agent_is_replaced_if_its_worker_its_node_and_the_rooms_owner_are_killed_together(
+async def test_agent_is_replaced_if_its_worker_its_node_and_the_room_owner_node_are_killed_together(
     tmp_path: Path,
 ) -> None:
     with process_cluster(tmp_path, "abc") as cluster:

@@ -10,7 +10,7 @@ from harness.media import Peer, connected_peers, send_video
 from palaver.rtc.patterns import TestPicture
 
 
-async def test_video_of_any_resolution_reaches_subscribers_of_either_codec() -> None:
+async def test_aiortc_media_node_transcodes_video_of_odd_dimensions_for_h264_and_vp8_subscribers() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, *viewers)):
         await alice.publish(screen=TestPicture(width=321, height=241, fps=30))
         sinks = []
@@ -25,7 +25,7 @@ async def test_video_of_any_resolution_reaches_subscribers_of_either_codec() -> 
             assert (sink.last.width, sink.last.height) == (320, 240)
 
 
-async def test_new_connection_is_accepted_while_the_previous_one_is_closing() -> None:
+async def test_aiortc_media_node_accepts_a_new_peer_connection_while_the_previous_one_is_closing() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         sink = await send_video(alice, bob)
         again = Peer(node, "alice")

@@ -13,7 +13,7 @@ from harness.whip import WHIP_ENABLED, endpoint_url, player
 from palaver.rtc.patterns import TestTone
 
 
-async def test_livekit_clients_in_the_audience_listen_chat_and_become_speakers() -> None:
+async def test_livekit_clients_in_the_audience_of_a_large_room_listen_chat_and_become_speakers() -> None:
     async with running_node(doors={"livekit": True}, rooms={"listed_peers": 1}) as node:
         node.node.plane.sessions.delivery.max_immediate = 0
         async with ours(node, "host", role="owner") as host, python_client() as lena, python_client() as mike:
@@ -39,7 +39,9 @@ async def test_livekit_clients_in_the_audience_listen_chat_and_become_speakers()
             assert [peer.name for peer in host.room.peers.values()] == ["Lena"]
 
 
-async def test_a_player_in_the_audience_plays_an_encoder_that_starts_later(tmp_path: Path) -> None:
+async def test_whep_player_in_the_audience_of_a_large_room_plays_a_whip_stream_that_starts_later(
+    tmp_path: Path,
+) -> None:
     async with running_node(doors=WHIP_ENABLED, rooms={"listed_peers": 1}) as node, ours(node, "host") as host:
         node.node.plane.sessions.delivery.max_immediate = 0
         async with player(endpoint_url(node, "/whep"), node.token("viewer", ROOM)) as viewer:

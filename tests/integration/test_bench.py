@@ -69,7 +69,7 @@ def short(name: str, **changes: Any) -> Scenario:
     return with_options(load_preset(name), name, seconds=0.4, warm_up=0.1, **changes)
 
 
-async def test_benchmark_in_rounds_reuses_its_clients(node: RunningNode) -> None:
+async def test_load_generator_reuses_its_clients_across_measurement_rounds(node: RunningNode) -> None:
     scenario = short("trickle", pairs=2)
     plan = build_plan(scenario, parse_target(node.url), lambda who, room, role: node.token(who, room, role), "r")
     plan = replace(plan, timing=replace(plan.timing, warm_up=0.05, measure=0.2, rounds=True))
@@ -90,7 +90,7 @@ async def test_benchmark_in_rounds_reuses_its_clients(node: RunningNode) -> None
         assert found.last.messages > found.first.messages and found.last.cpu > found.first.cpu
 
 
-async def test_a_round_ends_after_its_joins_in_flight(node: RunningNode) -> None:
+async def test_load_generator_ends_a_measurement_round_only_after_its_pending_joins_complete(node: RunningNode) -> None:
     plan = build_plan(short("joins", clients=8), parse_target(node.url), node.token, "r", join_tokens=8)
     run = LoadRun(replace(plan, timing=replace(plan.timing, warm_up=0.0, measure=0.05, drain=60.0, rounds=True)))
     run.go()
@@ -100,14 +100,14 @@ async def test_a_round_ends_after_its_joins_in_flight(node: RunningNode) -> None
     assert not node.node.plane.sessions.sessions
 
 
-async def test_benchmark_in_rounds_reports_refused_joins(node: RunningNode) -> None:
+async def test_load_generator_reports_refused_joins_before_the_first_measurement_round(node: RunningNode) -> None:
     plan = build_plan(short("relay", pairs=1), parse_target(node.url), lambda who, room, role: "no token", "r")
     runner = LoadTestRun(replace(plan, timing=replace(plan.timing, rounds=True)), None)
     with pytest.raises(OSError, match=r"2 clients could not join: .*token_invalid"):
         await asyncio.to_thread(runner.wait_until_ready)
 
 
-async def test_relay_preset_measures_latency_and_server_cpu(node: RunningNode) -> None:
+async def test_message_relay_benchmark_measures_latency_and_server_cpu(node: RunningNode) -> None:
     figures = await measured(node, short("relay", pairs=4))
     (stage,) = figures.stages
     assert (figures.sessions, figures.failed, told(figures)) == (8, 0, [])
@@ -115,19 +115,21 @@ async def test_relay_preset_measures_latency_and_server_cpu(node: RunningNode) -
     assert figures.server is not None and figures.server.cpu_micros_per_message is not None
 
 
-async def test_relay_with_replies_counts_a_reply_per_message(node: RunningNode) -> None:
+async def test_message_relay_benchmark_with_replies_counts_one_reply_per_message(node: RunningNode) -> None:
     (stage,) = (await measured(node, short("relay", pairs=2, replies=True))).stages
     assert stage.replies > 2 and abs(stage.replies - stage.arrived) <= 2
     assert stage.lost == 0
 
 
-async def test_relay_at_a_fixed_rate_records_lateness_and_loses_nothing(node: RunningNode) -> None:
+async def test_message_relay_benchmark_at_a_fixed_rate_records_send_lateness_and_loses_no_message(
+    node: RunningNode,
+) -> None:
     (stage,) = (await measured(node, short("relay", pairs=2, rate=100.0))).stages
     assert (stage.lost, stage.left_out) == (0, 0)
     assert stage.lateness is not None and stage.lateness.count == stage.sent >= 30
 
 
-async def test_trickle_preset_sends_candidates_in_batches(node: RunningNode) -> None:
+async def test_trickle_ice_benchmark_sends_candidates_in_batches(node: RunningNode) -> None:
     figures = await measured(node, short("trickle", pairs=2))
     (stage,) = figures.stages
     assert stage.sent % 10 == 0 and stage.arrived > 20
@@ -135,14 +137,18 @@ async def test_trickle_preset_sends_candidates_in_batches(node: RunningNode) -> 
 
 
 @pytest.mark.parametrize("name", ["fanout", "messages"])
-async def test_fanout_reaches_every_participant_of_a_room(name: str, node: RunningNode) -> None:
+async def test_fanout_benchmark_delivers_each_message_to_every_other_participant_of_the_room(
+    name: str, node: RunningNode
+) -> None:
     figures = await measured(node, short(name, room_size=5))
     (stage,) = figures.stages
     assert told(figures) == []
     assert abs(stage.arrived - 4 * stage.sent) <= 8
 
 
-async def test_a_large_room_lists_no_more_participants_than_its_scenario_says(node: RunningNode) -> None:
+async def test_large_room_benchmark_keeps_join_replies_small_by_limiting_the_listed_participants(
+    node: RunningNode,
+) -> None:
     results = await measured(node, short("large-room", sessions=210, listed_peers=2, rate=10.0))
     (stage,) = results.stages
     assert (results.sessions, results.errors, stage.lost) == (210, [], 0)
@@ -151,31 +157,31 @@ async def test_a_large_room_lists_no_more_participants_than_its_scenario_says(no
     assert results.server.bytes_per_join < 3000, "a list of 210 participants would be ten times as large"
 
 
-async def test_joins_preset_counts_joins_and_leaves_no_session(node: RunningNode) -> None:
+async def test_join_benchmark_counts_joins_and_leaves_no_session_open(node: RunningNode) -> None:
     figures = await measured(node, short("joins", clients=4))
     assert figures.stages[0].arrived > 4
     assert (figures.sessions, told(figures)) == (0, [])
 
 
-async def test_storm_preset_measures_the_join_time_of_every_client(node: RunningNode) -> None:
+async def test_join_storm_benchmark_measures_the_join_time_of_every_client(node: RunningNode) -> None:
     figures = await measured(node, short("storm", sessions=20))
     assert (figures.sessions, told(figures)) == (20, [])
     assert figures.entering_since_start is not None and figures.entering_since_start.count == 20
 
 
-async def test_idle_preset_measures_memory_per_session(node: RunningNode) -> None:
+async def test_idle_session_benchmark_measures_server_memory_per_session(node: RunningNode) -> None:
     figures = await measured(node, short("idle", sessions=20))
     assert (figures.sessions, told(figures)) == (20, [])
     assert figures.server is not None and figures.server.memory_per_session is not None
 
 
-async def test_slow_reader_does_not_hold_up_the_other_receivers(node: RunningNode) -> None:
+async def test_slow_reader_benchmark_still_delivers_messages_to_the_other_receivers(node: RunningNode) -> None:
     figures = await measured(node, short("slow-reader", slow=2, readers=2))
     (stage,) = figures.stages
     assert told(figures) == [] and stage.arrived >= 2 * stage.sent - 4
 
 
-async def test_mixed_preset_runs_all_stages_without_errors(node: RunningNode) -> None:
+async def test_mixed_workload_benchmark_runs_all_stages_without_errors(node: RunningNode) -> None:
     scenario = with_options(short("mixed", room_size=3, pairs=2, clients=20), "mixed", sessions=4)
     figures = await measured(node, scenario)
     assert [stage.name for stage in figures.stages] == ["idle", "joins", "relay", "trickle", "fanout"]
@@ -185,7 +191,7 @@ async def test_mixed_preset_runs_all_stages_without_errors(node: RunningNode) ->
     assert latency_plot(figures).count("<polyline") == 5 + has_heartbeats
 
 
-async def test_rate_limits_are_reported_for_requests_and_notifications() -> None:
+async def test_load_generator_reports_rate_limited_requests_and_notifications() -> None:
     async with running_node(limits={"requests_per_second": 50, "request_burst": 20}) as node:
         answered = await measured(node, short("relay", pairs=1, replies=True), "a")
         unanswered = await measured(node, with_options(short("relay", pairs=1), "relay", seconds=1.0), "b")
@@ -213,7 +219,9 @@ async def test_rate_limits_are_reported_for_requests_and_notifications() -> None
         ("limits.received_burst_bytes", 400_000, short("relay", pairs=1, bytes=200_000, window=8)),
     ],
 )
-async def test_limit_that_ends_a_run_is_reported_with_its_setting(setting: str, value: int, scenario: Scenario) -> None:
+async def test_load_generator_names_the_setting_to_raise_when_a_node_limit_ends_its_run(
+    setting: str, value: int, scenario: Scenario
+) -> None:
     group, name = setting.split(".")
     async with running_node(**{group: {name: value}}) as node:
         notes = (await measured(node, scenario)).notes
@@ -244,7 +252,7 @@ async def test_benchmark_loads_a_node_up_to_its_rate_limits(name: str) -> None:
     assert figures.closes.keys() <= {"4002"}
 
 
-async def test_invalid_token_is_reported(node: RunningNode) -> None:
+async def test_load_generator_reports_joins_that_fail_with_an_invalid_token(node: RunningNode) -> None:
     plan = build_plan(short("relay", pairs=1), parse_target(node.url), lambda who, room, role: "nonsense", "t")
     runner = LoadTestRun(plan, None)
     await asyncio.to_thread(lambda: [None for _ in runner.watch()])
@@ -253,7 +261,7 @@ async def test_invalid_token_is_reported(node: RunningNode) -> None:
     assert [reason for reason, *_ in report.errors] == ["token_invalid"]
 
 
-def test_each_preset_has_the_stage_of_its_name() -> None:
+def test_each_benchmark_preset_starts_with_the_load_stage_that_matches_its_name() -> None:
     kinds = {name: type(load_preset(name).stage[0]) for name in ("relay", "fanout", "storm", "idle", "slow-reader")}
     assert kinds == {
         "relay": RelayStage,

@@ -70,7 +70,7 @@ async def run_relay(url: str, node: RunningNode, *pids: int) -> LoadTestResults:
     return await asyncio.to_thread(lambda: benchmark_of(url, node, *pids).run(RELAY))
 
 
-async def test_metrics_of_a_proxy_are_not_reported_as_those_of_the_node() -> None:
+async def test_load_generator_does_not_report_the_process_metrics_of_a_proxy_as_those_of_the_node() -> None:
     async with running_node() as node:
         with tcp_proxy(node) as (url, proxy):
             unnamed, named, misnamed = await asyncio.gather(
@@ -82,7 +82,7 @@ async def test_metrics_of_a_proxy_are_not_reported_as_those_of_the_node() -> Non
     assert misnamed.notes[-1].endswith("which is not a Palaver node")
 
 
-def test_a_killed_node_is_named_as_the_cause_even_as_a_zombie(tmp_path: Path) -> None:
+def test_load_generator_reports_that_the_node_was_killed_even_if_its_process_is_a_zombie(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
 
         def kill_under_load(progress: RunProgress) -> None:
@@ -97,7 +97,7 @@ def test_a_killed_node_is_named_as_the_cause_even_as_a_zombie(tmp_path: Path) ->
     assert (results.server, results.notes) == (None, ["connections ended: 8 with 1006"])
 
 
-async def test_an_outage_is_named_without_access_to_the_process_of_the_node() -> None:
+async def test_load_generator_reports_a_node_outage_without_access_to_the_node_process() -> None:
     async with running_node() as node:
         with tcp_proxy(node) as (url, proxy):
             benchmark = await asyncio.to_thread(benchmark_of, url, node)
@@ -112,7 +112,7 @@ async def test_an_outage_is_named_without_access_to_the_process_of_the_node() ->
     assert not any("load generator" in note or "capacity" in note for note in results.notes)
 
 
-def test_a_stopped_run_does_not_wait_for_a_frozen_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stopped_load_test_does_not_wait_for_a_frozen_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(benchmark_module, "GOODBYE_SECONDS", 0.0)
     with serving_process(tmp_path) as node:
         target = check_reachable(parse_target(node.url))
@@ -132,7 +132,9 @@ def test_a_stopped_run_does_not_wait_for_a_frozen_node(tmp_path: Path, monkeypat
     assert "does not answer within" in results.errors[0]
 
 
-async def test_clients_are_spread_over_all_addresses_of_a_name(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_load_generator_spreads_its_clients_over_all_ip_addresses_of_a_host_name(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     resolve = socket.getaddrinfo
 
     def resolve_name(host: str, *arguments: Any, **options: Any) -> list[Any]:
@@ -158,13 +160,13 @@ async def test_clients_are_spread_over_all_addresses_of_a_name(monkeypatch: pyte
     assert f"an address of the name gets no load: no server listens at 127.0.0.3:{port}" in results.notes
 
 
-async def test_url_without_the_gateway_path_gets_the_correct_url_as_a_hint() -> None:
+async def test_load_generator_suggests_the_correct_url_if_the_gateway_path_is_missing() -> None:
     async with running_node() as node:
         with pytest.raises(TargetError, match=f"HTTP 404.*gateway.path, by default {node.url}$"):
             await asyncio.to_thread(check_reachable, parse_target(node.url.removesuffix("/v1")))
 
 
-def test_the_cpu_time_of_a_thread_still_counts_after_the_thread_has_ended() -> None:
+def test_load_generator_still_counts_the_cpu_time_of_a_server_thread_that_has_ended() -> None:
     def work() -> None:
         while time.thread_time() < 0.05:
             pass

@@ -16,7 +16,7 @@ async def run_media(node: RunningNode, **changes: int) -> LoadTestResults:
     return await asyncio.to_thread(Benchmark("media", node.url, parse_target(node.url), node.token).run, scenario)
 
 
-async def test_the_frames_of_each_publisher_are_counted_at_all_other_participants() -> None:
+async def test_media_benchmark_counts_the_frames_of_each_publisher_at_all_other_participants() -> None:
     async with running_node(media={"engine": "native"}) as node:
         results = await run_media(node, room_size=3, publishers=2)
         assert not node.node.plane.sessions.sessions
@@ -26,7 +26,7 @@ async def test_the_frames_of_each_publisher_are_counted_at_all_other_participant
     assert stage.latency is not None and stage.latency.count == stage.arrived
 
 
-async def test_transcoding_node_yields_frame_counts_but_no_latency() -> None:
+async def test_media_benchmark_reports_no_latency_for_a_transcoding_media_node() -> None:
     async with running_node(media={"engine": "aiortc"}) as node:
         results = await run_media(node, room_size=2)
     (stage,) = results.stages
@@ -34,7 +34,7 @@ async def test_transcoding_node_yields_frame_counts_but_no_latency() -> None:
     assert any("latency and loss are unknown" in note for note in results.notes)
 
 
-async def test_a_node_without_media_is_an_error() -> None:
+async def test_media_benchmark_reports_an_error_if_the_node_has_no_media_engine() -> None:
     async with running_node(media={"embedded": False}) as node:
         results = await run_media(node, room_size=2)
     assert "could not join" in results.errors[0] and "media" in results.errors[0]

@@ -36,7 +36,7 @@ FIGURES = (
 )
 
 
-def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) -> None:
+def test_benchmark_report_has_every_headline_figure_in_its_table_and_its_chart(tmp_path: Path) -> None:
     (make_bench,) = commands("Run the benchmarks")
     with terminal(tmp_path / "state") as shell:
         output = shell.run(f"{make_bench} {WITHOUT_BUILDS} ARGS='--quick --folder {tmp_path} --callers {CALLERS}'")
@@ -53,21 +53,21 @@ def test_every_headline_figure_is_in_the_table_and_in_the_chart(tmp_path: Path) 
     assert width > 600 and height > 50 * len(FIGURES), "each row has room for its label"
 
 
-def test_every_measurement_of_broadcasts_has_a_row() -> None:
+def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "broadcasts.py", "--quick"], text=True)
     for row in ("5 members", "physical limit", "suspicions", "burst", "single message", "one reader stops", "pauses"):
         assert row in output
 
 
 @pytest.mark.timeout(900)  # the first run installs LiveKit's Agents SDK
-def test_the_benchmark_of_agents_reports_the_silence_after_both_failures_of_unnamed_workers() -> None:
+def test_voice_agent_benchmark_reports_the_audio_gap_after_a_worker_is_killed_or_frozen() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "voice_takeover.py", "--quick"], text=True)
     for failure in ("SIGKILL", "SIGSTOP"):
         assert re.search(rf"\({failure}\) \| \d+\.\d\d s", output)
 
 
 @pytest.mark.parametrize("indexes", [(0, 2), (0, 2, 1), (0, 1, 1)], ids=["missing", "reordered", "repeated"])
-def test_a_run_of_broadcasts_fails_unless_all_arrive_once_and_in_order(
+def test_gossip_broadcast_benchmark_fails_unless_all_messages_arrive_once_and_in_order(
     indexes: tuple[int, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)
@@ -98,7 +98,7 @@ sys.exit(run_target("bench-example", [sys.executable, "-c", {waits!r}], Duration
     ("command", "reason"),
     [(("no-such-compiler",), "no-such-compiler is not installed"), (("sh", "-c", "echo why >&2; exit 3"), "why")],
 )
-def test_competitor_that_cannot_be_installed_is_skipped_with_the_reason(
+def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_reason(
     command: tuple[str, ...], reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)

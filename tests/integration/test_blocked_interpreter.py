@@ -37,7 +37,9 @@ def await_(descriptors: list[int], condition: Callable[[], bool], look: Callable
 
 
 @pytest.mark.timeout(150)
-def test_node_with_a_blocked_interpreter_is_not_suspected(watchers: list[ClusterDriver]) -> None:
+def test_node_with_a_blocked_python_interpreter_is_not_suspected_by_other_cluster_members(
+    watchers: list[ClusterDriver],
+) -> None:
     command = [sys.executable, str(Path(__file__).with_name("blocked_node.py")), watchers[0].address, str(BLOCKED)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin

@@ -28,7 +28,7 @@ async def send_without_waiting(node: RunningNode, identity: str) -> list[int]:
         return [reply["id"] async for message in socket if "result" in (reply := message.json())]
 
 
-async def test_paused_sockets_are_read_again_and_get_every_reply_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_clients_throttled_in_a_busy_room_still_get_every_reply_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(turns, "SHARE_SECONDS", 1e-9)
     async with running_node() as node:
         replies = await asyncio.gather(*(send_without_waiting(node, f"person {number}") for number in range(4)))

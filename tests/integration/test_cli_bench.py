@@ -72,7 +72,7 @@ async def test_bench_prints_json_results_and_writes_a_plot(node: RunningNode, co
     assert plot.read_text().startswith("<svg")
 
 
-async def test_a_table_has_the_latencies_and_the_servers_cpu(node: RunningNode, config: str) -> None:
+async def test_bench_command_prints_a_table_with_latencies_and_server_cpu(node: RunningNode, config: str) -> None:
     code, out, err = await bench("trickle", *FAST, "--pairs", "2", "--url", node.url, "--config", config)
     assert (code, err) == (0, "")
     assert "p99.9" in out and "µs CPU per message" in out and "load generator" in out
@@ -87,7 +87,9 @@ async def test_bench_runs_a_custom_scenario_file(node: RunningNode, config: str,
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-async def test_signal_ends_the_run_with_partial_results(number: int, node: RunningNode, config: str) -> None:
+async def test_bench_command_prints_partial_results_when_a_signal_stops_it(
+    number: int, node: RunningNode, config: str
+) -> None:
     there = ("--url", node.url, "--config", config, "--json")
     process = await start_palaver("bench", "relay", *FAST, "--duration", "1h", "--pairs", "2", *there)
     sessions = node.node.plane.sessions.sessions
@@ -101,7 +103,9 @@ async def test_signal_ends_the_run_with_partial_results(number: int, node: Runni
     assert not sessions, "the clients said goodbye"
 
 
-async def test_a_stopped_ramp_prints_the_highest_rate_that_has_passed(node: RunningNode, config: str) -> None:
+async def test_bench_command_stopped_during_a_load_ramp_prints_the_highest_rate_that_passed(
+    node: RunningNode, config: str
+) -> None:
     steps = ("--ramp", "--pairs", "1", "--rate", "20", "--duration", "0.3", "--warm-up", "0", "--max-latency", "10000")
     process = await start_palaver("bench", "relay", *steps, "--url", node.url, "--config", config)
     assert process.stdout is not None
@@ -179,7 +183,7 @@ async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path
     assert "redirects (4001): " in table and table.count("note") == table.count("the load generator")
 
 
-async def test_wrong_url_scheme_is_reported_with_the_correct_url(
+async def test_bench_command_suggests_the_correct_url_if_ws_and_wss_are_confused(
     node: RunningNode, config: str, tmp_path: Path
 ) -> None:
     async with running_node(gateway=certificate(tmp_path, trustme.CA())) as encrypted:
@@ -192,7 +196,7 @@ async def test_wrong_url_scheme_is_reported_with_the_correct_url(
             assert f"use {other}{right.partition('://')[2]}" in err
 
 
-async def test_unknown_pid_is_reported_before_the_run(node: RunningNode, config: str) -> None:
+async def test_bench_command_reports_an_unknown_server_pid_before_the_run(node: RunningNode, config: str) -> None:
     code, out, err = await bench("relay", "--url", node.url, "--config", config, "--pid", str(2**22 + 1))
     assert (code, out) == (1, "")
     assert "there is no process 4194305" in err
@@ -210,13 +214,17 @@ async def test_bench_fails_with_a_hint_if_no_server_listens(tmp_path: Path) -> N
     ]
 
 
-async def test_key_unknown_to_the_node_is_reported(node: RunningNode, tmp_path: Path) -> None:
+async def test_bench_command_reports_that_the_node_does_not_know_its_token_signing_key(
+    node: RunningNode, tmp_path: Path
+) -> None:
     code, out, err = await bench("relay", *FAST, "--pairs", "1", "--url", node.url, "--state-dir", str(tmp_path))
     assert code == 1 and "palaver: 2 clients could not join: token_invalid" in err
     assert "does not know the key" in out
 
 
-async def test_bench_requires_token_key_if_there_are_several_keys(node: RunningNode, config: str) -> None:
+async def test_bench_command_requires_the_token_key_flag_if_several_signing_keys_are_configured(
+    node: RunningNode, config: str
+) -> None:
     with open(config, "a") as file:
         file.write(f"another = '{SECRET}'\n")
     code, _, err = await bench("relay", "--url", node.url, "--config", config)
@@ -244,7 +252,7 @@ async def test_bench_requires_token_key_if_there_are_several_keys(node: RunningN
         (("media", "--publishers", "7"), "only 6 participants"),
     ],
 )
-async def test_invalid_arguments_are_reported_without_a_traceback(
+async def test_bench_command_reports_invalid_arguments_without_a_traceback(
     arguments: tuple[str, ...], what: str, tmp_path: Path
 ) -> None:
     code, out, err = await bench(*arguments, "--state-dir", str(tmp_path))

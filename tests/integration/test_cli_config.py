@@ -51,7 +51,7 @@ def test_config_check_reports_a_missing_referenced_file(tmp_path: Path, more: st
     assert done.stderr.startswith(f"{tmp_path}/palaver.toml: {what}") and done.stderr.count("\n") == 1
 
 
-def test_an_expired_certificate_is_a_warning(tmp_path: Path) -> None:
+def test_config_check_warns_about_an_expired_tls_certificate(tmp_path: Path) -> None:
     now = datetime.now(UTC)
     times = {"not_before": now - timedelta(days=9), "not_after": now - timedelta(days=2)}
     lines = [f"{name} = '{file}'" for name, file in certificate(tmp_path, trustme.CA(), **times).items()]
@@ -60,7 +60,7 @@ def test_an_expired_certificate_is_a_warning(tmp_path: Path) -> None:
     assert f"gateway.tls_certificate expired on {times['not_after']:%Y-%m-%d}: renew it" in done.stderr
 
 
-def test_key_set_without_a_usable_key_is_a_warning(tmp_path: Path) -> None:
+def test_config_check_warns_about_a_jwks_without_a_usable_key(tmp_path: Path) -> None:
     config, keys = tmp_path / "palaver.toml", tmp_path / "keys.json"
     keys.write_text('{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}')
     done = checked(tmp_path, f"[auth]\njwks = ['{keys}']\n")
@@ -71,7 +71,7 @@ def test_key_set_without_a_usable_key_is_a_warning(tmp_path: Path) -> None:
     )
 
 
-def test_the_default_config_passes_its_own_check(tmp_path: Path) -> None:
+def test_printed_default_config_passes_the_config_check(tmp_path: Path) -> None:
     done = checked(tmp_path, run("default-config").stdout)
     assert (done.returncode, done.stdout) == (0, f"{tmp_path}/palaver.toml: ok\n")
     assert "auth.keys is empty" in done.stderr
@@ -94,7 +94,7 @@ def test_documented_installation_passes_the_config_check(tmp_path: Path) -> None
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{tmp_path}/palaver.toml: ok\n", "")
 
 
-def test_error_for_a_missing_secret_lists_its_possible_sources(tmp_path: Path) -> None:
+def test_config_check_error_for_a_missing_secret_lists_its_possible_sources(tmp_path: Path) -> None:
     text = "[webhooks]\nurls = ['https://app.example']\nkey = 'Prod'\n"
     told = checked(tmp_path, text).stderr
     assert "may also come from PALAVER_AUTH__KEYS__Prod, or from the file auth.keys.Prod in the directory of" in told
@@ -103,12 +103,12 @@ def test_error_for_a_missing_secret_lists_its_possible_sources(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("command", ["config-doc", "env-doc", "default-config", "version"])
-def test_a_document_is_printed_as_text_and_as_json(command: str) -> None:
+def test_cli_commands_that_print_reference_documents_support_text_and_json(command: str) -> None:
     assert run(command).stdout.strip()
     assert json.loads(run(command, "--json").stdout)
 
 
-def test_closed_stdout_pipe_is_not_an_error() -> None:
+def test_cli_prints_no_error_when_its_stdout_pipe_is_closed() -> None:
     process = subprocess.run(
         f"'{sys.executable}' -m palaver.cli config-doc | head -1", shell=True, capture_output=True, check=False
     )
@@ -118,13 +118,13 @@ def test_closed_stdout_pipe_is_not_an_error() -> None:
 @pytest.mark.parametrize(
     "arguments", [["serve", "--nonsense"], ["nonsense"], ["token"], ["serve", "--port", "x"], ["check-config"]]
 )
-def test_invalid_arguments_exit_with_code_2(arguments: list[str]) -> None:
+def test_cli_exits_with_code_2_on_invalid_arguments(arguments: list[str]) -> None:
     done = run(*arguments)
     assert done.returncode == 2
     assert done.stdout == ""
 
 
-def test_help_imports_no_heavy_modules() -> None:
+def test_cli_help_imports_no_heavy_modules() -> None:
     code = (
         "import sys; from palaver.cli.app import build; build();"
         "print([name for name in ('rich', 'msgspec', 'uvloop', 'aiortc', 'aiohttp', 'jwt', 'structlog')"

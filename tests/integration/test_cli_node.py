@@ -64,7 +64,7 @@ def ended(process: subprocess.Popen[str]) -> tuple[int, str, str]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_dev_prints_its_addresses_and_stops_on_a_signal(start: Start, number: signal.Signals) -> None:
+def test_development_server_prints_its_addresses_and_stops_on_a_signal(start: Start, number: signal.Signals) -> None:
     process = start(*DEV, "--room", "lab")
     welcome = announced(process)
     assert welcome["room"] == "lab"
@@ -75,7 +75,7 @@ def test_dev_prints_its_addresses_and_stops_on_a_signal(start: Start, number: si
     assert ended(process)[:2] == (0, "")
 
 
-def test_dev_accepts_only_the_origin_of_its_own_page(start: Start) -> None:
+def test_development_server_accepts_websockets_only_from_the_origin_of_its_own_page(start: Start) -> None:
     welcome = announced(start(*DEV))
     assert upgrade(welcome["gateway"], welcome["http"]) == 101
     assert upgrade(welcome["gateway"], welcome["http"].replace("127.0.0.1", "localhost")) == 101
@@ -88,7 +88,7 @@ def test_running_node_accepts_a_token_from_the_token_command(start: Start) -> No
     assert upgrade(welcome["gateway"], None, f"palaver.v1, bearer.{token}") == 101
 
 
-def test_a_bot_joins_the_node_with_the_same_state_directory(start: Start) -> None:
+def test_bot_command_finds_and_joins_the_local_node_through_their_shared_state_directory(start: Start) -> None:
     welcome = announced(start(*DEV))
     bot = start("bot", "--room", welcome["room"], "--address", "127.0.0.1", "--json")
     joined = announced(bot)
@@ -97,7 +97,7 @@ def test_a_bot_joins_the_node_with_the_same_state_directory(start: Start) -> Non
     assert ended(bot)[0] == 0
 
 
-def test_an_encoder_publishes_at_the_printed_url(start: Start) -> None:
+def test_development_server_accepts_a_whip_publisher_at_the_url_that_it_prints(start: Start) -> None:
     welcome = announced(start(*DEV))
     begun = asyncio.run(ask(welcome["whip"], body=ENCODER))
     assert begun.headers["Location"].startswith("/whip/demo/")
@@ -105,7 +105,7 @@ def test_an_encoder_publishes_at_the_printed_url(start: Start) -> None:
     assert watching.status == 201
 
 
-def test_an_application_made_for_livekit_finds_the_node_with_the_printed_variables(start: Start) -> None:
+def test_livekit_sdk_connects_with_the_environment_variables_that_the_development_server_prints(start: Start) -> None:
     from livekit import api  # which only this test needs
 
     variables = announced(start(*DEV))["livekit"]
@@ -118,7 +118,7 @@ def test_an_application_made_for_livekit_finds_the_node_with_the_printed_variabl
     assert "garden" in asyncio.run(list_rooms())
 
 
-def test_dev_prints_links_as_text_without_the_json_flag(start: Start) -> None:
+def test_development_server_prints_its_urls_as_text_without_the_json_flag(start: Start) -> None:
     process = start("dev", "--port", "0", "--http-port", "0")
     assert process.stdout is not None
     lines = iter(process.stdout.readline, "")
@@ -127,7 +127,7 @@ def test_dev_prints_links_as_text_without_the_json_flag(start: Start) -> None:
     assert any(re.match(r"OBS and FFmpeg .*: http://127.0.0.1:\d+/whip/\w+$", line) for line in lines)
 
 
-def test_serve_takes_its_settings_from_the_file_and_flags(start: Start, tmp_path: Path) -> None:
+def test_serve_command_takes_its_settings_from_the_file_and_flags(start: Start, tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(
         f"[gateway]\nport = 1\npath = '/ws'\n[http]\nport = 0\n[auth.keys]\na = '{SECRET}'\n[media]\nembedded = false\n"
@@ -140,7 +140,7 @@ def test_serve_takes_its_settings_from_the_file_and_flags(start: Start, tmp_path
     assert ended(process) == (0, "", "")
 
 
-def test_a_second_signal_ends_the_node_at_once(start: Start) -> None:
+def test_second_sigterm_stops_a_draining_node_at_once(start: Start) -> None:
     process = start(*DEV, "--set", "gateway.drain_seconds=3600")
     where = announced(process)
     with connected(where["gateway"]) as one, connected(where["gateway"]):
@@ -160,7 +160,7 @@ def test_clients_that_ignore_the_close_frame_do_not_block_shutdown(start: Start)
         assert ended(process)[0] == 0
 
 
-def test_port_in_use_is_reported_in_one_line(start: Start) -> None:
+def test_node_startup_reports_a_port_in_use_in_one_line(start: Start) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         _, out, err = ended(start("dev", "--port", str(port), "--http-port", "0"))
@@ -168,14 +168,14 @@ def test_port_in_use_is_reported_in_one_line(start: Start) -> None:
     assert str(port) in err.splitlines()[-1]
 
 
-def test_serve_without_keys_exits_with_code_2(start: Start) -> None:
+def test_serve_command_without_token_signing_keys_exits_with_code_2(start: Start) -> None:
     code, _, err = ended(start("serve"))
     assert code == 2
     assert "auth.keys is empty, so no client could join" in err
     assert len(err.splitlines()) == 1
 
 
-def test_weak_secret_exits_with_code_2_except_in_dev(start: Start) -> None:
+def test_weak_signing_secret_is_refused_by_the_serve_command_but_not_by_the_development_server(start: Start) -> None:
     weak = ("--set", "auth.keys.weak=short")
     code, _, err = ended(start("serve", *weak))
     assert code == 2
@@ -196,7 +196,7 @@ def test_second_node_on_a_port_fails_and_the_first_keeps_serving(start: Start, t
     assert upgrade(where["gateway"], None) == 101, "the first goes on"
 
 
-def test_missing_native_core_is_reported_in_one_line(tmp_path: Path) -> None:
+def test_cli_reports_a_missing_native_extension_module_in_one_line(tmp_path: Path) -> None:
     code = (
         "import sys; sys.modules['palaver.core._native'] = None;"
         f"from palaver.cli import main; main(['dev', '--state-dir', {str(tmp_path)!r}])"

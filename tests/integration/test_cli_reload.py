@@ -81,7 +81,7 @@ def admitted(node: Node, secret: str) -> bool:
         return heartbeat(client) == 0x81
 
 
-def test_reload_rotates_keys_and_keeps_connected_clients(files: Any) -> None:
+def test_config_reload_rotates_token_signing_keys_and_keeps_connected_clients(files: Any) -> None:
     node = files(keys(OLD))
     client, _ = open_socket(node, bearer=token(OLD))
     with client:
@@ -93,7 +93,7 @@ def test_reload_rotates_keys_and_keeps_connected_clients(files: Any) -> None:
     assert admitted(node, NEW)
 
 
-def test_a_bad_file_keeps_the_old_settings_and_is_named_with_its_line(files: Any) -> None:
+def test_reload_of_an_invalid_config_file_keeps_the_old_settings_and_logs_the_faulty_line(files: Any) -> None:
     node = files(keys(OLD))
     entry = node.reload(
         keys(NEW, "[gateway]\nprot = 1\n"), until="the settings were not reloaded, and the previous ones stay in effect"
@@ -106,7 +106,7 @@ def test_a_bad_file_keeps_the_old_settings_and_is_named_with_its_line(files: Any
     assert admitted(node, NEW)
 
 
-def test_missing_config_file_keeps_the_old_settings(files: Any) -> None:
+def test_reload_of_a_missing_config_file_keeps_the_old_settings(files: Any) -> None:
     node = files(keys(OLD))
     node.config.unlink()
     assert (
@@ -116,7 +116,7 @@ def test_missing_config_file_keeps_the_old_settings(files: Any) -> None:
     assert admitted(node, OLD)
 
 
-def test_config_without_keys_keeps_the_old_settings(files: Any) -> None:
+def test_reload_of_a_config_without_token_signing_keys_is_refused(files: Any) -> None:
     node = files(keys(OLD))
     assert (
         "auth.keys is empty"
@@ -124,7 +124,7 @@ def test_config_without_keys_keeps_the_old_settings(files: Any) -> None:
     )
 
 
-def test_reload_changes_origins_and_log_level(files: Any) -> None:
+def test_config_reload_changes_the_allowed_origins_and_the_log_level(files: Any) -> None:
     node = files(keys(OLD))
     assert open_socket(node, "https://a.example")[1] == 403
     text = keys(OLD, "[gateway]\norigins = ['https://a.example']\n[log]\nlevel = 'debug'\n")
@@ -135,7 +135,7 @@ def test_reload_changes_origins_and_log_level(files: Any) -> None:
     assert poll_until(lambda: node.running.logged("handshake from"))[0]["level"] == "debug"
 
 
-def test_reload_changes_the_connection_limit(files: Any) -> None:
+def test_config_reload_changes_the_connection_limit(files: Any) -> None:
     node = files(keys(OLD))
     node.reload(keys(OLD, "[gateway]\nmax_connections = 1\n"), until="settings reloaded")
     client, status = open_socket(node)
@@ -144,7 +144,7 @@ def test_reload_changes_the_connection_limit(files: Any) -> None:
         assert open_socket(node)[1] == 503
 
 
-def test_reload_warns_about_settings_that_need_a_restart(files: Any) -> None:
+def test_config_reload_warns_about_settings_that_need_a_restart(files: Any) -> None:
     node = files(keys(OLD))
     entry = node.reload(keys(NEW, "[gateway]\npath = '/other'\n[node]\nregion = 'x'\n"), until="these settings")
     assert entry["event"] == "these settings only take effect after a restart: node.region, gateway.path"
@@ -160,7 +160,7 @@ def test_flags_override_the_config_file_after_a_reload(files: Any) -> None:
         assert open_socket(node)[1] == 503
 
 
-def test_reload_replaces_the_certificate_and_keeps_connections(files: Any, tmp_path: Path) -> None:
+def test_config_reload_replaces_the_tls_certificate_and_keeps_connections(files: Any, tmp_path: Path) -> None:
     old, new = trustme.CA(), trustme.CA()
     file = certificate(tmp_path, old)["tls_key"]
     text = keys(OLD, f"[gateway]\ntls_certificate = '{file}'\ntls_key = '{file}'\n")
@@ -182,7 +182,7 @@ def test_reload_replaces_the_certificate_and_keeps_connections(files: Any, tmp_p
     assert open_socket(node, tls=trusting(new))[1] == 101
 
 
-def test_sighup_during_startup_is_handled_afterwards(tmp_path: Path) -> None:
+def test_sighup_during_node_startup_reloads_the_settings_after_the_start(tmp_path: Path) -> None:
     config = write_settings(tmp_path)
     serve = ("serve", "-c", str(config), "--port", "0", "--http-port", "0", "--state-dir", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as issuer:

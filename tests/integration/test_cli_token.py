@@ -20,7 +20,7 @@ def token(*arguments: str, **environ: str) -> subprocess.CompletedProcess[str]:
     return run("token", "--room", "demo", "--identity", "alice", *arguments, **environ)
 
 
-def test_json_holds_a_token_that_the_development_key_verifies(tmp_path: Path) -> None:
+def test_token_command_prints_json_with_a_token_that_the_development_key_verifies(tmp_path: Path) -> None:
     done = token("--role", "moderator", "--ttl", "1h30m", "--state-dir", str(tmp_path), "--json")
     assert (done.returncode, done.stderr) == (0, "")
     printed = json.loads(done.stdout)
@@ -36,13 +36,13 @@ def test_json_holds_a_token_that_the_development_key_verifies(tmp_path: Path) ->
     }
 
 
-def test_text_output_is_only_the_token_which_lasts_an_hour(tmp_path: Path) -> None:
+def test_token_command_by_default_prints_only_a_token_that_is_valid_for_an_hour(tmp_path: Path) -> None:
     done = token(PALAVER_STATE_DIR=str(tmp_path))
     claims = jwt.decode(done.stdout.strip(), dev_keys(tmp_path)[1], algorithms=["HS256"])
     assert claims["exp"] == pytest.approx(time.time() + 3600, abs=60)
 
 
-def test_token_is_signed_with_the_key_of_the_config_file(tmp_path: Path) -> None:
+def test_token_command_signs_with_the_key_of_the_config_file(tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth.keys]\nprod = '{SECRET}'\n")
     done = token("--config", str(config), "--state-dir", str(tmp_path / "unused"))
@@ -50,7 +50,7 @@ def test_token_is_signed_with_the_key_of_the_config_file(tmp_path: Path) -> None
     assert not (tmp_path / "unused").exists()
 
 
-def test_token_has_the_configured_audience(tmp_path: Path) -> None:
+def test_token_command_sets_the_configured_audience_claim(tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth]\naudience = 'calls'\n[auth.keys]\nprod = '{SECRET}'\n")
     done = token("--config", str(config))
@@ -58,12 +58,12 @@ def test_token_has_the_configured_audience(tmp_path: Path) -> None:
     assert jwt.decode(done.stdout.strip(), SECRET, algorithms=["HS256"], audience="calls")["aud"] == "calls"
 
 
-def test_names_are_normalized_to_nfc(tmp_path: Path) -> None:
+def test_token_command_normalizes_display_names_to_unicode_nfc(tmp_path: Path) -> None:
     done = token("--name", "Zoe\u0308", "--state-dir", str(tmp_path))
     assert jwt.decode(done.stdout.strip(), options={"verify_signature": False})["name"] == "Zo\u00eb"
 
 
-def test_grants_reach_the_token(tmp_path: Path) -> None:
+def test_token_command_writes_its_grant_flags_into_the_token_claims(tmp_path: Path) -> None:
     grants = ("canPublish=false", "canPublishSources=camera, screen", "diag=true")
     flags = [part for each in grants for part in ("--grant", each)]
     done = token(*flags, "--name", "Alice A.", "--state-dir", str(tmp_path))
@@ -87,7 +87,9 @@ def test_grants_reach_the_token(tmp_path: Path) -> None:
         (["--name", "a\nb"], "without control characters"),
     ],
 )
-def test_invalid_arguments_exit_with_code_2_and_a_message(tmp_path: Path, arguments: list[str], message: str) -> None:
+def test_token_command_exits_with_code_2_and_a_message_on_invalid_arguments(
+    tmp_path: Path, arguments: list[str], message: str
+) -> None:
     done = token(*arguments, PALAVER_STATE_DIR=str(tmp_path))
     assert done.returncode == 2
     assert done.stdout == ""

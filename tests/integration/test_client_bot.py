@@ -39,7 +39,7 @@ async def bots(node: RunningNode, *names: str, **options: Any) -> AsyncIterator[
 
 
 @pytest.mark.parametrize("mode", ["media", "p2p"])
-async def test_bots_see_and_hear_each_other(mode: str) -> None:
+async def test_two_bot_clients_receive_each_others_video_and_audio(mode: str) -> None:
     async with no_tasks_left(), running_node() as node:
         async with bots(node, "ann", "ben", mode=mode) as (ann, ben):
             for bot, other in (ann, "ben"), (ben, "ann"):
@@ -50,7 +50,7 @@ async def test_bots_see_and_hear_each_other(mode: str) -> None:
         assert min(ann.sent.values()) >= 10
 
 
-async def test_bot_defaults_to_the_call_mode_of_the_room() -> None:
+async def test_bot_uses_peer_to_peer_mode_by_default_if_its_room_does() -> None:
     async with no_tasks_left(), running_node() as node, bots(node, "ann", mode="p2p"):
         await eventually(lambda: "r" in node.node.plane.sessions.rooms, "ann is there")
         async with bots(node, "ben") as (ben,):
@@ -59,7 +59,7 @@ async def test_bot_defaults_to_the_call_mode_of_the_room() -> None:
 
 
 @pytest.mark.parametrize("suffix", [".mp4", ".webm"])
-async def test_recording_contains_the_received_video_and_audio(tmp_path: Path, suffix: str) -> None:
+async def test_bot_recording_contains_the_received_video_and_audio(tmp_path: Path, suffix: str) -> None:
     path = tmp_path / f"out{suffix}"
     reports = Reports()
     async with (
@@ -77,7 +77,7 @@ async def test_recording_contains_the_received_video_and_audio(tmp_path: Path, s
     assert kinds.count("AudioFrame") >= 10
 
 
-async def test_recording_of_a_leaving_participant_includes_a_camera_published_later(tmp_path: Path) -> None:
+async def test_bot_recording_includes_a_camera_that_a_participant_publishes_late_before_leaving(tmp_path: Path) -> None:
     reports = Reports()
 
     async def recorded(track: TestPicture | TestTone, files: int) -> None:
@@ -103,7 +103,7 @@ async def test_recording_of_a_leaving_participant_includes_a_camera_published_la
                 assert {type(frame).__name__ for frame in file.decode()} == {kind}
 
 
-async def test_a_camera_and_a_screen_are_recorded_in_files_of_their_own(tmp_path: Path) -> None:
+async def test_bot_records_a_camera_and_a_screen_share_in_separate_files(tmp_path: Path) -> None:
     reports = Reports()
     async with (
         no_tasks_left(),
@@ -123,7 +123,7 @@ async def test_a_camera_and_a_screen_are_recorded_in_files_of_their_own(tmp_path
         assert len(times) / times[-1] < 20, "15 pictures a second, and not those of both"
 
 
-async def test_bot_plays_a_file_once_and_leaves(tmp_path: Path) -> None:
+async def test_bot_plays_a_media_file_once_and_leaves_the_room(tmp_path: Path) -> None:
     path = tmp_path / "show.mp4"
     await film(path)
     async with no_tasks_left(), running_node() as node, bots(node, "watcher") as (watcher,):
@@ -133,7 +133,7 @@ async def test_bot_plays_a_file_once_and_leaves(tmp_path: Path) -> None:
         assert watcher.received["player/camera"] > 0
 
 
-async def test_a_refused_join_is_raised_and_leaves_nothing() -> None:
+async def test_bot_raises_on_a_refused_join_and_leaks_no_tasks() -> None:
     async with no_tasks_left(), running_node() as node:
         client = connect(node.url, node.token("x", "another-room"), addresses=LOOPBACK)
         with pytest.raises(RequestRefused):
@@ -151,7 +151,7 @@ def test_unusable_playback_or_recording_file_raises_a_clear_error(tmp_path: Path
         Recording(tmp_path / "nowhere" / "x.mp4", ["video"])
 
 
-async def test_audio_gap_is_recorded_as_silence(tmp_path: Path) -> None:
+async def test_bot_recording_fills_an_audio_gap_with_silence(tmp_path: Path) -> None:
     path = tmp_path / "sound.wav"
     clock = [0.0]
     stamper = FrameTimestampConverter("audio", MediaTimeline(lambda: clock[0]))

@@ -27,7 +27,7 @@ async def assert_move_is_noticed(client: Client, move: Move) -> None:
 
 
 @pytest.mark.parametrize("moving_host", [ROBOT, VIEWER], ids=["sender", "receiver"])
-async def test_media_recover_from_a_network_change_without_a_timeout(
+async def test_python_client_recovers_sfu_media_after_a_network_change_without_waiting_for_a_timeout(
     moving_host: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The client ignores connections that time out, so only its check after the resume can restore the media.

@@ -227,7 +227,7 @@ async def talking(people: list[Person]) -> AsyncIterator[None]:
         assert len({*each.peers}) == 1, f"{each.identity} lost its seat"
 
 
-async def test_clients_keep_messages_and_seats_through_node_failures_and_a_network_change(tmp_path: Path) -> None:
+async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_network_change(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as uplinks:
@@ -258,7 +258,7 @@ async def test_clients_keep_messages_and_seats_through_node_failures_and_a_netwo
 
 
 @needs_hosts()
-async def test_clients_keep_messages_and_seats_through_a_partition(tmp_path: Path) -> None:
+async def test_clients_keep_messages_and_sessions_through_a_cluster_partition(tmp_path: Path) -> None:
     """Clients reach all nodes, and the nodes of two sides do not reach each other for a while."""
     async with AsyncExitStack() as uplinks:
         doors = {host: await uplinks.enter_async_context(Uplink().serving()) for host in (1, 2, 3)}

@@ -52,7 +52,7 @@ ROBOT, DRIVER = code_blocks(PAGE, "python", "One driver at a time")
 PORTER, _ = code_blocks(PAGE, "python", "Bots")
 
 
-def test_every_documented_program_has_a_test() -> None:
+def test_every_example_in_the_python_client_guide_has_a_test() -> None:
     run = [program(heading) for heading in RUNS]
     assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL])
 
@@ -63,7 +63,7 @@ def program(heading: str) -> str:
 
 
 @pytest.mark.parametrize("heading", RUNS)
-async def test_documented_program_runs_as_printed(heading: str, tmp_path: Path) -> None:
+async def test_example_in_the_python_client_guide_runs_as_printed(heading: str, tmp_path: Path) -> None:
     tracks, happens, told = RUNS[heading]
     async with running_node() as node, connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob:
         await bob.join("garden")
@@ -85,7 +85,9 @@ async def start(stack: AsyncExitStack, node: RunningNode, code: str, identity: s
     return await stack.enter_async_context(process)
 
 
-async def test_second_driver_example_takes_over_when_the_first_stops(tmp_path: Path) -> None:
+async def test_documented_robot_control_example_passes_control_to_the_second_driver_when_the_first_stops(
+    tmp_path: Path,
+) -> None:
     async with running_node() as node, AsyncExitStack() as stack:
         robot = await start(stack, node, ROBOT, "robot", tmp_path)
         await wait_until(lambda: node.node.plane.sessions.rooms)
@@ -100,7 +102,7 @@ async def test_second_driver_example_takes_over_when_the_first_stops(tmp_path: P
         assert await wait_for_line("the robot is at", ben) == f"the robot is at {at + 1}\n"
 
 
-async def test_porter_example_greets_and_answers_new_questions(tmp_path: Path) -> None:
+async def test_documented_chat_bot_example_greets_newcomers_and_answers_only_new_questions(tmp_path: Path) -> None:
     async with running_node() as node, AsyncExitStack() as stack:
         ada = await stack.enter_async_context(connect(node.url, node.token("ada")))
         await ada.join("garden")

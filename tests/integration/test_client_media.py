@@ -24,7 +24,7 @@ class Slide(TestPicture):
         return await super().recv()
 
 
-async def test_video_and_audio_pass_through_the_media_node() -> None:
+async def test_python_clients_send_video_and_audio_through_the_media_node() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         voice = await alice.publish(TestTone())
@@ -46,7 +46,7 @@ async def test_two_clients_receive_each_others_video() -> None:
             await subscribe_and_wait(clients[me], publications[other])
 
 
-async def test_pause_stops_the_frames_at_either_end_and_resume_brings_them_back() -> None:
+async def test_python_client_pauses_and_resumes_video_as_publisher_and_as_subscriber() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await wait_for_producer(bob, camera.id)
@@ -63,7 +63,7 @@ async def test_pause_stops_the_frames_at_either_end_and_resume_brings_them_back(
         await eventually(lambda: bob.room.producers[camera.id].paused, "the pause is told")
 
 
-async def test_preferred_size_of_a_subscriber_reaches_the_publisher_as_wanted_layers() -> None:
+async def test_preferred_resolution_of_a_subscriber_tells_the_publisher_which_simulcast_layers_to_send() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await alice.call("changeEncoding", id=camera.id, encodings=[{"rid": rid} for rid in "qhf"])
@@ -76,7 +76,7 @@ async def test_preferred_size_of_a_subscriber_reaches_the_publisher_as_wanted_la
                     break
 
 
-async def test_a_closed_publication_ends_its_subscriptions_and_its_section_is_used_again() -> None:
+async def test_closing_a_publication_ends_its_subscriptions_and_frees_its_sdp_section_for_reuse() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         first = await alice.publish(TestPicture())
         await wait_for_producer(bob, first.id)
@@ -115,7 +115,7 @@ async def test_a_publication_closes_when_its_track_has_ended() -> None:
         assert publication.id not in alice.media.publications
 
 
-async def test_a_track_may_be_published_twice_and_seen_by_many() -> None:
+async def test_python_client_can_publish_one_track_twice_for_several_subscribers() -> None:
     async with room_with_clients("alice", "bob", "carol") as (_, (alice, bob, carol)):
         track = TestPicture()
         one, two = await alice.publish(track), await alice.publish(track, source="screen")
@@ -136,7 +136,7 @@ async def test_late_subscriber_gets_a_frame_of_a_static_screen() -> None:
         await Sink((await viewers[0].subscribe(screen.id)).track).wait_for_frames(1)
 
 
-async def test_tracks_beyond_the_limit_of_one_transport_use_more_transports() -> None:
+async def test_python_client_opens_more_transports_when_subscriptions_exceed_the_limit_of_one() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         voice = await alice.publish(TestTone(), paused=True)
         await wait_for_producer(bob, voice.id)
@@ -148,7 +148,7 @@ async def test_tracks_beyond_the_limit_of_one_transport_use_more_transports() ->
             await Sink(subscription.track).wait_for_frames()
 
 
-async def test_a_refused_publication_leaves_nothing_behind() -> None:
+async def test_python_client_keeps_no_publication_after_the_node_refuses_to_publish() -> None:
     async with room_with_clients("alice") as (node, (alice,)):
         await alice.leave()
         observer = connect(node.url, node.token("o", "r", role="observer"), addresses=LOOPBACK)
@@ -189,7 +189,7 @@ async def test_timed_out_publish_or_subscribe_leaves_no_producer_or_consumer(mon
         await eventually(lambda: list(bob.room.producers) == [camera.id], "the producer is closed")
 
 
-async def test_two_peers_call_each_other_directly() -> None:
+async def test_two_python_clients_exchange_media_in_a_peer_to_peer_call() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         answered = []
 
@@ -211,7 +211,7 @@ async def test_two_peers_call_each_other_directly() -> None:
             await answered[0].ended.wait()
 
 
-async def test_peer_can_call_again_after_hanging_up() -> None:
+async def test_python_client_can_call_a_peer_again_after_hanging_up() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         alice.answer_calls(lambda call: [])
         for _ in range(2):
@@ -221,7 +221,7 @@ async def test_peer_can_call_again_after_hanging_up() -> None:
 
 
 @pytest.mark.parametrize("is_larger", [False, True])
-async def test_calling_a_peer_with_an_unanswered_offer_connects_both(is_larger: bool) -> None:
+async def test_peer_to_peer_call_connects_when_the_callee_calls_back_instead_of_answering(is_larger: bool) -> None:
     """Of offers that cross, that of the larger id wins: here the first, which nobody has heard, or the second."""
     async with room_with_clients("alice", "bob") as (_, clients):
         first, second = sorted(clients, key=lambda client: client.room.you.id, reverse=is_larger)
@@ -230,7 +230,7 @@ async def test_calling_a_peer_with_an_unanswered_offer_connects_both(is_larger: 
         await asyncio.gather(waiting.connected(), calling.connected())
 
 
-async def test_simultaneous_offers_result_in_one_call() -> None:
+async def test_simultaneous_peer_to_peer_offers_result_in_one_call() -> None:
     async with room_with_clients("alice", "bob") as (_, clients):
         for client in clients:
             client.answer_calls(lambda call: [TestPicture()])
@@ -258,7 +258,7 @@ async def test_simultaneous_leave_of_both_peers_closes_the_call() -> None:
         await leaving
 
 
-async def test_a_call_ends_when_the_peer_leaves() -> None:
+async def test_peer_to_peer_call_ends_when_the_other_peer_leaves_the_room() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         alice.answer_calls(lambda call: [TestTone()])
         outgoing = await bob.call_peer(alice.room.you.id, [TestTone()])
@@ -268,7 +268,7 @@ async def test_a_call_ends_when_the_peer_leaves() -> None:
             await outgoing.ended.wait()
 
 
-async def test_two_cameras_and_two_microphones_of_one_participant_are_received_apart() -> None:
+async def test_two_cameras_and_two_microphones_of_one_participant_are_received_as_separate_tracks() -> None:
     async with room_with_clients("robot", "viewer") as (_, (robot, viewer)):
         sent = [TestPicture(), TestPicture(width=160, height=120), TestTone(), TestTone()]
         publications = [await robot.publish(track) for track in sent]

@@ -44,7 +44,7 @@ async def test_publication_closed_during_media_recovery_stays_closed(monkeypatch
         )
 
 
-async def test_media_continue_after_a_lost_socket() -> None:
+async def test_python_client_media_continue_after_a_lost_signaling_websocket() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         sink = await subscribe_and_wait(bob, camera)
@@ -56,7 +56,7 @@ async def test_media_continue_after_a_lost_socket() -> None:
         await sink.wait_for_frames()
 
 
-async def test_publications_are_restored_after_a_lost_session() -> None:
+async def test_python_client_publishes_its_tracks_again_after_a_lost_session() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await subscribe_and_wait(bob, camera)
@@ -67,7 +67,7 @@ async def test_publications_are_restored_after_a_lost_session() -> None:
         await subscribe_and_wait(bob, camera)
 
 
-async def test_producer_missed_by_a_lost_session_can_be_subscribed_from_its_event() -> None:
+async def test_python_client_can_subscribe_from_the_event_of_a_producer_it_missed_while_its_session_was_lost() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera, voice = await alice.publish(TestPicture()), await alice.publish(TestTone())
         await wait_for_producer(bob, voice.id)
@@ -84,7 +84,7 @@ async def test_producer_missed_by_a_lost_session_can_be_subscribed_from_its_even
         await Sink((await subscribing[0]).track).wait_for_frames()
 
 
-async def test_broken_send_or_receive_transport_is_recreated() -> None:
+async def test_python_client_recreates_a_broken_send_or_receive_transport() -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await wait_for_producer(bob, camera.id)
@@ -102,7 +102,7 @@ async def test_broken_send_or_receive_transport_is_recreated() -> None:
         assert not subscription.closed
 
 
-async def test_broken_transport_is_recreated_once_and_allows_a_pause_meanwhile(
+async def test_python_client_recreates_a_broken_transport_only_once_and_can_pause_a_track_meanwhile(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
@@ -131,7 +131,7 @@ async def test_broken_transport_is_recreated_once_and_allows_a_pause_meanwhile(
         assert "recv.1" in bob.media.states
 
 
-async def test_publish_and_subscribe_during_a_transport_failure_use_the_next_transport(
+async def test_publish_and_subscribe_during_a_transport_failure_use_the_replacement_transport(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
@@ -152,7 +152,7 @@ async def test_publish_and_subscribe_during_a_transport_failure_use_the_next_tra
         await subscribe_and_wait(bob, voice)
 
 
-async def test_pending_offer_does_not_replace_the_next_transport() -> None:
+async def test_python_client_restarts_its_media_transport_only_once_if_an_offer_is_pending() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         sink = await subscribe_and_wait(bob, camera)
@@ -164,7 +164,7 @@ async def test_pending_offer_does_not_replace_the_next_transport() -> None:
         assert alice.media._restart_count == 1
 
 
-async def test_a_track_may_be_published_just_when_the_connection_ends() -> None:
+async def test_python_client_publishes_a_track_even_if_its_peer_connection_closes_at_that_moment() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         await alice.publish(TestPicture())
         await eventually(lambda: alice.media.states["send"] == "connected", "the connection is there")
@@ -174,7 +174,7 @@ async def test_a_track_may_be_published_just_when_the_connection_ends() -> None:
         await subscribe_and_wait(bob, voice)
 
 
-async def test_failed_media_recovery_is_retried(
+async def test_python_client_retries_a_failed_media_recovery(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):

@@ -51,12 +51,14 @@ async def accepted(call: PeerCall, sdp: str, generation: int = 1) -> list[bool]:
     ],
     ids=["mixed", "Firefox", "no BUNDLE", "H.264 High", "no DTLS role", "nothing"],
 )
-async def test_answer_accepts_or_rejects_each_section_in_offer_order(sdp: str, expected: list[bool]) -> None:
+async def test_python_client_sdp_answer_accepts_or_rejects_each_section_in_offer_order(
+    sdp: str, expected: list[bool]
+) -> None:
     async with called() as call:
         assert await accepted(call, sdp) == expected
 
 
-async def test_peer_can_stop_its_camera_and_reuse_the_media_section() -> None:
+async def test_python_client_accepts_a_peer_offer_that_reuses_the_sdp_section_of_a_stopped_camera() -> None:
     async with called() as call:
         assert await accepted(call, offer(AUDIO, VIDEO)) == [True, True]
         assert await accepted(call, offer(AUDIO, STOPPED), 2) == [True, False]
@@ -66,7 +68,7 @@ async def test_peer_can_stop_its_camera_and_reuse_the_media_section() -> None:
         assert {sent.outlet for sent in call._sent} == {sending["0"], sending["2"]}
 
 
-async def test_a_call_may_end_while_it_is_answered() -> None:
+async def test_closing_a_peer_to_peer_call_makes_its_pending_sdp_answer_raise() -> None:
     async with called() as call:
         answering = asyncio.create_task(call.answer(offer(AUDIO, VIDEO), 1))
         while call._pc.signalingState == "stable":
@@ -77,7 +79,7 @@ async def test_a_call_may_end_while_it_is_answered() -> None:
 
 
 @pytest.mark.parametrize("lines", ["", "a=mid:MID\r\n"], ids=["bare", "with mids"])
-async def test_minimal_valid_sdp_answer_is_accepted(lines: str) -> None:
+async def test_python_client_accepts_a_minimal_valid_sdp_answer(lines: str) -> None:
     async with called() as call:
         kinds = [kind for kind, _, _, _ in section_summaries((await call.offer())["sdp"])]
         sections = [
@@ -91,7 +93,7 @@ async def test_minimal_valid_sdp_answer_is_accepted(lines: str) -> None:
         assert not call.offering
 
 
-async def test_peer_can_stop_all_sections_and_offer_new_ones() -> None:
+async def test_python_client_accepts_new_sdp_sections_after_the_peer_has_stopped_all_earlier_ones() -> None:
     async with called() as call:
         assert await accepted(call, offer(AUDIO, VIDEO)) == [True, True]
         assert await accepted(call, offer(media("opus", port=0), STOPPED), 2) == [False, False]

@@ -44,7 +44,7 @@ async def test_clients_of_a_draining_node_move_to_the_announced_node() -> None:
         assert there.node.plane.messages.errors == {"not_found": 2}, "each has shown its ticket once"
 
 
-async def test_request_after_the_session_has_ended_reports_the_cause() -> None:
+async def test_python_client_request_after_the_session_has_ended_raises_with_the_close_reason() -> None:
     async with (
         running_node(media=NO_MEDIA, limits={"errors_per_window": 1}) as node,
         connect(node.url, node.token("alice")) as alice,
@@ -58,7 +58,9 @@ async def test_request_after_the_session_has_ended_reports_the_cause() -> None:
         assert lost.value.code == 4505
 
 
-async def test_cancelled_join_leaves_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_join_cancelled_by_the_python_client_leaves_no_participant_in_the_room(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The node has made the seat, and its reply is lost."""
     async with (
         running_node(media=NO_MEDIA, rooms={"grace_ms": 600_000}) as node,

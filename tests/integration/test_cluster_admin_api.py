@@ -104,7 +104,7 @@ async def test_any_node_forwards_admin_requests_to_the_room_owner(nodes: Nodes) 
     assert await guests["c"].closed() == 4506
 
 
-async def test_admin_lists_cover_one_node_or_the_whole_cluster(nodes: Nodes) -> None:
+async def test_admin_api_lists_rooms_and_sessions_of_one_node_or_of_the_whole_cluster(nodes: Nodes) -> None:
     names = [f"room{number}" for number in range(8)]
     for number, name in enumerate(names):
         await nodes.guest(NAMES[number % 3], "alice", name)
@@ -124,7 +124,7 @@ async def test_admin_lists_cover_one_node_or_the_whole_cluster(nodes: Nodes) -> 
         assert [each["id"] for each in found] == sorted(each["id"] for each in found)
 
 
-async def test_event_stream_covers_all_nodes_that_store_events(nodes: Nodes) -> None:
+async def test_admin_api_event_stream_covers_all_nodes_that_store_events(nodes: Nodes) -> None:
     async with event_stream(nodes.running["a"], "cluster=true") as reader:
         (silent,) = await reader.read_events()
         assert (silent.event, silent.data["node"]["name"]) == ("silent", "c")
@@ -139,7 +139,7 @@ async def test_event_stream_covers_all_nodes_that_store_events(nodes: Nodes) -> 
         assert {each.event for each in left} == {"participant_left", "room_finished"}
 
 
-async def test_room_log_comes_from_the_current_or_former_owner(nodes: Nodes) -> None:
+async def test_admin_api_reads_the_event_log_of_a_room_from_its_current_or_former_owner_node(nodes: Nodes) -> None:
     owners, guests = await nodes.spread()
     began = ["room_started", "participant_joined"]
     for is_over in (False, True):
@@ -155,7 +155,7 @@ async def test_room_log_comes_from_the_current_or_former_owner(nodes: Nodes) -> 
         await wait_until(lambda: not any(each.node.plane.sessions.rooms for each in nodes.running.values()))
 
 
-async def test_room_log_includes_events_from_before_a_handover(nodes: Nodes) -> None:
+async def test_room_event_log_includes_events_from_before_the_room_moved_to_another_node(nodes: Nodes) -> None:
     routers = {name: each.node.rooms.router for name, each in nodes.running.items() if each.node.rooms}
     name_of = {router.links.me: name for name, router in routers.items()}
     for number in range(100):  # until it is one whose owner and successor keep events
@@ -204,7 +204,7 @@ async def test_draining_node_admits_joins_to_rooms_that_other_nodes_take_over(no
     assert await draining is False
 
 
-async def test_a_room_opened_through_any_node_waits_for_participants(nodes: Nodes) -> None:
+async def test_room_opened_by_the_admin_api_of_any_node_stays_open_until_its_first_join(nodes: Nodes) -> None:
     body = {"attributes": {"title": "Lesson"}, "maxPeers": 2, "emptyS": 0}
     for number in range(8):
         status, opened = await nodes.ask("a", "POST", f"/v1/rooms/lesson{number}/open", body)
@@ -223,7 +223,7 @@ async def test_a_room_opened_through_any_node_waits_for_participants(nodes: Node
     assert (status, refused["error"]["data"]["reason"]) == (400, "invalid_params")
 
 
-async def test_operators_send_messages_through_any_node(nodes: Nodes) -> None:
+async def test_admin_api_of_any_node_sends_messages_to_the_participants_of_a_room(nodes: Nodes) -> None:
     alice, bob = [await nodes.guest(node, name, "demo") for node, name in (("a", "alice"), ("b", "bob"))]
     for text, to, recipients in (
         ("all", {}, 2),
@@ -240,7 +240,9 @@ async def test_operators_send_messages_through_any_node(nodes: Nodes) -> None:
         assert [(message["from"], message["data"]) for message in messages] == [("operator", text) for text in texts]
 
 
-async def test_operators_change_grants_until_the_application_issues_a_new_token(nodes: Nodes) -> None:
+async def test_admin_api_withdraws_and_restores_the_publish_grant_of_a_participant_at_another_node(
+    nodes: Nodes,
+) -> None:
     alice = await nodes.guest("a", "alice", "demo")
     track = {"transport": "t", "kind": "audio", "source": "microphone"}
     for can_publish in (False, True):
@@ -254,7 +256,7 @@ async def test_operators_change_grants_until_the_application_issues_a_new_token(
         assert role_event["params"]["grants"]["canPublish"] is can_publish
 
 
-async def test_participants_can_end_a_mute_that_is_not_lasting(nodes: Nodes) -> None:
+async def test_participant_can_undo_an_operator_mute_unless_it_is_marked_as_lasting(nodes: Nodes) -> None:
     alice = await nodes.guest("a", "alice", "demo")
     await alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     for is_lasting in (False, True):

@@ -73,7 +73,7 @@ def test_invited_node_rejoins_after_a_restart_without_its_invitation(
         poll_until(cluster.is_settled)
 
 
-def test_key_rotation_and_node_ban_need_no_restart(
+def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     first, second = pair
@@ -107,7 +107,7 @@ def test_key_rotation_and_node_ban_need_no_restart(
     assert [node["banned"] for node in listed["nodes"] if node["name"] == "d"] == [True]
 
 
-def test_old_key_is_revoked_only_after_the_cluster_knows_the_new_key(
+def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_new_key(
     authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     """Else nobody could tell it anything any more, and whoever is invited would stay outside."""
@@ -122,7 +122,7 @@ def test_old_key_is_revoked_only_after_the_cluster_knows_the_new_key(
     poll_until(cluster.is_settled)
 
 
-def test_node_that_missed_a_key_rotation_reports_that_it_is_not_admitted(
+def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admitted(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
     first, second = pair
@@ -138,7 +138,7 @@ def test_node_that_missed_a_key_rotation_reports_that_it_is_not_admitted(
     assert f"alone, though {first.gossip} can be reached" in said
 
 
-def test_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster: ProcessCluster) -> None:
+def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster: ProcessCluster) -> None:
     public = {}
     for name in "ab":
         state = tmp_path / name / "state"
@@ -166,7 +166,7 @@ def test_copied_state_directory_is_reported_as_a_duplicate_node_key(tmp_path: Pa
         assert "another process uses the key of this node" in said
 
 
-def test_open_admission_binds_only_to_loopback(tmp_path: Path) -> None:
+def test_cluster_that_admits_any_node_refuses_to_bind_to_a_non_loopback_address(tmp_path: Path) -> None:
     told = palaver(
         *("dev", "--set", "cluster.host=0.0.0.0", "--set", "cluster.advertise=192.0.2.1"),
         *("--state-dir", str(tmp_path)),

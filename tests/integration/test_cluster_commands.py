@@ -26,7 +26,7 @@ from harness.unreachable_addresses import UNUSED_ADDRESS
 pytestmark = pytest.mark.timeout(300)
 
 
-def test_commands_show_the_members_and_state_of_a_cluster(tmp_path: Path) -> None:
+def test_cli_commands_show_the_members_and_state_of_a_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         first, second = cluster.nodes["a"], cluster.nodes["b"]
         state = str(tmp_path / "a" / "state")  # where the node has left its note
@@ -56,7 +56,7 @@ def test_commands_show_the_members_and_state_of_a_cluster(tmp_path: Path) -> Non
         assert there == ""  # no header without rows; the reason is on stderr
 
 
-async def test_rooms_are_shown_by_any_node(tmp_path: Path) -> None:
+async def test_rooms_command_shows_the_rooms_of_the_cluster_at_any_node(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         first, second = cluster.nodes["a"], cluster.nodes["b"]
 
@@ -78,7 +78,9 @@ async def test_rooms_are_shown_by_any_node(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", [("top", "--every", "0.1"), ("members", "--watch", "--every", "0.1")])
-def test_live_views_fit_a_terminal_and_end_with_ctrl_c(tmp_path: Path, command: tuple[str, ...]) -> None:
+def test_live_cli_views_of_the_cluster_fit_80_columns_and_exit_on_ctrl_c(
+    tmp_path: Path, command: tuple[str, ...]
+) -> None:
     with process_cluster(tmp_path, "ab"):
         ours, theirs = pty.openpty()
         termios.tcsetwinsize(theirs, (24, 80))
@@ -122,7 +124,9 @@ def test_streaming_command_exits_when_its_stdout_is_closed(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(("killed", "after"), [("b", "dead"), ("bc", "unreachable")])
-def test_killed_nodes_are_reported_together_as_unreachable(tmp_path: Path, killed: str, after: str) -> None:
+def test_doctor_reports_several_killed_nodes_as_unreachable_in_one_finding(
+    tmp_path: Path, killed: str, after: str
+) -> None:
     """The last of three nodes has nobody left who could confirm that the others are gone."""
     with process_cluster(tmp_path, f"a{killed}") as cluster:
         for name in killed:
@@ -136,13 +140,13 @@ def test_killed_nodes_are_reported_together_as_unreachable(tmp_path: Path, kille
         assert f"b is {after}" in palaver("force-leave", "b", *where, code=0 if after == "dead" else 1)
 
 
-def test_commands_print_a_hint_if_no_node_runs(tmp_path: Path) -> None:
+def test_cli_commands_print_a_hint_if_no_node_runs(tmp_path: Path) -> None:
     assert "start one (`palaver dev`" in palaver("members", "--state-dir", str(tmp_path), code=1)
     closed = ("--url", f"http://{UNUSED_ADDRESS}", "--admin-token", ADMIN_TOKEN)
     assert "does not answer" in palaver("members", *closed, code=1)
 
 
-def test_connection_file_is_private_and_removed_at_exit(tmp_path: Path) -> None:
+def test_file_with_the_local_admin_connection_details_is_owner_only_and_removed_at_node_exit(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "a") as cluster:
         note = tmp_path / "a" / "state" / "running.json"
         assert note.stat().st_mode & 0o777 == 0o600
@@ -173,7 +177,7 @@ def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, nu
     process.stderr.close()
 
 
-def test_second_dev_node_joins_the_first_with_one_flag(tmp_path: Path) -> None:
+def test_second_development_server_joins_the_cluster_of_the_first_with_one_flag(tmp_path: Path) -> None:
     def names() -> set[str]:
         told = json.loads(palaver("members", "--json", "--state-dir", str(tmp_path)))
         return {one["name"] for one in told if one["status"] == "alive"}

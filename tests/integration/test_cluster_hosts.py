@@ -37,13 +37,13 @@ def cluster(whole: HostCluster) -> Iterator[HostCluster]:
     whole.network.remove_faults()
 
 
-def test_hosts_started_together_converge_without_false_failures(cluster: HostCluster) -> None:
+def test_cluster_nodes_started_together_converge_without_false_failure_detections(cluster: HostCluster) -> None:
     assert len(cluster.alive) == HOSTS
     assert_no_false_failures(MembershipLog([]), cluster.alive)
 
 
 @pytest.mark.parametrize(("host", "share"), [(DEAF, 1.0), (HARD_OF_HEARING, 0.8)])
-def test_host_with_inbound_packet_loss_causes_no_false_failures_of_others(
+def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_failed(
     cluster: HostCluster, host: int, share: float
 ) -> None:
     victim = cluster.nodes[host]
@@ -58,7 +58,7 @@ def test_host_with_inbound_packet_loss_causes_no_false_failures_of_others(
     assert_no_false_failures(since, others)
 
 
-def test_even_partition_declares_no_member_dead_and_heals(cluster: HostCluster) -> None:
+def test_cluster_split_into_equal_halves_declares_no_member_dead_and_heals(cluster: HostCluster) -> None:
     left = [node for node in cluster.alive if node.host <= HOSTS // 2]
     right = cluster.others(*left)
     since = MembershipLog(cluster.alive)

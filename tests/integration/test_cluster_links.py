@@ -73,7 +73,7 @@ class TestClusterLinks(LinkContractTests):
     pass
 
 
-def test_link_contract_holds_on_uvloop(tmp_path: Path) -> None:
+def test_inter_node_links_pass_the_delivery_flush_and_close_contract_tests_on_uvloop(tmp_path: Path) -> None:
     """uvloop, and IPv6 where the machine has it."""
     laws = LinkContractTests()
 
@@ -99,7 +99,7 @@ def has_ipv6() -> bool:
     return True
 
 
-async def test_link_of_a_non_member_is_refused_and_logged_once(
+async def test_inter_node_link_from_a_non_member_is_refused_and_logged_once(
     world: SocketWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     witness = await world.start("a")
@@ -117,7 +117,7 @@ async def test_link_of_a_non_member_is_refused_and_logged_once(
     assert not witness.links_seen
 
 
-async def test_member_without_link_support_stays_alive(world: SocketWorld) -> None:
+async def test_cluster_member_without_support_for_inter_node_links_is_still_seen_as_alive(world: SocketWorld) -> None:
     """As one of an earlier version."""
     a, b = await linked_pair(world)
     cluster, _ = world.running["a"]
@@ -136,7 +136,7 @@ async def test_member_without_link_support_stays_alive(world: SocketWorld) -> No
         await silent.close()
 
 
-async def test_exception_in_a_listener_keeps_its_links_open(
+async def test_inter_node_link_stays_open_when_its_message_handler_raises(
     world: SocketWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     a, b = await linked_pair(world)
@@ -155,7 +155,7 @@ async def test_exception_in_a_listener_keeps_its_links_open(
     ]
 
 
-async def test_link_statistics_count_messages_and_bytes(world: SocketWorld) -> None:
+async def test_inter_node_link_statistics_count_messages_and_bytes(world: SocketWorld) -> None:
     a, b = await linked_pair(world)
     for _ in range(5):
         a.links.send(b.links.me, bytes(1_000))
@@ -166,7 +166,9 @@ async def test_link_statistics_count_messages_and_bytes(world: SocketWorld) -> N
     assert 5_000 < here.bytes_in <= there.bytes_out < 10_000
 
 
-async def test_burst_of_silent_connections_leaves_only_the_newest_handshakes_open(world: SocketWorld) -> None:
+async def test_inter_node_link_listener_keeps_only_the_newest_handshakes_in_a_burst_of_silent_connections(
+    world: SocketWorld,
+) -> None:
     await world.start("a")
     _, links = world.running["a"]
     pairs = []

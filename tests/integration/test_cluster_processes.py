@@ -70,7 +70,7 @@ async def join(node: ClusterNode, identity: str, room: str) -> None:
         await client.join(room)
 
 
-def test_killed_nodes_are_unreachable_then_dead_and_come_back_with_and_without_their_disk(
+def test_killed_nodes_become_unreachable_then_dead_and_rejoin_with_or_without_their_stored_state(
     eight: ProcessCluster,
 ) -> None:
     with_disk, without = eight.nodes["h"], eight.nodes["g"]
@@ -93,7 +93,9 @@ def test_killed_nodes_are_unreachable_then_dead_and_come_back_with_and_without_t
     assert all((without.node_id, "dead") in node.member_statuses() for node in others)
 
 
-def test_five_second_stall_of_a_node_causes_no_death_and_no_false_suspicion(eight: ProcessCluster) -> None:
+def test_node_stalled_for_five_seconds_is_not_declared_dead_and_suspects_no_healthy_member(
+    eight: ProcessCluster,
+) -> None:
     victim = eight.nodes["f"]
     others = [node for node in eight.alive if node is not victim]
     incarnations = [node.view()["incarnation"] for node in others]
@@ -113,7 +115,7 @@ def test_five_second_stall_of_a_node_causes_no_death_and_no_false_suspicion(eigh
     assert [node.view()["incarnation"] for node in others] == incarnations, "nobody had to refute anything"
 
 
-def test_rolling_restart_causes_no_false_failures(eight: ProcessCluster) -> None:
+def test_rolling_cluster_restart_causes_no_false_failure_detections(eight: ProcessCluster) -> None:
     since = MembershipLog(eight.alive)
     for name in "bc":
         old = eight.nodes[name]
@@ -139,7 +141,7 @@ def test_node_with_dead_seeds_serves_alone_reports_it_and_retries(tmp_path: Path
         poll_until(lambda: ready(alone) == "ok\n")
 
 
-def test_a_node_that_is_its_own_only_seed_is_not_alone(tmp_path: Path) -> None:
+def test_node_that_is_its_own_only_seed_does_not_report_itself_as_isolated(tmp_path: Path) -> None:
     """All nodes have the same seed, as with one settings file."""
     port = free_port()
     seed = ("--set", f"cluster.seeds=127.0.0.1:{port}")
@@ -164,7 +166,7 @@ def test_node_that_leaves_the_cluster_keeps_serving(tmp_path: Path) -> None:
         assert leaver.post("/v1/cluster/leave") == {"acknowledged": 0}
 
 
-def test_a_living_member_cannot_be_declared_dead(eight: ProcessCluster) -> None:
+def test_force_leave_does_not_mark_a_reachable_cluster_member_as_dead(eight: ProcessCluster) -> None:
     node, other = eight.nodes["a"], eight.nodes["d"]
     assert node.post(f"/v1/cluster/members/{other.node_id}/force-leave")["status"] == "alive"
     assert alive_members(node) == {*"abcdefgh"}
@@ -228,7 +230,7 @@ def test_metrics_and_member_list_show_the_health_of_all_members(tmp_path: Path) 
         assert [report["subject"] for report in reports] == ["gossip activity", "failures", "heartbeats"]
 
 
-def test_unresolvable_seeds_are_logged_and_the_node_reports_being_alone(tmp_path: Path) -> None:
+def test_unresolvable_seeds_are_logged_and_the_node_reports_being_isolated(tmp_path: Path) -> None:
     absent = tmp_path / "seeds"
     with serving_process(tmp_path, "", "--join", f"file:{absent}", "--gossip-port", "0") as node:
         said = [

@@ -29,7 +29,7 @@ def refused(node: ClusterNode, other: str) -> bool:
     return any(event["kind"] == "refused" and event["facts"]["member"] == other for event in node.events())
 
 
-def test_reload_admits_an_added_node_key_and_refuses_a_removed_one(tmp_path: Path) -> None:
+def test_config_reload_admits_an_added_node_key_to_the_cluster_and_refuses_a_removed_one(tmp_path: Path) -> None:
     by_keys = 'admission = "keys"\n'
     public = {name: palaver("cluster", "id", "--state-dir", str(tmp_path / name / "state")).strip() for name in "ab"}
     with process_cluster(tmp_path) as cluster:
@@ -50,7 +50,9 @@ def test_reload_admits_an_added_node_key_and_refuses_a_removed_one(tmp_path: Pat
         assert alive_members(first) == {"a"}
 
 
-def test_reload_admits_an_added_authority_and_refuses_a_removed_one(tmp_path: Path) -> None:
+def test_config_reload_admits_nodes_of_an_added_cluster_authority_and_refuses_those_of_a_removed_one(
+    tmp_path: Path,
+) -> None:
     keys: dict[str, str] = {}
     for name in ("ours", "theirs"):
         palaver("cluster", "init", "--name", "test", "--authority", str(tmp_path / name))

@@ -31,7 +31,9 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def test_local_commands_accept_an_expired_replaced_or_misnamed_certificate(node: NodeProcess, tmp_path: Path) -> None:
+def test_cli_reaches_the_local_node_despite_an_expired_replaced_or_misnamed_tls_certificate(
+    node: NodeProcess, tmp_path: Path
+) -> None:
     assert rooms(tmp_path) == "[]\n", "it has expired"
 
     authority = trustme.CA()
@@ -44,7 +46,9 @@ def test_local_commands_accept_an_expired_replaced_or_misnamed_certificate(node:
     assert rooms(tmp_path) == "[]\n"
 
 
-def test_mismatched_side_port_url_is_distinguished_from_an_unreachable_node(tmp_path: Path, node: NodeProcess) -> None:
+def test_cli_distinguishes_a_tls_mismatch_in_the_admin_url_from_an_unreachable_node(
+    tmp_path: Path, node: NodeProcess
+) -> None:
     (tmp_path / "open").mkdir()
     with serving_process(tmp_path / "open", f"[http]\nadmin_token = '{ADMIN_TOKEN}'") as without:
         for url, reason in (

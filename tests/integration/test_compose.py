@@ -42,7 +42,7 @@ def asked(url: str) -> str:
         return ""
 
 
-def test_compose_services_form_a_cluster_of_three(tmp_path: Path) -> None:
+def test_docker_compose_services_form_a_cluster_of_three(tmp_path: Path) -> None:
     """The places of a container are folders of ours, and its address is on loopback."""
     programs = tmp_path / "bin"
     programs.mkdir()

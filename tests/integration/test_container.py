@@ -30,7 +30,7 @@ def told(instruction: str) -> str:
     return re.findall(rf"^{instruction} (.*)$", TEXT, re.MULTILINE)[-1]
 
 
-def test_image_installs_all_node_dependencies_except_aiortc() -> None:
+def test_container_image_installs_all_node_dependencies_except_aiortc() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert f'ARG WITHOUT="{LEFT_OUT}"' in TEXT
     assert 'ARG EXTRAS="nats otel"' in TEXT
@@ -41,7 +41,7 @@ def test_image_installs_all_node_dependencies_except_aiortc() -> None:
     assert set(found) == {each for each in wanted if not each.startswith(tuple(f"{one}>" for one in LEFT_OUT.split()))}
 
 
-def test_each_stage_that_downloads_trusts_the_authority_of_a_proxy_first() -> None:
+def test_container_build_stages_install_the_proxy_ca_certificate_before_any_download() -> None:
     stages = [each.splitlines()[:2] for each in re.split(r"^FROM ", TEXT, flags=re.MULTILINE)[1:]]
     images = [first for image, first in stages if image.startswith("$")]
     assert len(images) == 2

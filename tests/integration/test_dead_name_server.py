@@ -22,7 +22,7 @@ SEED = "[cluster]\nenabled = true\nport = 0\nseeds = ['away.invalid:7882']\n"
 
 
 @pytest.mark.timeout(60)
-def test_hanging_seed_lookup_delays_neither_startup_nor_shutdown(tmp_path: Path) -> None:
+def test_hanging_dns_lookup_of_a_seed_delays_neither_node_startup_nor_shutdown(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(AWAY)  # Python imports it at its start
     with serving_process(tmp_path, SEED, PYTHONPATH=str(tmp_path)) as node:
         assert node.logged("no seed address can be resolved; the node is alone and keeps trying")

@@ -112,7 +112,7 @@ def test_doctor_reports_servers_that_a_running_node_cannot_reach(scene: DoctorSe
 
 
 @pytest.mark.parametrize("flags", [(), ("--workers", "2")], ids=["one process", "workers"])
-def test_doctor_reports_a_stale_certificate_of_the_side_port(
+def test_doctor_reports_that_the_admin_http_port_still_serves_a_replaced_certificate(
     scene: DoctorSetup, inattentive: dict[str, str], flags: tuple[str, ...]
 ) -> None:
     """And whom to tell: workers hear of it by their supervisor."""

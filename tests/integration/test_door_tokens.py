@@ -60,7 +60,7 @@ async def exchange(node: NodeProcess, request: str) -> str:
         writer.close()
 
 
-async def test_no_door_repeats_a_token_in_a_response_or_in_the_log(tmp_path: Path) -> None:
+async def test_livekit_whip_and_whep_endpoints_never_leak_a_token_into_a_response_or_the_log(tmp_path: Path) -> None:
     now = time.time()
     valid = mint(KEY_ID, SECRET, identity="ann", room="garden", now=now)
     expired = mint(KEY_ID, SECRET, identity="ann", room="garden", now=now - 7200, ttl_seconds=60)

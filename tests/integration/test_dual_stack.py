@@ -25,7 +25,7 @@ pytestmark = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this ma
 LOOPBACKS = ("127.0.0.1", "[::1]")
 
 
-async def test_gateway_and_side_port_accept_ipv4_and_ipv6() -> None:
+async def test_websocket_gateway_and_admin_http_port_accept_ipv4_and_ipv6() -> None:
     async with running_node(gateway={"host": "::"}, http={"host": "::"}, media={"embedded": False}) as node:
         gateway, http = node.node.gateway_address[1], node.node.http_address[1]
         for host in LOOPBACKS:
@@ -37,7 +37,7 @@ async def test_gateway_and_side_port_accept_ipv4_and_ipv6() -> None:
                 await asyncio.sleep(0)
 
 
-async def test_workers_share_a_dual_stack_port() -> None:
+async def test_worker_processes_share_a_dual_stack_port() -> None:
     with ExitStack() as stack:
         port = reserve_port(stack, "gateway", "::", 0)
         for _ in range(2):
@@ -67,7 +67,7 @@ def test_dual_stack_node_joins_ipv4_members() -> None:
         four.close()
 
 
-async def test_dual_stack_socket_exchanges_ipv4_and_ipv6_datagrams() -> None:
+async def test_dual_stack_udp_socket_exchanges_datagrams_with_an_ipv4_peer() -> None:
     wide, four = await UdpTransport.open("wide", "::"), await UdpTransport.open("four")
     wide.add_peer("four", four.address)
     four.add_peer("wide", ("127.0.0.1", wide.address[1]))
@@ -81,7 +81,7 @@ async def test_dual_stack_socket_exchanges_ipv4_and_ipv6_datagrams() -> None:
 
 
 @pytest.mark.parametrize("everywhere", ["0.0.0.0", "::"])
-async def test_replies_come_from_the_address_that_the_peer_sent_to(everywhere: str) -> None:
+async def test_wildcard_udp_socket_replies_from_the_address_that_the_peer_sent_to(everywhere: str) -> None:
     wide, peer = await UdpTransport.open("wide", everywhere), await UdpTransport.open("peer")
     wide.add_peer("peer", peer.address)
     peer.add_peer("wide", ("127.0.0.9", wide.address[1]))  # the kernel would reply from 127.0.0.1

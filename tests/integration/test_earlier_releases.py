@@ -21,7 +21,9 @@ from palaver.settings import ClusterSettings
 from palaver.sharing import roster
 
 
-async def test_joins_do_not_wait_for_a_link_to_a_node_of_an_earlier_release(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_room_joins_do_not_wait_for_an_inter_node_link_to_a_node_of_an_earlier_release(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Each new node knows the old one first. It must not take that one for all there is."""
     monkeypatch.setattr(roster, "SETTLE_TIMEOUT_SECONDS", 3_600.0)
     with monkeypatch.context() as before:
@@ -49,7 +51,9 @@ async def test_joins_do_not_wait_for_a_link_to_a_node_of_an_earlier_release(monk
         pytest.param(lambda node: node.post("/v1/rooms", {"id": "room", "addedLater": 1}), id="field"),
     ],
 )
-async def test_command_reports_that_the_node_is_too_old(request_to: Callable[[LocalNodeClient], Any]) -> None:
+async def test_cli_reports_that_the_node_runs_a_release_too_old_for_the_command(
+    request_to: Callable[[LocalNodeClient], Any],
+) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}, cluster={"enabled": True}) as node:
         with pytest.raises(NodeError) as refused:
             await asyncio.to_thread(request_to, LocalNodeClient(node.http, ADMIN_TOKEN))

@@ -73,7 +73,9 @@ async def assert_documented_answers(node: RunningNode, requests: list[bytes]) ->
 
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
-async def test_a_damaged_request_gets_a_documented_answer(node: RunningNode, client: Client) -> None:
+async def test_corrupted_http_request_to_any_client_endpoint_gets_a_documented_status(
+    node: RunningNode, client: Client
+) -> None:
     rng = random.Random(client.name)
     requests = []
     for number in range(10 * ROUNDS):
@@ -90,7 +92,7 @@ async def test_a_damaged_request_gets_a_documented_answer(node: RunningNode, cli
     await assert_documented_answers(node, requests)
 
 
-async def test_a_damaged_request_for_a_session_gets_a_documented_answer(node: RunningNode) -> None:
+async def test_corrupted_http_request_for_a_whip_session_gets_a_documented_status(node: RunningNode) -> None:
     rng = random.Random(1)
     requests = []
     for number in range(10 * ROUNDS):
@@ -104,7 +106,7 @@ async def test_a_damaged_request_for_a_session_gets_a_documented_answer(node: Ru
 
 
 @pytest.mark.parametrize("client", [client for client in CLIENTS if client.opcode], ids=lambda client: client.name)
-async def test_damaged_frames_close_the_websocket_with_a_documented_code(node: RunningNode, client: Client) -> None:
+async def test_corrupted_frames_close_the_websocket_with_a_documented_code(node: RunningNode, client: Client) -> None:
     rng = random.Random(client.name)
     for number in range(40 * ROUNDS):
         damaged = rng.choice(
@@ -117,7 +119,7 @@ async def test_damaged_frames_close_the_websocket_with_a_documented_code(node: R
 
 
 @pytest.mark.parametrize(("client", "kind"), [(LIVEKIT, SignalRequest), (WORKER, WorkerMessage)], ids=["rtc", "agent"])
-async def test_messages_with_any_fields_disturb_no_other_client(node: RunningNode, client: Client, kind: type) -> None:
+async def test_fuzzed_livekit_messages_disturb_no_other_client(node: RunningNode, client: Client, kind: type) -> None:
     rng = random.Random(client.name)
     async with entered(node.url, LIVEKIT, LIVEKIT.token("ann")) as ann:
         listening = asyncio.create_task(ann.read_to_the_end())
@@ -142,7 +144,7 @@ async def test_messages_with_any_fields_disturb_no_other_client(node: RunningNod
 
 
 @pytest.mark.parametrize("identity", ["", "mallory"], ids=["server", "moderator"])
-async def test_calls_with_any_fields_get_a_result_or_a_twirp_error(node: RunningNode, identity: str) -> None:
+async def test_fuzzed_livekit_api_calls_get_a_result_or_a_twirp_error(node: RunningNode, identity: str) -> None:
     rng = random.Random(identity)
     claims = jwt.decode(API_CALLER.token(roomCreate=True, roomList=True), options={"verify_signature": False})
     token = jwt.encode(claims | {"sub": identity}, SECRET)

@@ -34,7 +34,9 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 
 
 @pytest.mark.parametrize("name", [name for name in INPUTS if not name.startswith(REPEATED)])
-async def test_hostile_input_costs_little_time_and_memory(node: NodeProcess, name: str) -> None:
+async def test_hostile_input_at_any_endpoint_neither_stalls_the_event_loop_nor_uses_much_memory(
+    node: NodeProcess, name: str
+) -> None:
     logged = len(node.logs)
     cost = await cost_of(node, INPUTS[name](node.url, name))
     assert cost.longest_turn <= MAX_TURN_SECONDS
@@ -42,7 +44,7 @@ async def test_hostile_input_costs_little_time_and_memory(node: NodeProcess, nam
     assert not [entry for entry in node.logs[logged:] if entry["level"] == "error"]
 
 
-async def test_side_port_decompresses_only_bodies_with_the_admin_token(node: NodeProcess) -> None:
+async def test_admin_api_decompresses_request_bodies_only_with_the_admin_token(node: NodeProcess) -> None:
     def request(token: str, body: bytes) -> bytes:
         headers = {"Content-Type": "application/json", "Content-Encoding": "gzip", "Connection": "close"}
         return http_request("POST", "/v1/bans", headers | {"Authorization": f"Bearer {token}"}, body)

@@ -73,7 +73,7 @@ def identities(node: RunningNode) -> list[str]:
     return [participant.identity for room in rooms for participant in room.participants.values()]
 
 
-async def test_every_route_of_a_door_has_a_row_in_the_table() -> None:
+async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_limit_tests() -> None:
     async with node_with() as node:
         router = node.node._parts.doors._server._runner.app.router
         requests = [(client.method, client.target) for client in CLIENTS] + [*WITHOUT_TOKEN]
@@ -102,7 +102,7 @@ def unusable_tokens(client: Client) -> dict[str, str]:
 
 
 @every_client
-async def test_only_a_valid_token_with_the_grant_admits_a_client(client: Client) -> None:
+async def test_every_client_endpoint_admits_only_a_valid_token_with_the_required_grant(client: Client) -> None:
     async with node_with() as node:
         for name, token in unusable_tokens(client).items():
             async with entered(node.url, client, token) as connection:
@@ -115,7 +115,7 @@ async def test_only_a_valid_token_with_the_grant_admits_a_client(client: Client)
 
 
 @each(client for client in CLIENTS if not client.target.startswith("/rtc"))  # LiveKit's requests name no room
-async def test_a_token_for_another_room_admits_no_client(client: Client) -> None:
+async def test_every_client_endpoint_refuses_a_token_for_another_room(client: Client) -> None:
     query = f"/{ROOM}" if client.target in ("/whip", "/whep") else ""
     async with node_with() as node:
         assert not await is_admitted(node.url, client, client.token(room="cellar"), query=query)
@@ -124,7 +124,7 @@ async def test_a_token_for_another_room_admits_no_client(client: Client) -> None
 
 
 @every_client
-async def test_the_operator_sees_why_a_token_was_refused(client: Client) -> None:
+async def test_every_client_endpoint_records_for_the_operator_why_a_token_was_refused(client: Client) -> None:
     async with node_with() as node:
         assert not await is_admitted(node.url, client, client.token(age=4000))
         assert [refusal.reason for refusal in node.node.plane.refused_joins.recent()] == ["token_expired"]
@@ -132,7 +132,9 @@ async def test_the_operator_sees_why_a_token_was_refused(client: Client) -> None
 
 
 @every_client
-async def test_a_key_that_the_issuer_has_just_published_is_fetched(client: Client, tmp_path: Path) -> None:
+async def test_every_client_endpoint_accepts_a_token_signed_with_a_newly_published_jwks_key(
+    client: Client, tmp_path: Path
+) -> None:
     keys = {name: Ed25519PrivateKey.generate() for name in ("old", "new")}
 
     def publish(name: str) -> None:
@@ -158,7 +160,7 @@ async def wait_for_the_end(node: RunningNode, client: Client, connection: RawCon
 
 @every_client
 @pytest.mark.parametrize("ruling", ["ban", "revocation"])
-async def test_a_ban_or_revocation_ends_the_session(client: Client, ruling: str) -> None:
+async def test_ban_or_token_revocation_ends_the_session_of_every_client_protocol(client: Client, ruling: str) -> None:
     token = client.token("mallory")
     async with node_with() as node, entered(node.url, client, token) as connection:
         assert connection.is_admitted
@@ -174,7 +176,7 @@ async def test_a_ban_or_revocation_ends_the_session(client: Client, ruling: str)
         await wait_for_the_end(node, client, connection, token)
 
 
-async def test_an_expiry_ends_every_kind_of_session() -> None:
+async def test_token_expiry_ends_the_session_of_every_client_protocol() -> None:
     async def expire(client: Client) -> None:
         async with node_with(auth={"leeway_seconds": 0.0, "renewal_seconds": 1.0}, rooms={"grace_ms": 1000}) as node:
             token = client.token(age=0, ttl_seconds=4)
@@ -188,7 +190,9 @@ async def test_an_expiry_ends_every_kind_of_session() -> None:
 
 @every_client
 @pytest.mark.parametrize("check_origins", [False, True])
-async def test_pages_of_other_origins_are_refused_where_origins_apply(client: Client, check_origins: bool) -> None:
+async def test_client_endpoints_with_origin_checks_refuse_web_pages_of_other_origins(
+    client: Client, check_origins: bool
+) -> None:
     async with node_with({"check_origins": check_origins}, gateway={"origins": ("https://app.example",)}) as node:
         async with entered(node.url, client, client.token(), headers=FOREIGN) as connection:
             is_checked = check_origins or client is PARTICIPANT
@@ -197,14 +201,14 @@ async def test_pages_of_other_origins_are_refused_where_origins_apply(client: Cl
             assert await is_admitted(node.url, client, client.token(), headers=headers)
 
 
-async def test_origins_also_apply_to_requests_without_a_token() -> None:
+async def test_origin_allowlist_also_applies_to_http_requests_without_a_token() -> None:
     async with node_with({"check_origins": True}, gateway={"origins": ()}) as node:
         for method, target in WITHOUT_TOKEN:
             assert (await exchange(node.url, http_request(method, target, FOREIGN))).status == 403
 
 
 @every_websocket
-async def test_a_request_that_is_no_upgrade_leaves_the_session_alone(client: Client) -> None:
+async def test_request_without_a_valid_websocket_upgrade_does_not_replace_the_existing_session(client: Client) -> None:
     token = client.token()
     async with node_with() as node, entered(node.url, client, token) as connection:
         sessions = [*node.node.plane.sessions.sessions]
@@ -222,7 +226,9 @@ async def test_a_request_that_is_no_upgrade_leaves_the_session_alone(client: Cli
 
 
 @every_body
-async def test_a_request_is_refused_before_its_body_is_read(client: Client) -> None:
+async def test_http_request_with_a_bad_token_or_excessive_length_is_refused_before_its_body_is_read(
+    client: Client,
+) -> None:
     async with node_with(gateway={"handshake_seconds": 60.0}) as node:
         for token, size, statuses in (("x", 1000, [401]), (client.token(), 2 << 20, [400, 413])):
             response = await exchange(node.url, client.request(token, {"Content-Length": size}, b""))
@@ -230,7 +236,7 @@ async def test_a_request_is_refused_before_its_body_is_read(client: Client) -> N
 
 
 @every_body
-async def test_a_client_that_sends_its_whole_body_first_still_gets_the_refusal(client: Client) -> None:
+async def test_unauthorized_client_that_uploads_a_large_body_before_reading_still_gets_its_401(client: Client) -> None:
     async with node_with() as node, raw_connection(node.url, client.request("x", body=bytes(3 << 20))) as connection:
         await connection.writer.drain()
         assert (await connection.read_response()).status == 401
@@ -242,7 +248,7 @@ def in_chunks(body: bytes, size: int) -> bytes:
 
 
 @every_body
-async def test_a_body_may_be_compressed_or_chunked_within_the_limit(client: Client) -> None:
+async def test_http_endpoints_accept_compressed_or_chunked_bodies_within_the_size_limit(client: Client) -> None:
     encodings = [
         ({"Content-Encoding": "gzip"}, gzip.compress),
         ({"Content-Encoding": "deflate"}, zlib.compress),
@@ -260,12 +266,12 @@ async def test_a_body_may_be_compressed_or_chunked_within_the_limit(client: Clie
 
 
 @every_body
-async def test_a_body_that_does_not_arrive_in_time_is_refused(client: Client) -> None:
+async def test_http_request_whose_body_does_not_arrive_in_time_gets_408(client: Client) -> None:
     async with node_with(gateway={"handshake_seconds": 0.5}) as node:
         assert (await exchange(node.url, client.request(client.token())[:-1])).status == 408
 
 
-async def test_a_request_without_a_token_has_only_a_small_body() -> None:
+async def test_http_routes_that_need_no_token_do_not_read_large_request_bodies() -> None:
     async with node_with() as node:
         for method, target in WITHOUT_TOKEN:
             headers = {"Content-Type": FRAGMENT, "Content-Length": 20_000}
@@ -274,7 +280,7 @@ async def test_a_request_without_a_token_has_only_a_small_body() -> None:
 
 
 @every_body
-async def test_large_bodies_count_against_the_byte_rate_of_their_token(client: Client) -> None:
+async def test_large_http_bodies_count_against_the_byte_rate_limit_of_their_token(client: Client) -> None:
     limits = {"received_bytes_per_second": 1000, "received_burst_bytes": 300_000}
     async with node_with(limits=limits) as node:
         request = client.request(client.token(), body=b"\xff" * 150_000)
@@ -285,7 +291,7 @@ async def test_large_bodies_count_against_the_byte_rate_of_their_token(client: C
 
 
 @each(client for client in CLIENTS if not client.opcode)
-async def test_requests_count_against_the_rate_limit(client: Client) -> None:
+async def test_http_requests_to_client_endpoints_get_429_above_the_request_rate_limit(client: Client) -> None:
     limits = {"requests_per_second": 1, "request_burst": 20, "identity_factor": 1, "address_factor": 1}
     async with node_with(limits=limits) as node:
         responses = await asyncio.gather(*(exchange(node.url, client.request(client.token())) for _ in range(60)))
@@ -312,7 +318,9 @@ def padded(client: Client, size: int) -> bytes:
 
 
 @every_websocket
-async def test_a_websocket_that_exceeds_a_limit_is_closed_with_its_code(client: Client) -> None:
+async def test_websocket_that_exceeds_a_rate_or_size_limit_is_closed_with_the_matching_close_code(
+    client: Client,
+) -> None:
     limits = {"requests_per_second": 10, "received_bytes_per_second": 1000, "received_burst_bytes": 300_000}
     async with node_with(limits=limits) as node:
         for name, (flood, code) in FLOODS.items():
@@ -331,7 +339,7 @@ async def test_a_websocket_without_a_first_message_is_closed(client: Client) -> 
 
 
 @each(client for client in CLIENTS if not client.target.startswith("/twirp"))
-async def test_sessions_count_against_the_limit_of_connections(client: Client) -> None:
+async def test_sessions_of_every_client_protocol_count_against_the_connection_limit_per_address(client: Client) -> None:
     async with node_with(gateway={"max_connections_per_address": 2}) as node, AsyncExitStack() as stack:
         other = client if client.is_participant or client.opcode else PARTICIPANT
         for identity in ("ann", "ben"):
@@ -352,7 +360,7 @@ async def test_addresses_of_one_ipv6_prefix_share_the_limit_of_connections(clien
 
 
 @every_client
-async def test_an_abandoned_session_leaves_nothing_behind(client: Client) -> None:
+async def test_node_frees_the_abandoned_connections_and_sessions_of_every_client_protocol(client: Client) -> None:
     async with node_with(rooms={"grace_ms": 1000}) as node:
         for size in (10, -1, None):
             async with raw_connection(node.url, client.request(client.token(f"user{size}"))[:size]) as connection:

@@ -25,7 +25,7 @@ async def taken(hook: WebhookReceiver, count: int) -> list[dict[str, Any]]:
     return told
 
 
-async def test_killed_owner_loses_and_duplicates_no_webhook_event(tmp_path: Path) -> None:
+async def test_killing_the_room_owner_node_neither_loses_nor_duplicates_webhook_events(tmp_path: Path) -> None:
     """The receiver is away then, and the moderator at the other node. Nothing comes twice when the owner is back."""
     async with webhook_receiver() as hook:
         flags = ("--set", f"webhooks.urls={hook.url}", "--set", f"webhooks.key={KEY_ID}")

@@ -105,7 +105,9 @@ async def test_jetstream_deduplicates_resent_events(server: NatsServer, monkeypa
         assert told_of("meanwhile", await published(server, 12)) == list(enumerate(CALL_EVENTS, start=1))
 
 
-async def test_missing_stream_is_logged_with_a_remedy(server: NatsServer, caplog: pytest.LogCaptureFixture) -> None:
+async def test_missing_jetstream_stream_for_room_events_is_logged_with_a_remedy(
+    server: NatsServer, caplog: pytest.LogCaptureFixture
+) -> None:
     async with running_node(events={"nats": server.url}) as node:
         await join_publish_and_leave(node, "room")
         advice = "nats stream add palaver-events --subjects 'palaver-events.>'"
@@ -129,7 +131,7 @@ def bus_of(node: RunningNode) -> dict[str, float]:
     indirect=["server"],
     ids=["sealed", "full account"],
 )
-async def test_no_event_is_dropped_while_the_stream_refuses_all_events(
+async def test_no_room_event_is_dropped_while_jetstream_refuses_all_events(
     server: NatsServer, is_sealed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """JetStream answers 400 to that, as it does to an event that is too large."""
@@ -152,7 +154,7 @@ async def test_no_event_is_dropped_while_the_stream_refuses_all_events(
 
 
 @SMALL
-async def test_event_that_exceeds_max_payload_with_its_header_is_dropped_alone(server: NatsServer) -> None:
+async def test_only_the_room_event_that_exceeds_nats_max_payload_with_its_header_is_dropped(server: NatsServer) -> None:
     """The server counts the header, and ends the connection of whoever sends more than max_payload."""
     await make_stream(server)
     async with running_node(events={"nats": server.url}, webhooks=SOON) as node:
@@ -172,7 +174,9 @@ async def test_event_that_exceeds_max_payload_with_its_header_is_dropped_alone(s
 
 
 @SMALL
-async def test_oversized_event_blocks_its_room_until_it_is_dropped(server: NatsServer) -> None:
+async def test_room_event_too_large_for_jetstream_is_dropped_and_later_events_of_its_room_follow(
+    server: NatsServer,
+) -> None:
     await make_stream(server)
     async with running_node(events={"nats": server.url}, webhooks=SOON) as node:
         async with joined_client(node, "alice", attributes={"a": "x" * 1000, "b": "x" * 1000}) as alice:

@@ -12,7 +12,7 @@ from harness.command import clean_environ
 PAGE = Path(__file__).parents[2] / "docs/deploying.md"
 
 
-def test_documented_first_install_passes_the_doctor(tmp_path: Path) -> None:
+def test_documented_installation_steps_pass_the_doctor_checks(tmp_path: Path) -> None:
     (recipe,) = re.findall(
         r"^## As a service\n.*?\n\n((?:    [^\n]+\n)+)", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE
     )

@@ -98,7 +98,9 @@ def recorded_frames(folder: Path) -> int:
 
 
 @pytest.mark.parametrize("has_cluster", ["true", "false"])
-async def test_call_and_recording_continue_through_the_engine_switch(clone: FreshClone, has_cluster: str) -> None:
+async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to_the_native_engine(
+    clone: FreshClone, has_cluster: str
+) -> None:
     folder = clone.root / "calls"
     with clone.node(
         *ON_LOOPBACK, "--set", f"recording.folder={folder}", "--set", f"cluster.enabled={has_cluster}"
@@ -124,7 +126,9 @@ async def test_call_and_recording_continue_through_the_engine_switch(clone: Fres
             assert metrics(node.http)["palaver_media_producers"] == 2
 
 
-async def test_livekit_client_is_asked_to_retry_and_has_video_after_the_engine_switch(clone: FreshClone) -> None:
+async def test_livekit_client_is_asked_to_retry_until_the_native_media_engine_is_built_and_then_gets_video(
+    clone: FreshClone,
+) -> None:
     with clone.node() as node:
         async with python_client() as anna, python_client() as ben:
             with pytest.raises(AssertionError, match=f"ConnectError: .*LiveKit clients {BEING_BUILT}"):
@@ -141,7 +145,9 @@ async def test_livekit_client_is_asked_to_retry_and_has_video_after_the_engine_s
             await ben.hears("anna")
 
 
-async def test_whip_and_whep_are_asked_to_retry_and_work_after_the_engine_switch(clone: FreshClone) -> None:
+async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_engine_is_built(
+    clone: FreshClone,
+) -> None:
     with clone.node(*ON_LOOPBACK) as node:
         whip, whep = node.where["whip"], node.where["whip"].replace("/whip/", "/whep/")
         for url, offer in ((whip, OBS), (whep, PLAYER)):
@@ -157,7 +163,9 @@ async def test_whip_and_whep_are_asked_to_retry_and_work_after_the_engine_switch
                 await watching.wait_for_playback()
 
 
-def test_ffmpeg_prints_the_retry_delay_during_the_engine_build(clone: FreshClone) -> None:
+def test_ffmpeg_whip_client_prints_the_retry_delay_while_the_native_media_engine_is_being_built(
+    clone: FreshClone,
+) -> None:
     with clone.node() as node, av.logging.Capture() as printed:
         level = av.logging.get_level()
         av.logging.set_level(av.logging.INFO)  # the default of the ffmpeg command
@@ -171,7 +179,9 @@ def test_ffmpeg_prints_the_retry_delay_during_the_engine_build(clone: FreshClone
     assert re.search(f"WHIP encoders {BEING_BUILT}", "".join(message for _, _, message in printed))
 
 
-async def test_all_nodes_of_a_clone_share_one_build_and_switch(clone: FreshClone) -> None:
+async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_engine_and_all_switch_to_it(
+    clone: FreshClone,
+) -> None:
     with clone.node(*ON_LOOPBACK) as first, clone.node(*ON_LOOPBACK, "--join", first.where["gossip"]) as second:
         await eventually(lambda: len(first.cluster_nodes) == 2, "the nodes form a cluster")
         clone.show_progress(0, 103)
@@ -187,7 +197,9 @@ async def test_all_nodes_of_a_clone_share_one_build_and_switch(clone: FreshClone
         ]
 
 
-async def test_a_call_continues_when_only_its_media_node_switches(clone: FreshClone) -> None:
+async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to_the_native_engine(
+    clone: FreshClone,
+) -> None:
     """The room's owner has no media engine, so only the other node's announcement tells the owner of the switch."""
     without_media = ("--set", "media.embedded=false")
     with clone.node(*without_media) as owner:
@@ -202,7 +214,9 @@ async def test_a_call_continues_when_only_its_media_node_switches(clone: FreshCl
                     assert metrics(media.http)["palaver_media_consumers"] == 2
 
 
-async def test_a_failed_build_is_reported_and_make_engine_completes_the_switch(clone: FreshClone) -> None:
+async def test_failed_build_of_the_native_media_engine_is_reported_and_a_manual_rebuild_activates_it(
+    clone: FreshClone,
+) -> None:
     with clone.node() as node:
         clone.tell_cargo("fail")
         reply = await refusal(node, "could not be built (see .venv/engine.log); correct that and run `make engine`")
@@ -218,12 +232,12 @@ async def test_a_failed_build_is_reported_and_make_engine_completes_the_switch(c
         assert (await ask(node.where["whip"], body=OBS)).status == 201
 
 
-async def test_outdated_cargo_is_reported(tmp_path: Path) -> None:
+async def test_node_reports_that_cargo_is_too_old_to_build_the_native_media_engine(tmp_path: Path) -> None:
     with FreshClone(tmp_path, cargo_version="1.70.0").node() as node:
         assert re.search(r"needs Rust 1\.\d+ or newer", (await refusal(node, "this is cargo 1.70.0")).text)
 
 
-async def test_calls_stay_on_aiortc_if_the_built_engine_cannot_start(clone: FreshClone) -> None:
+async def test_calls_stay_on_aiortc_if_the_native_media_engine_cannot_start(clone: FreshClone) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         with clone.node(*ON_LOOPBACK, "--set", f"media.port={port}") as node:
@@ -233,7 +247,9 @@ async def test_calls_stay_on_aiortc_if_the_built_engine_cannot_start(clone: Fres
                 await running.is_seen_and_heard()
 
 
-async def test_a_node_that_is_set_to_aiortc_builds_nothing_and_serves_audio_to_livekit(clone: FreshClone) -> None:
+async def test_node_configured_for_aiortc_builds_no_native_engine_and_serves_audio_to_livekit_clients(
+    clone: FreshClone,
+) -> None:
     with clone.node("--set", "media.engine=aiortc") as node:
         async with python_client() as anna, python_client() as ben:
             await anna.join(node.livekit_url, node.demo_token("anna"))
@@ -244,7 +260,7 @@ async def test_a_node_that_is_set_to_aiortc_builds_nothing_and_serves_audio_to_l
         assert not (clone.root / ".venv/engine.lock").exists()
 
 
-async def test_encoders_and_players_work_on_a_node_that_stays_on_aiortc(tmp_path: Path) -> None:
+async def test_whip_and_whep_work_with_the_aiortc_media_engine(tmp_path: Path) -> None:
     async with (
         running_node(doors=WHIP_ENABLED, media={"engine": "aiortc"}) as node,
         player(endpoint_url(node, "/whep"), node.token("viewer", "studio")) as watching,

@@ -73,7 +73,9 @@ pytestmark = pytest.mark.uvloop
     ],
 )
 @pytest.mark.parametrize("trusting", [True, False], ids=["after the token", "before the token"])
-async def test_protocol_violation_closes_with_its_close_code(sent: bytes, code: int, trusting: bool) -> None:
+async def test_websocket_protocol_violation_closes_the_connection_with_the_matching_close_code(
+    sent: bytes, code: int, trusting: bool
+) -> None:
     handler = Recorder(trusting)
     limits: dict[str, Any] = {"max_message_bytes": 1000, "max_message_bytes_before_auth": 1000, "max_fragments": 8}
     async with serving(handler, **limits) as gateway:
@@ -87,7 +89,7 @@ async def test_protocol_violation_closes_with_its_close_code(sent: bytes, code: 
         assert gateway.counters.closes == {code: 1}
 
 
-async def test_the_good_frame_before_a_broken_one_is_answered_first() -> None:
+async def test_gateway_answers_a_valid_websocket_frame_before_it_closes_on_the_invalid_one_behind_it() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"good") + frame(3))
         assert await client.message() == b"good"
@@ -96,13 +98,13 @@ async def test_the_good_frame_before_a_broken_one_is_answered_first() -> None:
 
 @pytest.mark.parametrize("size", [0, 1, 125, 126, 127, 65535, 65536, 262_144])
 @pytest.mark.parametrize("opcode", [TEXT, BINARY])
-async def test_messages_of_every_length_encoding_are_echoed(size: int, opcode: int) -> None:
+async def test_gateway_echoes_websocket_messages_of_every_payload_length_encoding(size: int, opcode: int) -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(opcode, b"x" * size))
         assert await client.next_frame() == (opcode, b"x" * size)
 
 
-async def test_fragmented_message_with_an_interleaved_ping_is_reassembled() -> None:
+async def test_fragmented_websocket_message_with_an_interleaved_ping_is_reassembled() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, "grü".encode()[:3], final=False), frame(PING, b"p"))
         client.send(frame(CONTINUATION, "grü".encode()[3:], final=False), frame(CONTINUATION, b"n"))
@@ -110,13 +112,13 @@ async def test_fragmented_message_with_an_interleaved_ping_is_reassembled() -> N
         assert await client.next_frame() == (TEXT, "grün".encode())
 
 
-async def test_sixty_thousand_fragments_of_one_byte_are_capped() -> None:
+async def test_websocket_message_with_too_many_fragments_closes_the_connection_with_1009() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"a", final=False), frame(CONTINUATION, b"a", final=False) * 65_000)
         assert await client.close_code() == 1009
 
 
-async def test_invalid_utf8_is_refused_before_its_message_ends() -> None:
+async def test_gateway_refuses_invalid_utf8_in_a_websocket_fragment_before_the_message_ends() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"good", final=False))
         client.send(frame(CONTINUATION, b"\xff", final=False))  # and no more follows
@@ -126,7 +128,7 @@ async def test_invalid_utf8_is_refused_before_its_message_ends() -> None:
 # --- limits before and after the token ---
 
 
-async def test_message_size_limit_is_lower_before_authentication() -> None:
+async def test_websocket_message_size_limit_is_lower_before_authentication() -> None:
     handler = Recorder(trusting=False)
     handler.on_message = lambda connection, message: setattr(connection, "authenticated", message == b"token")
     limits: dict[str, Any] = {"max_message_bytes_before_auth": 100, "max_message_bytes": 50_000}
@@ -145,7 +147,7 @@ async def test_message_size_limit_is_lower_before_authentication() -> None:
     [frame(TEXT, b"x" * 101), frame(TEXT, b"x" * 60, final=False) + frame(CONTINUATION, b"x" * 60)],
     ids=["whole", "in fragments"],
 )
-async def test_a_token_that_is_too_long_is_named_with_its_setting(sent: bytes) -> None:
+async def test_gateway_names_the_size_limit_setting_when_it_refuses_an_oversized_token_message(sent: bytes) -> None:
     setting = "gateway.max_message_bytes_before_auth"
     async with serving(Recorder(trusting=False), max_message_bytes_before_auth=100) as gateway:
         async with RawWebSocket.open(gateway) as client:
@@ -163,7 +165,7 @@ async def test_unauthenticated_client_cannot_make_the_node_buffer_a_large_frame(
         assert await client.close_code() == 1009
 
 
-async def test_fragmentation_does_not_bypass_the_size_limit_before_authentication() -> None:
+async def test_websocket_fragmentation_does_not_bypass_the_size_limit_before_authentication() -> None:
     async with serving(Recorder(trusting=False)) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 3000, final=False), frame(CONTINUATION, b"x" * 3000))
         assert await client.close_code() == 1009
@@ -172,7 +174,7 @@ async def test_fragmentation_does_not_bypass_the_size_limit_before_authenticatio
 # --- control frames ---
 
 
-async def test_pings_are_answered_in_order_with_their_payload() -> None:
+async def test_websocket_pings_are_answered_in_order_with_their_payload() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         payloads = [b"", b"a", b"\xff" * 125]
         client.send(*(frame(PING, payload) for payload in payloads))
@@ -180,7 +182,7 @@ async def test_pings_are_answered_in_order_with_their_payload() -> None:
 
 
 @pytest.mark.parametrize("opcode", [PING, PONG])
-async def test_a_flood_of_control_frames_is_rate_limited(opcode: int) -> None:
+async def test_flood_of_websocket_control_frames_is_rate_limited(opcode: int) -> None:
     async with (
         serving(Recorder(), Clock(), control_frames_per_second=20) as gateway,
         RawWebSocket.open(gateway) as client,
@@ -189,7 +191,7 @@ async def test_a_flood_of_control_frames_is_rate_limited(opcode: int) -> None:
         assert await client.close_code() == 4013
 
 
-async def test_control_frames_within_the_rate_limit_are_always_accepted() -> None:
+async def test_websocket_control_frames_within_the_rate_limit_are_always_accepted() -> None:
     clock = Clock()
     async with (
         serving(Recorder(), clock, control_frames_per_second=20) as gateway,
@@ -202,7 +204,7 @@ async def test_control_frames_within_the_rate_limit_are_always_accepted() -> Non
             clock.now += 1.0
 
 
-async def test_unsolicited_pongs_are_ignored_and_counted() -> None:
+async def test_unsolicited_websocket_pongs_are_ignored_and_counted() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(PONG, b"who asked?"), frame(TEXT, b"hello"))
         assert await client.next_frame() == (TEXT, b"hello")
@@ -213,7 +215,7 @@ async def test_unsolicited_pongs_are_ignored_and_counted() -> None:
 
 
 @pytest.mark.parametrize("code", [1000, 1001, 1003, 1005, 1011, 3000, 3999, 4000, 4999])
-async def test_a_close_is_echoed_and_reported(code: int) -> None:
+async def test_gateway_echoes_a_websocket_close_frame_and_reports_its_code_to_the_handler(code: int) -> None:
     """1005 stands for a close without a code, which is answered without one."""
     sent = b"" if code == 1005 else struct.pack("!H", code)
     handler = Recorder()
@@ -224,7 +226,7 @@ async def test_a_close_is_echoed_and_reported(code: int) -> None:
         assert handler.ended == [code]
 
 
-async def test_data_after_close_is_ignored() -> None:
+async def test_gateway_ignores_data_after_a_websocket_close_frame() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.send(close_frame(1000), frame(TEXT, b"late"), frame(3), frame(PING, b"late") * 1000)
@@ -234,7 +236,7 @@ async def test_data_after_close_is_ignored() -> None:
         assert handler.ended == [1000]
 
 
-async def test_disconnect_without_a_close_frame_is_reported_as_1006() -> None:
+async def test_websocket_disconnect_without_a_close_frame_is_reported_as_1006() -> None:
     handler = Recorder()
     async with serving(handler) as gateway:
         async with RawWebSocket.open(gateway) as client:
@@ -245,7 +247,7 @@ async def test_disconnect_without_a_close_frame_is_reported_as_1006() -> None:
         assert gateway.counters.connections_open == 0
 
 
-async def test_close_flushes_queued_messages_and_drops_later_ones() -> None:
+async def test_closing_a_websocket_flushes_queued_messages_and_drops_later_ones() -> None:
     handler = Recorder()
 
     def leave(connection: Any, message: bytes) -> None:
@@ -267,7 +269,7 @@ async def test_close_flushes_queued_messages_and_drops_later_ones() -> None:
         assert handler.ended == [4502]
 
 
-async def test_a_peer_that_never_answers_a_close_is_cut_off_in_time() -> None:
+async def test_gateway_disconnects_a_client_that_does_not_answer_its_close_frame_in_time() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, close_seconds=3.0) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -278,7 +280,7 @@ async def test_a_peer_that_never_answers_a_close_is_cut_off_in_time() -> None:
         await client.ended()
 
 
-async def test_reserved_close_code_is_sent_as_1011() -> None:
+async def test_gateway_sends_1011_instead_of_a_reserved_websocket_close_code() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))

@@ -13,7 +13,9 @@ from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame
 pytestmark = pytest.mark.uvloop
 
 
-async def test_handler_exception_closes_only_its_connection(caplog: pytest.LogCaptureFixture) -> None:
+async def test_exception_in_the_gateway_message_handler_closes_only_that_connection(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     handler = Recorder()
 
     def stumble(connection: Any, message: bytes) -> None:
@@ -56,7 +58,7 @@ async def test_handler_exception_on_open_or_close_keeps_the_gateway_serving(
             assert await client.message() == b"hello"
 
 
-async def test_a_message_may_be_kept_after_the_handler_returned() -> None:
+async def test_gateway_message_stays_intact_if_the_handler_keeps_it_after_returning() -> None:
     kept: list[bytes] = []
 
     class Keeper(Recorder):
@@ -74,7 +76,7 @@ async def test_a_message_may_be_kept_after_the_handler_returned() -> None:
 # --- without a handler ---
 
 
-async def test_without_a_handler_connections_and_messages_are_pulled() -> None:
+async def test_gateway_without_a_handler_delivers_connections_and_messages_through_accept_and_receive() -> None:
     async with serving() as gateway, RawWebSocket.open(gateway) as client:
         connection = await gateway.accept()
         assert connection is not None
@@ -88,7 +90,7 @@ async def test_without_a_handler_connections_and_messages_are_pulled() -> None:
         assert [await connection.receive(), await connection.receive()] == [b"last", None]
 
 
-async def test_full_inbox_pauses_reading() -> None:
+async def test_gateway_pauses_reading_from_a_connection_whose_receive_queue_is_full() -> None:
     async with serving() as gateway, RawWebSocket.open(gateway) as client:
         connection = await gateway.accept()
         assert connection is not None
@@ -106,7 +108,7 @@ async def test_full_inbox_pauses_reading() -> None:
         client.writer.transport.abort()
 
 
-async def test_accept_returns_none_when_the_gateway_closes() -> None:
+async def test_gateway_accept_returns_none_when_the_gateway_closes() -> None:
     async with serving() as gateway:
         waiting = asyncio.ensure_future(gateway.accept())
         await asyncio.sleep(0)
@@ -114,7 +116,7 @@ async def test_accept_returns_none_when_the_gateway_closes() -> None:
         assert await waiting is None
 
 
-async def test_receive_and_accept_raise_if_a_handler_is_set() -> None:
+async def test_gateway_receive_and_accept_raise_if_a_handler_is_set() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway):
         await handler.until(lambda: bool(handler.connections))

@@ -35,7 +35,7 @@ pytestmark = pytest.mark.uvloop
         pytest.param(request(extra=[("Origin", "https://evil.example")]), 403, id="another origin"),
     ],
 )
-async def test_a_bad_request_gets_its_answer_and_the_socket_is_closed(raw: bytes, status: int) -> None:
+async def test_invalid_websocket_handshake_gets_an_http_error_and_its_socket_is_closed(raw: bytes, status: int) -> None:
     handler = Recorder()
     async with serving(handler, origins=("https://app.example",)) as gateway:
         answer = await ask(gateway, raw)
@@ -48,13 +48,13 @@ async def test_a_bad_request_gets_its_answer_and_the_socket_is_closed(raw: bytes
             assert await client.message() == b"hello"
 
 
-async def test_a_tls_hello_on_the_plain_port_is_closed_at_once() -> None:
+async def test_gateway_closes_a_connection_at_once_if_it_sends_a_tls_hello_to_the_plaintext_port() -> None:
     clock = Clock()  # stands still: no deadline does it
     async with serving(Recorder(), clock) as gateway:
         assert (await ask(gateway, bytes.fromhex("160301020001000001fc0303") + bytes(500))).status == 0
 
 
-async def test_a_silent_socket_is_closed_when_the_handshake_time_is_over() -> None:
+async def test_gateway_closes_a_silent_socket_after_the_handshake_timeout() -> None:
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
@@ -70,7 +70,7 @@ async def test_a_silent_socket_is_closed_when_the_handshake_time_is_over() -> No
         writer.close()
 
 
-async def test_slow_request_does_not_extend_the_handshake_timeout() -> None:
+async def test_slowly_sent_upgrade_request_does_not_extend_the_websocket_handshake_timeout() -> None:
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
@@ -84,7 +84,7 @@ async def test_slow_request_does_not_extend_the_handshake_timeout() -> None:
         writer.close()
 
 
-async def test_a_request_in_single_bytes_is_upgraded() -> None:
+async def test_gateway_accepts_a_websocket_upgrade_request_that_arrives_byte_by_byte() -> None:
     async with serving(Recorder()) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
         for byte in request():
@@ -95,14 +95,14 @@ async def test_a_request_in_single_bytes_is_upgraded() -> None:
         writer.close()
 
 
-async def test_bytes_after_the_request_are_frames() -> None:
+async def test_gateway_parses_bytes_right_behind_the_upgrade_request_as_websocket_frames() -> None:
     then = frame(PING, b"p") + frame(TEXT, b"hello") + frame(TEXT, b"split")[:3]
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway, then=then) as client:
         client.send(frame(TEXT, b"split")[3:])
         assert [await client.next_frame() for _ in range(3)] == [(10, b"p"), (TEXT, b"hello"), (TEXT, b"split")]
 
 
-async def test_handshake_passes_on_subprotocol_and_token() -> None:
+async def test_websocket_handshake_selects_the_subprotocol_and_passes_the_bearer_token_to_the_handler() -> None:
     handler = Recorder()
     raw = request(extra=[("Sec-WebSocket-Protocol", "palaver.v1, bearer.aaa.bbb.ccc")])
     async with serving(handler) as gateway, RawWebSocket.open(gateway, raw) as client:
@@ -112,7 +112,7 @@ async def test_handshake_passes_on_subprotocol_and_token() -> None:
         assert handler.connections[0].address == "127.0.0.1"
 
 
-async def test_a_token_is_never_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_gateway_never_logs_the_token_of_a_websocket_handshake(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(0)
     async with serving(Recorder(), token_in_query=True) as gateway:
         protocols = ("Sec-WebSocket-Protocol", "palaver.v1, bearer.sesame")
@@ -136,7 +136,7 @@ async def test_forwarded_addresses_are_accepted_only_from_trusted_proxies() -> N
 # --- caps ---
 
 
-async def test_half_open_sockets_beyond_the_cap_are_closed_at_once() -> None:
+async def test_gateway_closes_new_sockets_at_once_at_its_limit_of_pending_handshakes() -> None:
     async with serving(Recorder(), max_half_open=2) as gateway:
         waiting = [await asyncio.open_connection(*gateway.address) for _ in range(2)]
         await until(lambda: gateway.counters.half_open == 2)
@@ -148,7 +148,7 @@ async def test_half_open_sockets_beyond_the_cap_are_closed_at_once() -> None:
         waiting[1][1].close()
 
 
-async def test_half_open_sockets_of_one_address_are_capped() -> None:
+async def test_gateway_limits_the_pending_handshakes_of_one_ip_address() -> None:
     async with serving(Recorder(), max_half_open_per_address=1) as gateway:
         _, writer = await asyncio.open_connection(*gateway.address)
         await until(lambda: gateway.counters.half_open == 1)
@@ -156,13 +156,13 @@ async def test_half_open_sockets_of_one_address_are_capped() -> None:
         writer.close()
 
 
-async def test_a_full_node_answers_503() -> None:
+async def test_gateway_at_its_connection_limit_answers_503_with_retry_after() -> None:
     async with serving(Recorder(), max_connections=1) as gateway, RawWebSocket.open(gateway):
         answer = await ask(gateway, request())
         assert (answer.status, "retry-after" in answer.headers) == (503, True)
 
 
-async def test_one_address_cannot_take_all_connections() -> None:
+async def test_gateway_answers_429_to_an_ip_address_at_its_connection_limit() -> None:
     async with serving(Recorder(), max_connections_per_address=1) as gateway:
         async with RawWebSocket.open(gateway):
             assert (await ask(gateway, request())).status == 429
@@ -174,7 +174,7 @@ async def test_one_address_cannot_take_all_connections() -> None:
 # --- start ---
 
 
-async def test_port_in_use_is_reported_in_one_sentence() -> None:
+async def test_gateway_reports_a_port_in_use_and_names_the_setting() -> None:
     async with serving(Recorder()) as gateway:
         host, port = gateway.address
         second = ClientGateway(GatewaySettings(host=host, port=port), Recorder())
@@ -182,7 +182,7 @@ async def test_port_in_use_is_reported_in_one_sentence() -> None:
             await second.start()
 
 
-async def test_non_local_bind_address_is_reported_in_one_sentence() -> None:
+async def test_gateway_reports_a_non_local_bind_address_and_names_the_setting() -> None:
     with pytest.raises(StartError, match=r"cannot listen on 192\.0\.2\.1:0: .*gateway\.host"):
         await ClientGateway(GatewaySettings(host="192.0.2.1", port=0), Recorder()).start()
 
@@ -202,7 +202,7 @@ async def test_gateway_uses_tls_if_a_certificate_is_set(tmp_path: Path) -> None:
         assert (await ask(gateway, request())).status == 0  # plain HTTP on the TLS port
 
 
-def test_unusable_certificate_is_reported(tmp_path: Path) -> None:
+def test_gateway_raises_a_settings_error_for_a_missing_tls_certificate_file(tmp_path: Path) -> None:
     settings = GatewaySettings(tls_certificate=str(tmp_path / "none.pem"))
     with pytest.raises(SettingsError, match=r"gateway\.tls_certificate"):
         ClientGateway(settings, Recorder())

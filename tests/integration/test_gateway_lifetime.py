@@ -80,7 +80,7 @@ async def fill(connection: Any, droppable: bool, count: int, size: int = 8 * KIB
     return most
 
 
-async def test_droppable_messages_are_shed_and_memory_stays_flat_for_a_reader_that_never_reads() -> None:
+async def test_gateway_sheds_droppable_messages_and_keeps_memory_bounded_for_a_client_that_never_reads() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, NeverReads(gateway):
         await handler.until(lambda: bool(handler.messages))
@@ -93,7 +93,7 @@ async def test_droppable_messages_are_shed_and_memory_stays_flat_for_a_reader_th
         assert handler.ended == []
 
 
-async def test_a_reader_that_never_reads_is_closed_with_4002() -> None:
+async def test_gateway_closes_a_client_that_never_reads_with_code_4002() -> None:
     handler, clock = Recorder(echo=False), Clock()
     async with serving(handler, clock) as gateway, NeverReads(gateway):
         await handler.until(lambda: bool(handler.messages))
@@ -108,7 +108,7 @@ async def test_a_reader_that_never_reads_is_closed_with_4002() -> None:
         assert connection.queued_bytes == 0
 
 
-async def test_reading_resumes_when_a_slow_reader_catches_up() -> None:
+async def test_gateway_resumes_reading_from_a_slow_client_when_it_catches_up() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, NeverReads(gateway) as client:
         await handler.until(lambda: bool(handler.messages))
@@ -126,7 +126,7 @@ async def test_reading_resumes_when_a_slow_reader_catches_up() -> None:
         assert gateway.counters.slow_readers == 1
 
 
-async def test_a_slow_reader_gets_whole_frames_and_its_close() -> None:
+async def test_slow_websocket_client_gets_only_complete_frames_and_then_the_close_frame() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.writer.transport.pause_reading()  # type: ignore[attr-defined]
@@ -136,7 +136,7 @@ async def test_a_slow_reader_gets_whole_frames_and_its_close() -> None:
         assert await client.close_code() == 4002
 
 
-async def test_large_burst_does_not_mark_a_client_as_a_slow_reader() -> None:
+async def test_large_outgoing_burst_does_not_make_the_gateway_close_a_client_as_too_slow() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -146,7 +146,7 @@ async def test_large_burst_does_not_mark_a_client_as_a_slow_reader() -> None:
         assert handler.ended == []
 
 
-async def test_messages_of_one_loop_turn_are_sent_in_one_write() -> None:
+async def test_gateway_batches_the_messages_of_one_event_loop_iteration_into_one_write() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -162,7 +162,7 @@ async def test_messages_of_one_loop_turn_are_sent_in_one_write() -> None:
 # --- time ---
 
 
-async def test_without_a_token_in_time_the_connection_is_closed_with_4501() -> None:
+async def test_gateway_closes_a_connection_with_4501_if_no_token_arrives_in_time() -> None:
     handler, clock = Recorder(trusting=False), Clock()
     async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -175,7 +175,7 @@ async def test_without_a_token_in_time_the_connection_is_closed_with_4501() -> N
         assert handler.ended == [4501]
 
 
-async def test_authentication_timeout_is_suspended_while_the_node_delays_the_client() -> None:
+async def test_authentication_timeout_is_suspended_while_the_gateway_pauses_reading_from_the_client() -> None:
     handler, clock = Recorder(trusting=False), Clock()
     async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -198,7 +198,7 @@ async def test_authenticated_connection_has_no_authentication_timeout() -> None:
         assert await client.next_frame() == (PING, b"")
 
 
-async def test_an_idle_client_that_answers_its_pings_stays_for_ever() -> None:
+async def test_gateway_keeps_an_idle_client_connected_while_it_answers_pings() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -213,7 +213,7 @@ async def test_an_idle_client_that_answers_its_pings_stays_for_ever() -> None:
         assert handler.ended == []
 
 
-async def test_a_client_that_is_silent_for_two_and_a_half_pings_is_closed_with_4003() -> None:
+async def test_gateway_closes_a_client_with_4003_after_two_and_a_half_ping_intervals_of_silence() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
         await handler.until(lambda: bool(handler.connections))
@@ -225,7 +225,7 @@ async def test_a_client_that_is_silent_for_two_and_a_half_pings_is_closed_with_4
         assert handler.ended == [4003]
 
 
-async def test_partially_received_frame_resets_the_idle_timeout() -> None:
+async def test_partially_received_websocket_frame_resets_the_idle_timeout() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"go"))
@@ -243,7 +243,7 @@ async def test_partially_received_frame_resets_the_idle_timeout() -> None:
 # --- the end ---
 
 
-async def test_shutdown_sends_a_close_to_every_client_and_waits_for_replies() -> None:
+async def test_gateway_shutdown_sends_a_close_frame_to_every_client_and_waits_for_the_replies() -> None:
     handler = Recorder()
     async with serving(handler, close_seconds=PATIENCE) as gateway:
         async with RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as two:
@@ -261,7 +261,7 @@ async def test_shutdown_sends_a_close_to_every_client_and_waits_for_replies() ->
         assert len(gateway.table.wheel) == 0
 
 
-async def test_shutdown_stops_waiting_for_clients_after_a_timeout() -> None:
+async def test_gateway_shutdown_stops_waiting_for_clients_after_a_timeout() -> None:
     handler = Recorder()
     async with serving(handler, close_seconds=0.1) as gateway, RawWebSocket.open(gateway):
         await handler.until(lambda: bool(handler.connections))
@@ -269,7 +269,7 @@ async def test_shutdown_stops_waiting_for_clients_after_a_timeout() -> None:
         assert gateway.counters.connections_open == 0
 
 
-async def test_closes_can_be_spread_over_time() -> None:
+async def test_gateway_shutdown_can_spread_the_closing_of_connections_over_time() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(RawWebSocket.open(gateway)) for _ in range(4)]
@@ -283,7 +283,7 @@ async def test_closes_can_be_spread_over_time() -> None:
         await closing
 
 
-async def test_a_second_close_does_not_wait_for_the_spread_of_the_first() -> None:
+async def test_second_gateway_shutdown_closes_all_clients_without_waiting_for_a_gradual_first_one() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as two:
         await handler.until(lambda: len(handler.connections) == 2)
@@ -297,7 +297,7 @@ async def test_a_second_close_does_not_wait_for_the_spread_of_the_first() -> Non
         assert sorted([await one.close_code(), await two.close_code()]) == [4001, 4001]
 
 
-async def test_run_serves_until_close() -> None:
+async def test_gateway_run_method_serves_clients_until_the_gateway_is_closed() -> None:
     handler = Recorder()
     async with serving() as other:
         host, _ = other.address
@@ -313,7 +313,7 @@ async def test_run_serves_until_close() -> None:
     await running
 
 
-async def test_closed_connection_leaves_no_timer() -> None:
+async def test_closed_gateway_connection_leaves_no_timer_and_is_garbage_collected() -> None:
     handler = Recorder()
     async with serving(handler) as gateway:
         for ending in (close_frame(1000), frame(3), b""):
@@ -327,7 +327,7 @@ async def test_closed_connection_leaves_no_timer() -> None:
         await until(lambda: not gc.collect() and not any(reference() for reference in remains))
 
 
-async def test_many_connections_are_counted_and_numbered() -> None:
+async def test_gateway_counts_its_connections_and_gives_each_a_unique_id() -> None:
     handler = Recorder()
     async with serving(handler) as gateway:
         async with AsyncExitStack() as stack:

@@ -9,7 +9,7 @@ from unit.gateway.raw_websocket import BINARY, CLOSE, PING, TEXT, RawWebSocket, 
 pytestmark = pytest.mark.uvloop
 
 
-async def test_interleaved_messages_of_clients_are_not_mixed_up() -> None:
+async def test_shared_gateway_read_buffer_does_not_mix_up_interleaved_messages_of_two_clients() -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as other:
         for number in range(3):
             for client, opcode in ((one, TEXT), (other, BINARY)):
@@ -17,7 +17,7 @@ async def test_interleaved_messages_of_clients_are_not_mixed_up() -> None:
                 assert await client.next_frame() == (opcode, b"%d" % number)
 
 
-async def test_partial_frame_does_not_block_other_connections() -> None:
+async def test_partial_websocket_frame_does_not_block_other_connections() -> None:
     whole = frame(TEXT, b"begun early, ended late")
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as slow, RawWebSocket.open(gateway) as quick:
         slow.send(frame(TEXT, b"first"))
@@ -40,7 +40,7 @@ async def test_partial_frame_does_not_block_other_connections() -> None:
     ],
     ids=["half a frame", "a broken rule", "a goodbye", "a ping and a goodbye"],
 )
-async def test_end_of_one_connection_does_not_affect_another(left: bytes) -> None:
+async def test_bytes_left_in_the_shared_read_buffer_by_a_closed_websocket_do_not_affect_another(left: bytes) -> None:
     async with serving(Recorder()) as gateway, RawWebSocket.open(gateway) as other:
         for number in range(3):
             async with RawWebSocket.open(gateway) as client:
@@ -54,7 +54,7 @@ async def test_end_of_one_connection_does_not_affect_another(left: bytes) -> Non
 
 
 @pytest.mark.parametrize("before", [b"", frame(PING, b"?")], ids=["alone", "behind a ping"])
-async def test_close_frame_is_answered(before: bytes) -> None:
+async def test_gateway_answers_a_websocket_close_frame_sent_alone_or_right_behind_a_ping(before: bytes) -> None:
     async with serving(Recorder()) as gateway:
         for _ in range(3):
             async with RawWebSocket.open(gateway) as client:
@@ -64,7 +64,7 @@ async def test_close_frame_is_answered(before: bytes) -> None:
                 assert await client.close_code() == 1000
 
 
-async def test_unfinished_message_of_a_closed_connection_is_discarded() -> None:
+async def test_gateway_discards_the_unfinished_fragmented_message_of_a_closed_connection() -> None:
     async with serving(Recorder()) as gateway:
         async with RawWebSocket.open(gateway) as client:
             client.send(frame(TEXT, b"begun", final=False), close_frame(1000))
@@ -74,7 +74,7 @@ async def test_unfinished_message_of_a_closed_connection_is_discarded() -> None:
             assert await client.message() == b"whole"
 
 
-async def test_a_small_message_follows_a_large_one() -> None:
+async def test_gateway_reads_a_small_message_intact_after_a_large_one() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 200_000))
@@ -84,7 +84,7 @@ async def test_a_small_message_follows_a_large_one() -> None:
         assert handler.messages[1] == b"next"
 
 
-async def test_a_flood_of_small_messages_arrives() -> None:
+async def test_gateway_delivers_all_of_20000_small_messages_sent_in_one_burst() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 100) * 20_000)

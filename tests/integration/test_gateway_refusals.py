@@ -31,7 +31,7 @@ pytestmark = pytest.mark.uvloop
         pytest.param(bytes.fromhex("1603010200010001fc03"), "gateway.tls_certificate", id="TLS"),
     ],
 )
-async def test_refused_handshake_logs_one_warning_with_a_remedy(
+async def test_refused_websocket_handshake_logs_one_warning_with_a_remedy(
     raw: bytes, told: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with serving(Recorder()) as gateway:
@@ -48,7 +48,7 @@ async def test_full_node_logs_a_hint_to_raise_max_connections(caplog: pytest.Log
     assert "raise gateway.max_connections" in caplog.text
 
 
-async def test_a_drain_blames_the_load_balancer_only_for_new_clients_after_its_health_checks(
+async def test_draining_gateway_warns_about_the_load_balancer_only_if_new_clients_arrive_after_a_grace_time(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def from_(address: str) -> bytes:
@@ -67,7 +67,7 @@ async def test_a_drain_blames_the_load_balancer_only_for_new_clients_after_its_h
     assert "configure the load balancer to check /readyz" in warning
 
 
-async def test_root_path_reports_readiness_to_load_balancers(
+async def test_gateway_root_path_reports_readiness_to_load_balancers(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with serving(Recorder()) as gateway:
@@ -82,7 +82,9 @@ async def test_root_path_reports_readiness_to_load_balancers(
     assert caplog.records == []
 
 
-async def test_proxy_without_forwarded_addresses_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+async def test_gateway_warns_if_a_trusted_proxy_sends_no_forwarded_client_address(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """All of them would share one address, and its limits."""
     async with serving(Recorder(), trusted_proxies=("127.0.0.1",)) as gateway:
         async with RawWebSocket.open(gateway, request(extra=[("X-Forwarded-For", "203.0.113.9")])):
@@ -94,7 +96,7 @@ async def test_proxy_without_forwarded_addresses_logs_a_warning(caplog: pytest.L
     assert warning.startswith("all clients of a proxy count as one address: the proxy is in gateway.trusted_proxies")
 
 
-async def test_preflight_check_of_a_page_gets_503_at_the_connection_limit() -> None:
+async def test_browser_preflight_request_gets_503_when_the_gateway_is_at_its_connection_limit() -> None:
     asked = question("/v1", ("Origin", "https://app.example"))
     async with serving(Recorder(), max_connections=1, origins=("*",)) as gateway:
         assert (await ask(gateway, asked)).status == 426
@@ -109,7 +111,9 @@ def question(target: str = "/v1", *extra: tuple[str, str]) -> bytes:
     return request(target, without=ours, extra=extra)
 
 
-async def test_preflight_check_reports_whether_the_origin_is_allowed(caplog: pytest.LogCaptureFixture) -> None:
+async def test_gateway_tells_a_browser_preflight_request_whether_its_origin_is_allowed(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async with serving(Recorder(), origins=("https://app.example",)) as gateway:
         yes = await ask(gateway, question("/v1", ("Origin", "https://app.example")))
         assert (yes.status, yes.headers["access-control-allow-origin"]) == (426, "*")

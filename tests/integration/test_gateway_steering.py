@@ -59,7 +59,9 @@ async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncItera
 
 
 @pytest.mark.parametrize(("target", "upgrades"), [("/v1?room=far", [0, 1]), ("/v1?room=near", [1, 0]), ("/v1", [1, 0])])
-async def test_the_owner_of_the_hinted_room_answers_the_handshake(target: str, upgrades: list[int]) -> None:
+async def test_websocket_handshake_is_passed_to_the_worker_process_that_owns_the_room_in_its_url(
+    target: str, upgrades: list[int]
+) -> None:
     async with two_workers() as workers:
         async with RawWebSocket.open(workers.gateways[0], request(target), frame(TEXT, b"hello")) as client:
             assert await client.message() == b"hello"
@@ -67,7 +69,7 @@ async def test_the_owner_of_the_hinted_room_answers_the_handshake(target: str, u
         assert [gateway.counters.half_open for gateway in workers.gateways] == [0, 0]
 
 
-async def test_a_burst_of_sockets_arrives_completely() -> None:
+async def test_burst_of_sockets_is_passed_to_the_worker_process_that_owns_their_room_without_loss() -> None:
     async with two_workers() as workers, AsyncExitStack() as stack:
         count = MAX_CLIENTS_PER_TURN + 10
         for _ in range(count):  # blocking, so that all requests wait before the first is accepted
@@ -75,7 +77,7 @@ async def test_a_burst_of_sockets_arrives_completely() -> None:
         await until(lambda: workers.upgrades == [0, count])
 
 
-async def test_a_silent_socket_is_half_open_until_it_names_its_room() -> None:
+async def test_socket_counts_as_a_pending_handshake_until_it_is_passed_to_the_worker_that_owns_its_room() -> None:
     async with two_workers(max_half_open=1) as workers:
         first = workers.gateways[0]
         reader, writer = await asyncio.open_connection(*first.address)
@@ -87,7 +89,7 @@ async def test_a_silent_socket_is_half_open_until_it_names_its_room() -> None:
         writer.close()
 
 
-async def test_a_silent_socket_is_closed_at_the_deadline_of_its_handshake() -> None:
+async def test_gateway_with_several_workers_closes_a_silent_socket_after_the_handshake_timeout() -> None:
     clock = Clock()
     async with two_workers(clock) as workers:
         first = workers.gateways[0]
@@ -98,7 +100,7 @@ async def test_a_silent_socket_is_closed_at_the_deadline_of_its_handshake() -> N
         assert ((await answer).status, first.counters.half_open) == (0, 0)
 
 
-async def test_the_receiver_applies_its_limit_of_half_open_sockets() -> None:
+async def test_worker_applies_its_pending_handshake_limit_to_sockets_passed_by_another_worker() -> None:
     async with two_workers(max_half_open=1) as workers:
         first, second = workers.gateways
         _, writer = await asyncio.open_connection(*first.address)
@@ -109,14 +111,16 @@ async def test_the_receiver_applies_its_limit_of_half_open_sockets() -> None:
         writer.close()
 
 
-async def test_the_receiver_keeps_its_reserved_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_worker_refuses_a_socket_passed_by_another_worker_if_only_reserved_file_descriptors_remain(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async with two_workers() as workers:
         monkeypatch.setattr(upgrade, "lowest_reserved_descriptor", lambda reserved: 1)
         assert (await ask(workers.gateways[0], request("/v1?room=far"))).status == 0
         assert workers.gateways[1].counters.refused[0] == 1
 
 
-async def test_a_socket_stays_if_the_inbox_of_the_owner_is_full() -> None:
+async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_owner_is_full() -> None:
     async with two_workers() as workers:
         workers.handoffs[1].stop()
         with suppress(BlockingIOError):
@@ -126,7 +130,7 @@ async def test_a_socket_stays_if_the_inbox_of_the_owner_is_full() -> None:
             assert workers.upgrades == [1, 0]
 
 
-async def test_no_socket_is_steered_to_a_worker_of_an_earlier_release() -> None:
+async def test_no_client_socket_is_passed_to_a_worker_process_of_an_earlier_release() -> None:
     async with two_workers() as workers:
         workers.handoffs[1]._inboxes[1].send(msgspec.msgpack.encode(["Hello", 2, SECOND, True]))
         await until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)

@@ -46,7 +46,7 @@ async def read_to_the_end(reader: asyncio.StreamReader) -> None:
 
 
 @pytest.mark.parametrize("said", ["nothing", "half a hello", "a hello and no more"])
-async def test_an_unfinished_tls_handshake_is_counted_and_closed_when_its_time_is_over(
+async def test_unfinished_tls_handshake_counts_as_pending_and_is_closed_after_the_handshake_timeout(
     tls: dict[str, str], said: str
 ) -> None:
     clock, hello = Clock(), client_hello()
@@ -68,7 +68,7 @@ async def test_an_unfinished_tls_handshake_is_counted_and_closed_when_its_time_i
         writer.close()
 
 
-async def test_tls_and_upgrade_share_one_handshake_timeout(tls: dict[str, str]) -> None:
+async def test_tls_and_websocket_upgrade_share_one_handshake_timeout(tls: dict[str, str]) -> None:
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0, **tls) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
@@ -86,7 +86,9 @@ async def test_tls_and_upgrade_share_one_handshake_timeout(tls: dict[str, str]) 
 
 
 @pytest.mark.parametrize("cap", ["max_half_open", "max_half_open_per_address"])
-async def test_unfinished_tls_handshakes_count_against_the_caps(tls: dict[str, str], cap: str) -> None:
+async def test_unfinished_tls_handshakes_count_against_the_gateway_limits_on_pending_handshakes(
+    tls: dict[str, str], cap: str
+) -> None:
     async with serving(Recorder(), **{cap: 2}, **tls) as gateway:
         waiting = [await asyncio.open_connection(*gateway.address) for _ in range(2)]
         await until(lambda: gateway.counters.half_open == 2)
@@ -99,7 +101,7 @@ async def test_unfinished_tls_handshakes_count_against_the_caps(tls: dict[str, s
         waiting[1][1].close()
 
 
-async def test_a_failed_tls_handshake_leaves_nothing_behind(
+async def test_failed_tls_handshake_leaves_no_pending_socket_or_timer_in_the_gateway(
     tls: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
     async with serving(Recorder(), **tls) as gateway:
@@ -124,7 +126,7 @@ async def test_a_closing_node_does_not_wait_for_tls_handshakes(tls: dict[str, st
         writer.close()
 
 
-async def test_a_certificate_is_exchanged_under_load(tmp_path: Path) -> None:
+async def test_gateway_replaces_its_tls_certificate_under_load_without_failing_a_connection(tmp_path: Path) -> None:
     """Connections made before, during and after the exchange all get their echoes; each sees one of the two."""
     handler = Recorder()
     first, second = trustme.CA(), trustme.CA()

@@ -97,7 +97,7 @@ class RaisingTransport:
 
 
 @pytest.mark.parametrize("message", [SHORT, LONG], ids=["short", "long"])
-async def test_a_transport_that_raises_ends_its_own_socket_and_no_other(
+async def test_gateway_write_error_closes_only_the_failing_connection(
     message: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
     handler = Recorder(echo=False)
@@ -137,11 +137,11 @@ async def scene_of_a_byte_that_the_socket_did_not_take() -> None:
         assert rest == b"1\x81\x012"
 
 
-async def test_partial_write_keeps_byte_order_on_uvloop() -> None:
+async def test_gateway_keeps_byte_order_after_a_partial_socket_write_on_uvloop() -> None:
     await scene_of_a_byte_that_the_socket_did_not_take()
 
 
-def test_partial_write_keeps_byte_order_on_asyncio() -> None:
+def test_gateway_keeps_byte_order_after_a_partial_socket_write_on_asyncio() -> None:
     asyncio.run(scene_of_a_byte_that_the_socket_did_not_take())
 
 
@@ -161,7 +161,7 @@ async def test_reset_sockets_do_not_block_writes_to_other_clients(
 
 
 @pytest.mark.parametrize("message", [SHORT, LONG], ids=["short", "long"])
-def test_a_peer_that_answers_our_close_and_resets_is_no_failure(
+def test_gateway_logs_no_error_if_a_client_answers_the_close_frame_and_resets_the_connection(
     message: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
     """On asyncio's own loop, whose half-close raises ENOTCONN where the peer has gone."""

@@ -366,7 +366,7 @@ SCENES: dict[str, Callable[[Path], Scene]] = {kind: globals()[kind] for kind in 
 
 @needs_promtool
 @pytest.mark.parametrize("kind", SCENES)
-async def test_health_issue_is_reported_diagnosed_counted_alerted_and_logged(
+async def test_each_node_health_issue_appears_in_admin_api_doctor_metrics_alerts_and_log(
     kind: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with watched() as well:
@@ -391,7 +391,7 @@ async def test_health_issue_is_reported_diagnosed_counted_alerted_and_logged(
 
 
 @needs_promtool
-async def test_oversized_tokens_count_as_refused_tokens(tmp_path: Path) -> None:
+async def test_oversized_tokens_raise_the_health_issue_and_alert_for_refused_tokens(tmp_path: Path) -> None:
     async with watched() as well:
         before = (await well.ask("/metrics")).text
     async with long_tokens(tmp_path) as node:

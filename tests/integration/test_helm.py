@@ -67,7 +67,7 @@ def made(request: pytest.FixtureRequest) -> Objects:
 
 
 @needs_go
-def test_rendered_objects_match_the_kubernetes_schemas(made: Objects) -> None:
+def test_helm_chart_renders_objects_that_match_the_kubernetes_schemas(made: Objects) -> None:
     from kubernetes_validate import validate
 
     kinds = {kind for kind, _ in made}
@@ -86,7 +86,7 @@ def environ_of(container: dict[str, Any]) -> dict[str, str]:
 
 
 @needs_go
-def test_chart_environment_variables_are_valid_settings(made: Objects) -> None:
+def test_helm_chart_environment_variables_are_valid_settings(made: Objects) -> None:
     """Labels that a cluster does not have are empty texts."""
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
     without_labels = {"PALAVER_NODE__REGION": "", "PALAVER_CLUSTER__ZONE": ""}
@@ -100,7 +100,7 @@ def test_chart_environment_variables_are_valid_settings(made: Objects) -> None:
 
 
 @needs_go
-def test_region_and_zone_come_from_the_values_or_else_from_the_labels_of_the_machine(made: Objects) -> None:
+def test_helm_chart_takes_region_and_zone_from_its_values_or_else_from_kubernetes_node_labels(made: Objects) -> None:
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
     settings, _ = read(environ=environ_of(container))
     assert settings is not None
@@ -109,7 +109,7 @@ def test_region_and_zone_come_from_the_values_or_else_from_the_labels_of_the_mac
 
 
 @needs_go
-def test_a_release_can_join_the_nodes_of_another_region() -> None:
+def test_helm_release_can_join_the_cluster_nodes_of_another_region() -> None:
     other_pods = {"ipBlock": {"cidr": "198.51.100.0/24"}}
     made = render(HOST | {"seeds": ["us.example.org:7882"], "networkPolicy": {"nodes": [other_pods]}})
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
@@ -132,7 +132,7 @@ def test_a_release_can_join_the_nodes_of_another_region() -> None:
         ('http.tls_certificate = "a"\n', "HTTPS"),
     ],
 )
-def test_probes_use_the_scheme_and_port_of_the_side_port(settings: str, scheme: str) -> None:
+def test_helm_chart_probes_use_the_scheme_and_port_of_the_http_health_endpoint(settings: str, scheme: str) -> None:
     """Another port among the settings changes nothing: the chart's variables go before them."""
     values = HOST | {"settings": f"{settings}[limits]\nrequests_per_second = 20\n"}
     pod = render(values)["StatefulSet", "calls"]["spec"]["template"]
@@ -148,7 +148,7 @@ def test_probes_use_the_scheme_and_port_of_the_side_port(settings: str, scheme: 
 
 @needs_go
 @pytest.mark.parametrize("made", [ALL], indirect=True)
-def test_load_balancer_exposes_port_443_and_preserves_client_addresses(made: Objects) -> None:
+def test_helm_chart_load_balancer_exposes_port_443_and_preserves_client_addresses(made: Objects) -> None:
     """gateway.url names no port: 443 is meant. Each comes with an address of their own."""
     service = made["Service", "calls"]["spec"]
     ports = {each["port"]: each["targetPort"] for each in service["ports"]}
@@ -166,7 +166,7 @@ def test_frozen_node_fails_its_readiness_probe_before_livekits_sdks_give_up(made
 
 
 @needs_go
-def test_media_use_a_host_port_and_the_host_address() -> None:
+def test_helm_chart_exposes_media_on_a_host_port_and_advertises_the_host_address() -> None:
     for values, address in (({}, "192.0.2.2"), ({"advertise": "203.0.113.7"}, "203.0.113.7")):
         made = render(HOST | {"media": {"enabled": True} | values})
         (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
@@ -181,7 +181,7 @@ def test_media_use_a_host_port_and_the_host_address() -> None:
 
 
 @needs_go
-def test_media_use_a_node_port_if_host_ports_are_forbidden() -> None:
+def test_helm_chart_can_expose_media_on_a_node_port_instead_of_a_host_port() -> None:
     """The Pod Security Standards name the fields that a level restricts."""
     values = HOST | {"media": {"enabled": True, "nodePort": 31_883}}
     made = render(values)
@@ -201,7 +201,7 @@ def test_media_use_a_node_port_if_host_ports_are_forbidden() -> None:
 
 
 @pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
-def test_the_notes_name_the_pod_security_levels_that_refuse_a_port_of_the_machine() -> None:
+def test_helm_install_notes_name_the_pod_security_levels_that_forbid_host_ports() -> None:
     media = {"enabled": True}
     assert "baseline and restricted refuse pods with such a port" in installation_notes(HOST | {"media": media})
     assert "restricted" not in installation_notes(HOST | {"media": media | {"nodePort": 31_883}})
@@ -209,7 +209,7 @@ def test_the_notes_name_the_pod_security_levels_that_refuse_a_port_of_the_machin
 
 
 @needs_go
-def test_network_policy_admits_prometheus_of_another_namespace() -> None:
+def test_helm_chart_network_policy_admits_prometheus_of_another_namespace() -> None:
     monitoring = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
     values = HOST | {"networkPolicy": {"prometheus": [monitoring]}}
     made = render(values)
@@ -220,7 +220,7 @@ def test_network_policy_admits_prometheus_of_another_namespace() -> None:
 
 @needs_go
 @pytest.mark.parametrize("made", [HOST], indirect=True)
-def test_init_container_admits_its_pod_to_the_cluster(made: Objects, tmp_path: Path) -> None:
+def test_helm_chart_init_container_admits_its_pod_to_the_cluster(made: Objects, tmp_path: Path) -> None:
     pod = made["StatefulSet", "calls"]["spec"]["template"]["spec"]
     (admission,) = pod["initContainers"]
     program = tmp_path / "palaver"
@@ -240,7 +240,7 @@ def test_init_container_admits_its_pod_to_the_cluster(made: Objects, tmp_path: P
 
 
 @pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
-def test_enabling_autoscaling_keeps_the_replica_count() -> None:
+def test_enabling_autoscaling_in_the_helm_chart_keeps_the_current_replica_count() -> None:
     """Kubernetes takes a number that leaves the object for 1, and would end all others at once."""
     there = {"StatefulSet/calls": {"spec": {"replicas": 7}}}
     nodes = render_with_go(HOST | {"autoscaling": {"enabled": True}}, there)["StatefulSet", "calls"]
@@ -261,12 +261,12 @@ def test_helm_and_the_test_renderer_produce_the_same_objects(values: dict[str, A
 
 
 @needs_go
-def test_chart_requires_a_host() -> None:
+def test_helm_chart_fails_to_render_without_a_public_host_name() -> None:
     with pytest.raises(AssertionError, match="host is needed: the name that clients connect to"):
         render({})
 
 
-def test_every_value_is_described_and_checked() -> None:
+def test_every_helm_chart_value_has_a_comment_and_a_schema_entry() -> None:
     """A comment stands before each line of values.yaml that begins a value, and the schema has the same names."""
     import jsonschema
 
@@ -293,7 +293,7 @@ def test_every_value_is_described_and_checked() -> None:
         {"maxUnavailable": "1"},
     ],
 )
-def test_chart_schema_refuses_invalid_values(wrong: dict[str, Any]) -> None:
+def test_helm_chart_schema_refuses_invalid_values(wrong: dict[str, Any]) -> None:
     import jsonschema
 
     values = yaml.safe_load((CHART / "values.yaml").read_text())

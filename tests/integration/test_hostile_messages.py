@@ -61,7 +61,7 @@ async def hostile(node: RunningNode, identity: str = "", role: Role = "participa
         yield one
 
 
-async def test_last_duplicate_json_key_applies_to_both_check_and_use() -> None:
+async def test_join_with_a_duplicate_json_key_uses_the_last_value_for_both_authorization_and_joining() -> None:
     """So that no check sees another value than the one that is used."""
     async with running_node(media=NO_MEDIA) as node, hostile(node) as client:
         token = json.dumps(node.token("alice", room="mine"))
@@ -73,7 +73,7 @@ async def test_last_duplicate_json_key_applies_to_both_check_and_use() -> None:
         assert (joined["id"], joined["result"]["room"]["id"]) == (2, "mine")
 
 
-async def test_injection_strings_are_treated_as_plain_text() -> None:
+async def test_join_treats_html_path_and_prototype_injection_strings_as_plain_text() -> None:
     async with running_node(media=NO_MEDIA) as node, hostile(node) as client:
         html, proto = "<img src=x onerror=alert(1)>", "__proto__"
         params = {"room": "../../etc/passwd", "token": node.token("alice"), "name": html}
@@ -84,7 +84,7 @@ async def test_injection_strings_are_treated_as_plain_text() -> None:
 
 
 @pytest.mark.parametrize("depth", [33, 10_000, 100_000])
-async def test_deep_nesting_is_refused_and_the_connection_stays(depth: int) -> None:
+async def test_deeply_nested_json_request_is_refused_and_the_connection_stays_open(depth: int) -> None:
     async with running_node(media=NO_MEDIA) as node, hostile(node, "alice") as client:
         params = '{"t":1,"x":' + "[" * depth + "]" * depth + "}"
         refused = await client.say('{"jsonrpc":"2.0","id":1,"method":"heartbeat","params":' + params + "}")
@@ -92,7 +92,7 @@ async def test_deep_nesting_is_refused_and_the_connection_stays(depth: int) -> N
         assert (await client.ask("heartbeat", t=1))["t"] == 1
 
 
-async def test_bad_utf8_in_messagepack_is_refused_and_the_connection_stays() -> None:
+async def test_bad_utf8_in_messagepack_is_refused_and_the_connection_stays_open() -> None:
     import msgspec
 
     async with running_node(media=NO_MEDIA) as node, hostile(node) as client:
@@ -130,7 +130,7 @@ async def test_refused_messages_log_nothing_and_refused_handshakes_log_one_line(
         assert "a client requested the path '/elsewhere', but gateway.path is /v1" in told
 
 
-async def test_a_flood_of_rooms_with_random_names_ends_at_the_cap_and_leaves_nothing() -> None:
+async def test_flood_of_joins_to_random_rooms_stops_at_the_room_limit_and_leaks_no_room() -> None:
     """A thousand joins as fast as they go, each into a room of its own."""
     limits, flood = {"rooms": 50, "address_factor": 10_000}, 1000
     async with running_node(media=NO_MEDIA, limits=limits, rooms={"grace_ms": 0, "flap_ms": 0}) as node:
@@ -177,7 +177,7 @@ async def test_token_revoked_during_a_call_ends_the_session_and_cannot_rejoin() 
             assert refused["reason"] == "token_revoked"
 
 
-async def test_offer_flood_does_not_overflow_a_slow_peer() -> None:
+async def test_flood_of_sdp_offers_is_rate_limited_and_does_not_disconnect_a_slow_recipient() -> None:
     """It has them all to read that were delivered, in order, and keeps its connection."""
     media = {"embedded": False}
     async with (

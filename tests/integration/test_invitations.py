@@ -24,7 +24,7 @@ async def come(node: ClusterNode, code: str) -> str:
         return (await guest.join(ROOM, name="Anna")).you.identity
 
 
-async def test_an_invitation_outlives_its_node_and_a_restart_of_all(tmp_path: Path) -> None:
+async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_the_whole_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         first, second = cluster.nodes["a"], cluster.nodes["b"]
         state = str(tmp_path / "a" / "state")

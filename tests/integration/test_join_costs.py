@@ -32,7 +32,7 @@ async def test_rooms_sessions_and_connections_are_freed_without_garbage_collecti
             assert not [instance for instance in gc.get_objects() if type(instance) in ROOM_CLASSES]
 
 
-async def test_a_join_at_a_single_process_does_not_query_the_ledger(tmp_path: Path) -> None:
+async def test_join_at_a_single_process_node_does_not_query_the_ban_database(tmp_path: Path) -> None:
     async with running_node(node={"state_dir": str(tmp_path)}) as running:
         statements: list[str] = []
         running.node._parts.ledger._database.set_trace_callback(statements.append)

@@ -79,7 +79,7 @@ async def test_setting_admits_or_refuses_joins_while_the_hook_is_unavailable(awa
                 await join(node, "alice")
 
 
-async def test_join_hook_is_not_called_again_after_a_takeover(tmp_path: Path) -> None:
+async def test_join_hook_is_not_called_again_after_another_node_takes_over_the_room(tmp_path: Path) -> None:
     async with application() as hook:
         flags = ("--set", f"auth.ask={hook.url}", "--set", f"auth.ask_key={KEY_ID}")
         with process_cluster(tmp_path, "ab", *flags) as cluster:
@@ -108,7 +108,7 @@ async def test_join_hook_is_not_called_again_after_a_takeover(tmp_path: Path) ->
                 assert other.process.poll() is None
 
 
-async def test_reload_enables_and_disables_the_join_hook() -> None:
+async def test_config_reload_enables_and_disables_the_join_hook() -> None:
     async with application() as hook:
         asking = node_settings(auth={"ask": hook.url, "ask_key": KEY_ID}, media={"embedded": False})
         async with running_node(source=lambda: asking, media={"embedded": False}) as node:

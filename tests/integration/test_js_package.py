@@ -75,7 +75,7 @@ def commonjs(project: Path, tmp_path: Path) -> Path:
 
 
 @needs_npm
-def test_committed_build_output_matches_the_source(tmp_path: Path) -> None:
+def test_committed_build_of_the_typescript_client_matches_its_source(tmp_path: Path) -> None:
     """To mend: `make client`."""
     client = tmp_path / "js"
     shutil.copytree(CLIENT, client, ignore=shutil.ignore_patterns("node_modules", "dist"))
@@ -87,7 +87,7 @@ def test_committed_build_output_matches_the_source(tmp_path: Path) -> None:
     assert texts(STATIC, "palaver*.js") == texts(client / "served", "palaver*.js")
 
 
-def test_all_manifests_name_the_same_package() -> None:
+def test_npm_and_python_package_manifests_have_the_same_name_and_version() -> None:
     """npm takes the one at the root for a git URL, and that of clients/js for everything else."""
     outer, inner = (json.loads((each / "package.json").read_text()) for each in (ROOT, CLIENT))
     python = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -102,7 +102,7 @@ def test_all_manifests_name_the_same_package() -> None:
 
 @needs_npm
 @pytest.mark.parametrize("way", ["folder", "git"])
-def test_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
+def test_npm_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
     source = str(CLIENT) if way == "folder" else f"git+file://{repository(tmp_path)}"
     project = tmp_path / "project"
     project.mkdir()
@@ -122,7 +122,7 @@ def test_typescript_project_compiled_to_commonjs_imports_the_package(way: str, c
 
 
 @needs_npm
-def test_tsx_type_checks_the_components_and_custom_elements(project: Path, tmp_path: Path) -> None:
+def test_react_components_and_custom_elements_type_check_in_a_tsx_application(project: Path, tmp_path: Path) -> None:
     """The application compiles with the types of React, which `types.ts` is compiled without."""
     packages = tmp_path / "node_modules"
     shutil.copytree(project / "node_modules/palaver-rtc", packages / "palaver-rtc")
@@ -135,11 +135,11 @@ def test_tsx_type_checks_the_components_and_custom_elements(project: Path, tmp_p
 
 
 @needs_npm
-def test_jest_finds_the_package(commonjs: Path) -> None:
+def test_jest_can_import_the_npm_package_in_a_commonjs_project(commonjs: Path) -> None:
     run("../node_modules/.bin/jest", cwd=commonjs)
 
 
-def test_the_entry_points_for_react_are_client_modules() -> None:
+def test_react_entry_points_of_the_npm_package_start_with_the_use_client_directive() -> None:
     """Without the directive before all statements, Next.js fails to build a server component that renders `Conference`."""
     for entry in json.loads((CLIENT / "package.json").read_text())["exports"]["./react"].values():
         assert re.match(r'("use strict";\s*)?"use client";', (CLIENT / entry).read_text("utf-8")), entry

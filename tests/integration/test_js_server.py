@@ -245,7 +245,7 @@ async def test_javascript_admin_client_lists_rooms_and_kicks_participants() -> N
         assert (wrong["error"]["name"], wrong["error"]["status"]) == ("AdminError", 401)
 
 
-async def test_a_server_in_javascript_bans_and_lifts_only_the_named_ban() -> None:
+async def test_javascript_admin_client_bans_identities_and_lifts_only_the_named_ban() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}, media={"embedded": False}) as node:
         admin = [node.http, ADMIN_TOKEN]
         async with connect(node.url, make_token(KEY_ID, SECRET, "alice", "garden")) as alice:

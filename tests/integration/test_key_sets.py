@@ -88,28 +88,28 @@ async def key_sets_of(*sources: str, seconds: float = 3600.0) -> AsyncIterator[t
         await sets.close()
 
 
-async def test_newly_published_key_is_accepted_at_once() -> None:
+async def test_join_token_signed_with_a_newly_published_jwks_key_is_accepted_at_once() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         one.names = ("two",)
         async with connected_client(node.url) as alice:
             assert (await alice.call("join", room="r", token=token("two")))["you"]["identity"] == "alice"
 
 
-async def test_newly_published_key_is_accepted_in_the_handshake() -> None:
+async def test_token_signed_with_a_newly_published_jwks_key_is_accepted_in_the_websocket_handshake() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         one.names = ("two",)
         async with connected_client(node.url, f"bearer.{token('two')}") as alice:
             assert (await alice.call("join", room="r"))["you"]["identity"] == "alice"
 
 
-async def test_unknown_key_in_the_handshake_closes_the_socket_after_a_refetch() -> None:
+async def test_handshake_token_with_an_unknown_key_id_closes_the_websocket_after_a_jwks_refetch() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         async with connected_client(node.url, f"bearer.{token('two')}") as alice:
             assert await alice.closed() == 4501
         assert one.requests == 2
 
 
-async def test_flood_of_unknown_key_ids_causes_one_fetch_and_blocks_no_valid_token() -> None:
+async def test_flood_of_unknown_key_ids_causes_one_jwks_fetch_and_blocks_no_valid_token() -> None:
     async with issuer() as one, running_node(auth={"jwks": (one.url,)}) as node:
         async with connected_client(node.url) as alice:
             for number in range(2):
@@ -119,7 +119,7 @@ async def test_flood_of_unknown_key_ids_causes_one_fetch_and_blocks_no_valid_tok
         assert one.requests == 2
 
 
-async def test_reload_fetches_the_key_sets_again() -> None:
+async def test_config_reload_fetches_the_jwks_again() -> None:
     async with issuer() as one:
         settings = node_settings(auth={"jwks": (one.url,)})
         async with running_node(settings, lambda: settings) as node:
@@ -130,14 +130,14 @@ async def test_reload_fetches_the_key_sets_again() -> None:
                 node.node.plane.verifier.verify(token("one"))
 
 
-async def test_a_reload_without_key_sets_trusts_none() -> None:
+async def test_config_reload_that_removes_the_jwks_url_stops_trusting_its_keys() -> None:
     async with issuer() as one, running_node(source=node_settings, auth={"jwks": (one.url,)}) as node:
         assert await node.node.reload()
         with pytest.raises(ProtocolError):
             node.node.plane.verifier.verify(token("one"))
 
 
-async def test_key_sets_are_refreshed_periodically() -> None:
+async def test_jwks_is_refreshed_periodically() -> None:
     async with issuer() as one, key_sets_of(one.url, seconds=0.01) as (_, trust):
         one.names = ("one", "two")
         await one.asked(3)
@@ -154,21 +154,21 @@ async def test_key_sets_are_refreshed_periodically() -> None:
     ],
     ids=["error", "redirect", "rubbish", "large"],
 )
-async def test_a_failing_fetch_keeps_the_last_good_set(answer: dict[str, Any]) -> None:
+async def test_failed_jwks_fetch_keeps_the_last_valid_keys(answer: dict[str, Any]) -> None:
     async with issuer() as one, key_sets_of(one.url) as (sets, trust):
         one.answer = web.Response(**answer)
         await sets.refresh()
         assert (one.requests, trust.names) == (2, [["one"], ["one"]])
 
 
-async def test_unreachable_issuer_does_not_prevent_startup(tmp_path: Path) -> None:
+async def test_unreachable_jwks_url_does_not_prevent_startup(tmp_path: Path) -> None:
     async with issuer() as one:
         url = one.url
     async with key_sets_of(url) as (_, trust):
         assert trust.names == [[]]
 
 
-async def test_fetch_from_a_slow_issuer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_jwks_fetch_from_a_slow_token_issuer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_sets, "FETCH_SECONDS", 0.05)
     async with await asyncio.start_server(lambda reader, writer: None, "127.0.0.1", 0) as silent:
         host, port = silent.sockets[0].getsockname()
@@ -176,7 +176,7 @@ async def test_fetch_from_a_slow_issuer_times_out(monkeypatch: pytest.MonkeyPatc
             assert trust.names == [[]]
 
 
-async def test_key_sets_of_files_and_urls_are_merged_and_a_broken_file_keeps_its_keys(tmp_path: Path) -> None:
+async def test_jwks_from_files_and_urls_are_merged_and_a_broken_file_keeps_its_keys(tmp_path: Path) -> None:
     file = tmp_path / "jwks.json"
     file.write_text(json.dumps(document("two")))
     async with issuer() as one, key_sets_of(one.url, str(file)) as (sets, trust):
@@ -185,7 +185,7 @@ async def test_key_sets_of_files_and_urls_are_merged_and_a_broken_file_keeps_its
         assert trust.names == [["one", "two"], ["one", "two"]]
 
 
-async def test_a_file_that_cannot_be_used_keeps_the_node_from_starting(tmp_path: Path) -> None:
+async def test_missing_jwks_file_prevents_node_startup(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match=r"auth\.jwks"):
         async with key_sets_of(str(tmp_path / "absent.json")):
             pass

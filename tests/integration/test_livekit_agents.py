@@ -41,7 +41,7 @@ TONE = {"agents": [{"agentName": "tone", "metadata": "hello"}]}
 
 
 @pytest.mark.timeout(1200)  # the first run installs the SDK
-async def test_a_voice_agent_keeps_its_conversation_through_failures_of_workers_and_nodes(tmp_path: Path) -> None:
+async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_workers_and_nodes(tmp_path: Path) -> None:
     """The checks share two workers, because the SDK is slow to start."""
     with process_cluster(tmp_path, "", *VOICE_SETTINGS) as cluster:
         entry = cluster.start("entry")
@@ -66,7 +66,7 @@ async def test_a_voice_agent_keeps_its_conversation_through_failures_of_workers_
                 await check_hang_up(call, entry, room)
 
 
-def test_the_tested_agent_is_the_agent_of_the_manual() -> None:
+def test_tested_livekit_agent_contains_the_example_code_of_the_manual() -> None:
     (entrypoint,) = code_blocks("docs/agents.md", "python", "Agents made with LiveKit's SDK")
     assert entrypoint in (HERE / "agent.py").read_text()
 
@@ -188,7 +188,7 @@ async def check_hang_up(call: Call, node: ClusterNode, room: str) -> None:
         await asyncio.to_thread(poll_until, lambda: not node.get(f"/v1/rooms/{room}").get("agents"))
 
 
-async def test_a_worker_without_a_name_gets_jobs_from_all_nodes(tmp_path: Path) -> None:
+async def test_livekit_agent_worker_without_an_agent_name_gets_jobs_from_all_nodes(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab", "--set", "doors.livekit=true") as cluster:
         node, owners = cluster.nodes["a"].running, set()
         async with manual_worker(node, "", JT_PARTICIPANT) as worker:
@@ -204,7 +204,7 @@ async def test_a_worker_without_a_name_gets_jobs_from_all_nodes(tmp_path: Path) 
     assert owners == {"a", "b"}
 
 
-async def test_an_application_requests_lists_and_dismisses_agents() -> None:
+async def test_livekit_agent_dispatch_api_creates_lists_and_deletes_dispatches() -> None:
     async with (
         running_node(doors={"livekit": True}) as node,
         api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client,
@@ -233,7 +233,7 @@ async def test_an_application_requests_lists_and_dismisses_agents() -> None:
         await wait_until(lambda: not alice.room.peers)
 
 
-async def test_worker_that_accepts_a_job_too_late_is_notified() -> None:
+async def test_livekit_agent_worker_that_accepts_a_job_too_late_gets_a_termination() -> None:
     async with (
         running_node(doors={"livekit": True}) as node,
         manual_worker(node, "tone") as one,
@@ -249,7 +249,7 @@ async def test_worker_that_accepts_a_job_too_late_is_notified() -> None:
         assert (await other.receive("termination")).job_id == answers[1].job_id
 
 
-async def test_reconnecting_worker_gets_a_termination_for_a_replaced_job() -> None:
+async def test_reconnecting_livekit_agent_worker_gets_a_termination_for_a_replaced_job() -> None:
     async def accept(worker: ManualWorker) -> Any:
         offer = (await worker.receive("availability")).job
         await worker.send(availability=AvailabilityResponse(job_id=offer.id, available=True))

@@ -113,7 +113,7 @@ async def is_allowed(
         return "result" in reply
 
 
-async def test_a_call_is_allowed_exactly_if_the_same_request_of_the_signaling_protocol_is() -> None:
+async def test_livekit_api_call_is_allowed_exactly_if_the_equivalent_signaling_request_is_allowed() -> None:
     targets: tuple[Role, ...] = ("participant", "moderator", "owner")
     allowed: dict[bool, set[tuple[str, ...]]] = {False: set(), True: set()}
     async with two_nodes(limits=UNLIMITED) as nodes:
@@ -127,7 +127,7 @@ async def test_a_call_is_allowed_exactly_if_the_same_request_of_the_signaling_pr
 
 
 @pytest.mark.parametrize("grants", [{}, {"canPublishData": False}, {"hidden": True}], ids=str)
-async def test_a_moderator_may_send_data_exactly_if_it_may_send_messages(
+async def test_moderator_may_call_livekit_send_data_exactly_if_it_may_send_signaling_messages(
     node: RunningNode, grants: dict[str, Any]
 ) -> None:
     token = node.token("mona", "demo", "moderator", **grants)
@@ -138,7 +138,7 @@ async def test_a_moderator_may_send_data_exactly_if_it_may_send_messages(
 
 
 @pytest.mark.parametrize("identity", ["mona", ""], ids=["moderator", "server"])
-async def test_a_revocation_applies_only_to_the_room_of_the_token(identity: str) -> None:
+async def test_livekit_remove_participant_revokes_tokens_only_in_the_room_of_the_caller(identity: str) -> None:
     async with two_nodes() as nodes:
         node, old = nodes[0], nodes[0].token("tara")
         token = node.token(identity, "a", "moderator") if identity else server_token(roomAdmin=True, room="a")
@@ -153,7 +153,7 @@ async def test_a_revocation_applies_only_to_the_room_of_the_token(identity: str)
                     assert (await again.ask("join", room="a", token=old))["error"]["data"]["reason"] == "token_revoked"
 
 
-async def test_a_token_for_one_room_creates_and_deletes_no_other(node: RunningNode) -> None:
+async def test_livekit_api_token_for_one_room_cannot_create_or_delete_another_room(node: RunningNode) -> None:
     async with joined_client(node, "olga", "b"):
         for token in (server_token(roomCreate=True, room="a"), node.token("mona", "a", roomCreate=True)):
             for room, code in (("a", "ok"), ("b", "unauthenticated")):
@@ -161,7 +161,7 @@ async def test_a_token_for_one_room_creates_and_deletes_no_other(node: RunningNo
                 assert (await call_api(node, token, "DeleteRoom", api.DeleteRoomRequest(room=room))).code == code
 
 
-async def test_a_moderator_can_only_withdraw_permissions(node: RunningNode) -> None:
+async def test_moderator_can_withdraw_but_not_grant_permissions_through_the_livekit_api(node: RunningNode) -> None:
     token = node.token("mona", "demo", "moderator", canPublish=False)
     microphone = {"can_publish_sources": [TrackSource.MICROPHONE]}
     async with joined_with(node, token, "demo"), joined_client(node, "tara", "demo") as tara:
@@ -184,7 +184,7 @@ async def test_a_moderator_can_only_withdraw_permissions(node: RunningNode) -> N
         assert "result" in await tara.ask("createProducer", transport="t", kind="video", source="camera")
 
 
-async def test_a_withdrawn_permission_also_applies_to_calls(node: RunningNode) -> None:
+async def test_permission_withdrawn_from_a_participant_also_applies_to_its_livekit_api_calls(node: RunningNode) -> None:
     token = node.token("mona", "demo", "moderator")
     async with joined_with(node, token, "demo") as mona, joined_client(node, "tara", "demo"):
         request = api.UpdateParticipantRequest(room="demo", identity="mona", permission={"can_subscribe": True})
@@ -194,7 +194,7 @@ async def test_a_withdrawn_permission_also_applies_to_calls(node: RunningNode) -
         assert (await call_api(node, token, "SendData", api.SendDataRequest(room="demo"))).code == "permission_denied"
 
 
-async def test_a_role_that_the_application_has_lowered_at_the_join_applies_to_calls() -> None:
+async def test_role_lowered_by_the_join_hook_also_applies_to_livekit_api_calls() -> None:
     async def decide(request: web.Request) -> web.Response:
         return web.json_response({"admit": True, "role": "participant"})
 
@@ -206,7 +206,7 @@ async def test_a_role_that_the_application_has_lowered_at_the_join_applies_to_ca
                 assert (await call_api(node, token, "UpdateRoomMetadata", request)).code == "unauthenticated"
 
 
-async def test_only_a_server_sees_hidden_participants(node: RunningNode) -> None:
+async def test_livekit_api_shows_hidden_participants_to_server_tokens_but_not_to_moderators(node: RunningNode) -> None:
     async with joined_with(node, node.token("hanna", "demo", hidden=True), "demo"):
         for token, count, code in (
             (server_token(roomAdmin=True, room="demo"), 1, "ok"),
@@ -218,7 +218,9 @@ async def test_only_a_server_sees_hidden_participants(node: RunningNode) -> None
             assert (await call_api(node, token, "GetParticipant", request)).code == code
 
 
-async def test_moderator_cannot_change_a_room_prepared_by_the_operator(node: RunningNode) -> None:
+async def test_livekit_api_calls_of_a_moderator_do_not_change_the_room_configuration_stored_by_the_operator(
+    node: RunningNode,
+) -> None:
     prepared = node.node.plane.prepared
     before = prepared.prepare(PrepareRoom("demo", attributes={"lk.metadata": "planned"}))
     token = node.token("mona", "demo", "moderator", roomCreate=True)
@@ -230,7 +232,7 @@ async def test_moderator_cannot_change_a_room_prepared_by_the_operator(node: Run
 
 
 @pytest.mark.parametrize(("agent_role", "code"), [("participant", "ok"), ("moderator", "permission_denied")])
-async def test_a_moderator_dismisses_only_agents_that_it_could_remove(
+async def test_moderator_can_delete_a_livekit_agent_dispatch_only_if_it_may_kick_the_agent(
     node: RunningNode, agent_role: Role, code: str
 ) -> None:
     token = node.token("mona", "demo", "moderator")
@@ -245,7 +247,9 @@ async def test_a_moderator_dismisses_only_agents_that_it_could_remove(
         assert bool(listed.body) == (code != "ok")
 
 
-async def test_events_name_the_caller_and_also_reach_its_own_client(node: RunningNode) -> None:
+async def test_room_event_from_a_livekit_api_call_names_the_caller_and_also_reaches_its_own_client(
+    node: RunningNode,
+) -> None:
     token, request = node.token("mona", "demo", "moderator"), api.UpdateRoomMetadataRequest(room="demo", metadata="1")
     async with joined_client(node, "tara", "demo") as tara:
         await call_api(node, token, "UpdateRoomMetadata", request)
@@ -257,7 +261,7 @@ async def test_events_name_the_caller_and_also_reach_its_own_client(node: Runnin
 
 
 @pytest.mark.parametrize("caller", ["present", "absent", "server"])
-async def test_webhook_events_name_the_caller(caller: str) -> None:
+async def test_webhook_events_name_the_caller_of_the_livekit_api_that_caused_them(caller: str) -> None:
     parts = {"doors": {"livekit": True}, "media": {"embedded": False}, "http": {"admin_token": ADMIN_TOKEN}}
     async with running_node(**parts) as node, joined_client(node, "tara", "demo") as tara, AsyncExitStack() as stack:
         token, by = node.token("mona", "demo", "moderator", roomCreate=True), {"identity": "mona"}
@@ -290,7 +294,7 @@ class EarlierRequest(msgspec.Struct):
     client: str = ""
 
 
-async def test_an_owner_of_an_earlier_release_refuses_calls_that_it_would_make_as_the_operator() -> None:
+async def test_livekit_api_call_is_refused_if_an_older_room_owner_node_would_run_it_with_operator_rights() -> None:
     async with two_nodes() as nodes, joined_client(nodes[0], "tara", "demo") as tara:
         owner, asked = owner_and_other(nodes, "demo")
         assert owner.node.rooms is not None
@@ -319,7 +323,7 @@ async def test_an_owner_of_an_earlier_release_refuses_calls_that_it_would_make_a
     [("lockRoom", "demo", "moderator"), ("kickUser", "other", "moderator"), ("kickUser", "demo", "presenter")],
     ids=["operation of the operator", "another room", "no moderator"],
 )
-async def test_the_owner_of_a_room_checks_the_caller_itself(
+async def test_room_owner_node_checks_the_rights_of_a_livekit_api_caller_itself(
     node: RunningNode, operation: str, room: str, role: Role
 ) -> None:
     caller = node.node.plane.verifier.verify(node.token("mona", room, role))

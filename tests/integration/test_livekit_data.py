@@ -16,7 +16,7 @@ def numbers(state: dict[str, Any], sender: str) -> list[int]:
     return [int(text) for identity, topic, text in state["messages"] if (identity, topic) == (sender, "count")]
 
 
-async def test_data_and_calls_of_a_server_arrive_at_any_node_of_a_cluster() -> None:
+async def test_livekit_data_packets_and_server_rpcs_reach_clients_at_any_node_of_a_cluster() -> None:
     async with (
         two_nodes(media={}, rooms={}) as nodes,
         python_client() as lena,

@@ -52,7 +52,7 @@ class Phone:
 
 
 @pytest.mark.parametrize(("sdk", "replayed"), [("android", [2, 3]), ("python", [])])
-async def test_a_resume_at_another_node_reports_sent_packets_and_replays_missed_ones(
+async def test_livekit_resume_at_another_node_acknowledges_sent_data_packets_and_replays_missed_ones(
     sdk: str, replayed: list[int]
 ) -> None:
     ann, bob = Phone(sdk), Phone("swift")

@@ -20,7 +20,7 @@ from harness.node import RunningNode, running_node, wait_until
 from palaver.doors.livekit.data_track_router import new_data_track_id
 
 
-async def test_encrypted_frames_arrive_across_nodes_and_after_a_resume() -> None:
+async def test_encrypted_livekit_data_track_frames_arrive_across_nodes_and_after_a_resume() -> None:
     async with (
         two_nodes(media={}, rooms={}) as nodes,
         python_client() as lena,
@@ -76,7 +76,7 @@ def subscribers(node: RunningNode) -> int:
     return sum(len(producer.consumers) for producer in node.node.plane.sessions.rooms[ROOM].media.producers)
 
 
-async def test_invalid_and_forbidden_requests_get_an_error(node: RunningNode) -> None:
+async def test_invalid_and_forbidden_livekit_data_track_requests_get_an_error(node: RunningNode) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         await publish(ann)
         for fields, reason in (
@@ -98,7 +98,9 @@ async def test_invalid_and_forbidden_requests_get_an_error(node: RunningNode) ->
             assert await refusal(bob, publish_data_track_request={"pub_handle": 1, "name": "pose"}) == "NOT_ALLOWED"
 
 
-async def test_others_and_the_server_api_see_a_track_as_it_was_published(node: RunningNode) -> None:
+async def test_livekit_data_track_info_reaches_other_participants_and_the_server_api_unchanged(
+    node: RunningNode,
+) -> None:
     fields = {"name": "line\nbreak", "schema": {"name": "Pose"}, "frame_encoding": {"custom": "raw"}}
     async with joined(node, node.token("ann", ROOM)) as ann:
         info = await publish(ann, encryption=Encryption.GCM, **fields)
@@ -111,7 +113,7 @@ async def test_others_and_the_server_api_see_a_track_as_it_was_published(node: R
         assert [*ParticipantInfo.FromString(reply.body).data_tracks] == [info]
 
 
-async def test_tracks_and_subscriptions_follow_changed_permissions(node: RunningNode) -> None:
+async def test_livekit_data_tracks_and_subscriptions_follow_changed_permissions(node: RunningNode) -> None:
     async def permit(identity: str, **permission: bool) -> None:
         request = UpdateParticipantRequest(room=ROOM, identity=identity, permission=permission)
         assert (
@@ -138,7 +140,9 @@ async def test_tracks_and_subscriptions_follow_changed_permissions(node: Running
         assert (await receive(ann, "unpublish_data_track_response")).unpublish_data_track_response.info == info
 
 
-async def test_a_resumed_client_unsubscribes_and_restores_its_lost_track(node: RunningNode) -> None:
+async def test_resumed_livekit_client_can_unsubscribe_from_a_data_track_and_restore_its_own_lost_one(
+    node: RunningNode,
+) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         info = await publish(ann)
         async with joined(node, node.token("bob", ROOM)) as bob:

@@ -60,7 +60,7 @@ def has_ended(info: api.EgressInfo) -> bool:
     return info.status >= api.EGRESS_COMPLETE
 
 
-async def test_an_egress_gives_an_mp4_with_the_tones_and_colors_of_all_publishers(
+async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publishers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The cameras use every codec of LiveKit's SDKs. A third participant's microphone is end-to-end encrypted."""
@@ -142,7 +142,7 @@ async def test_an_egress_gives_an_mp4_with_the_tones_and_colors_of_all_publisher
     assert min(volumes[400], volumes[1000]) > max(0.02, 5 * volumes[2500])
 
 
-async def test_any_node_starts_lists_and_stops_an_egress(tmp_path: Path) -> None:
+async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) -> None:
     """The room has no participant, so that the egress waits and no recorder starts."""
     async with two_nodes(media=MEDIA, recording={"folder": str(tmp_path)}) as nodes:
         create = api.CreateRoomRequest(name="room", egress=api.RoomEgress(room=composite("first")))
@@ -185,7 +185,7 @@ async def test_any_node_starts_lists_and_stops_an_egress(tmp_path: Path) -> None
             assert refusal.code == ("not_found" if method == "StopEgress" else "unauthenticated")
 
 
-async def test_a_node_reports_why_it_cannot_record() -> None:
+async def test_livekit_egress_request_gets_the_reason_why_the_node_cannot_record() -> None:
     async with running_node(doors={"livekit": True}, media={"embedded": False}) as node, egress_client(node) as egress:
         with pytest.raises(api.TwirpError, match="not_found"):
             await egress.start_room_composite_egress(composite())
@@ -194,7 +194,7 @@ async def test_a_node_reports_why_it_cannot_record() -> None:
             assert b"recording.folder is not set" in reply.body
 
 
-async def test_a_symbolic_link_cannot_lead_a_mix_out_of_the_folder_of_recordings(tmp_path: Path) -> None:
+async def test_composite_recording_cannot_escape_the_recording_folder_through_a_symbolic_link(tmp_path: Path) -> None:
     folder = tmp_path / "calls" / "monday"
     folder.mkdir(parents=True)
     (folder.parent / "out").symlink_to(tmp_path)
@@ -209,7 +209,7 @@ async def test_a_symbolic_link_cannot_lead_a_mix_out_of_the_folder_of_recordings
     assert info.error == "out/call.mp4 leads out of recording.folder through a symbolic link"
 
 
-async def test_a_mix_survives_a_restart_and_a_killed_mixer_is_reported(
+async def test_composite_recording_survives_a_node_restart_and_a_killed_mixer_process_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The setting asks for the mix, a moderator starts the recording, and the operator watches through `palaver.server`."""

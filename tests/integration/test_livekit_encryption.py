@@ -37,7 +37,7 @@ def published_mids(node: RunningNode) -> list[str | None]:
     return [producer.mid for producer in node.node.plane.sessions.rooms[ROOM].media.producers]
 
 
-async def test_only_a_listener_with_the_key_hears_sees_and_reads_the_publisher(
+async def test_only_livekit_clients_with_the_e2ee_key_decode_the_audio_video_and_data_of_a_publisher(
     node: RunningNode, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "palaver.doors.whip")
@@ -69,7 +69,7 @@ async def test_only_a_listener_with_the_key_hears_sees_and_reads_the_publisher(
             assert caplog.text.count("skips the end-to-end encrypted producer") == 2
 
 
-async def test_a_viewer_switches_between_the_spatial_layers_of_encrypted_vp9(node: RunningNode) -> None:
+async def test_livekit_subscriber_switches_between_the_spatial_layers_of_encrypted_vp9(node: RunningNode) -> None:
     """LiveKit leaves no byte of a VP9 frame in the clear."""
     async with python_client() as lena, python_client(True) as max:
         await asyncio.gather(
@@ -86,7 +86,7 @@ async def test_a_viewer_switches_between_the_spatial_layers_of_encrypted_vp9(nod
 
 @pytest.mark.parametrize("encryption", [Encryption.GCM, Encryption.CUSTOM], ids=["GCM", "CUSTOM"])
 @pytest.mark.parametrize("is_offer_first", [False, True])
-async def test_a_track_is_described_as_encrypted_in_any_order_of_offer_and_announcement(
+async def test_livekit_track_is_marked_as_encrypted_in_either_order_of_sdp_offer_and_add_track(
     node: RunningNode, encryption: Encryption.Type, is_offer_first: bool
 ) -> None:
     async with joined(node, node.token("bob", ROOM)) as bob, joined(node, node.token("ann", ROOM)) as ann:
@@ -100,7 +100,7 @@ async def test_a_track_is_described_as_encrypted_in_any_order_of_offer_and_annou
         assert update.update.participants[0].tracks[0].encryption == encryption
 
 
-async def test_an_owner_that_knows_no_encryption_gets_no_encrypted_track(
+async def test_encrypted_livekit_track_is_refused_if_the_room_owner_node_does_not_support_e2ee(
     node: RunningNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     call = InProcessClient.call
@@ -126,7 +126,9 @@ async def test_an_owner_that_knows_no_encryption_gets_no_encrypted_track(
         assert not added
 
 
-async def test_an_unannounced_track_does_not_take_the_announcement_of_another(node: RunningNode) -> None:
+async def test_livekit_track_without_add_track_is_not_matched_to_the_add_track_request_of_another(
+    node: RunningNode,
+) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         await send(ann, add_track={"cid": "clear"})
         await send_offer(ann, "secret", "clear")
@@ -134,7 +136,9 @@ async def test_an_unannounced_track_does_not_take_the_announcement_of_another(no
         assert published_mids(node) == ["1"]
 
 
-async def test_an_unannounced_track_is_not_forwarded_in_the_section_of_an_earlier_one(node: RunningNode) -> None:
+async def test_livekit_track_without_add_track_is_not_forwarded_in_the_sdp_section_of_an_earlier_track(
+    node: RunningNode,
+) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         await send(ann, add_track={"cid": "clear"})
         for track_id, mids in (("clear", ["0"]), ("clear", ["0"]), ("secret", [])):

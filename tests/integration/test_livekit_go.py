@@ -36,7 +36,7 @@ async def gus(program: list[Path], request: pytest.FixtureRequest) -> AsyncItera
         yield client
 
 
-async def test_the_go_sdk_receives_tracks_published_before_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
+async def test_livekit_go_sdk_receives_tracks_published_before_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
     async with ours(node, "otto") as otto:
         await otto.publish(TestPicture(160, 90, fps=5), source="camera")
         await otto.publish(TestTone(), source="microphone")
@@ -44,7 +44,7 @@ async def test_the_go_sdk_receives_tracks_published_before_it_joins(node: Runnin
         await gus.receives("otto", "audio", "video")
 
 
-async def test_the_go_sdk_receives_audio_published_after_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
+async def test_livekit_go_sdk_receives_audio_published_after_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
     await join(gus, node, "gus")
     async with ours(node, "otto") as otto, ours(node, "nora") as nora:
         await otto.publish(TestTone(), source="microphone")
@@ -55,7 +55,7 @@ async def test_the_go_sdk_receives_audio_published_after_it_joins(node: RunningN
         await gus.receives("nora", "video", "audio")
 
 
-async def test_a_received_track_continues_after_the_go_sdk_resumes(node: RunningNode, gus: LiveKitClient) -> None:
+async def test_livekit_go_sdk_keeps_receiving_a_track_after_a_resume(node: RunningNode, gus: LiveKitClient) -> None:
     async with ours(node, "otto") as otto:
         await otto.publish(TestTone(), source="microphone")
         await join(gus, node, "gus")
@@ -66,7 +66,7 @@ async def test_a_received_track_continues_after_the_go_sdk_resumes(node: Running
         assert (await gus.run("state"))["log"] == ["subscribed otto audio audio/opus", "reconnected"]
 
 
-async def test_the_go_sdk_reports_a_muted_track_and_receives_it_when_unmuted(
+async def test_livekit_go_sdk_subscribes_to_a_muted_track_and_receives_it_when_unmuted(
     node: RunningNode, gus: LiveKitClient
 ) -> None:
     async with ours(node, "otto") as otto:
@@ -78,7 +78,9 @@ async def test_the_go_sdk_reports_a_muted_track_and_receives_it_when_unmuted(
         await gus.until(lambda state: state["received"].get("otto audio", 0) > 20, "receives more than padding")
 
 
-async def test_tracks_of_the_go_sdk_are_heard_and_seen(node: RunningNode, gus: LiveKitClient) -> None:
+async def test_audio_and_video_published_by_the_livekit_go_sdk_reach_a_subscriber(
+    node: RunningNode, gus: LiveKitClient
+) -> None:
     async with python_client() as lena:
         await join(lena, node, "lena")
         await join(gus, node, "gus")
@@ -87,11 +89,13 @@ async def test_tracks_of_the_go_sdk_are_heard_and_seen(node: RunningNode, gus: L
         await lena.sees_height("gus", 90)
 
 
-async def test_the_go_sdk_follows_a_move_with_its_tracks(node: RunningNode, program: list[Path]) -> None:
+async def test_livekit_go_sdk_follows_a_move_to_another_room_with_its_tracks(
+    node: RunningNode, program: list[Path]
+) -> None:
     await follow_a_move(node, lambda: process_client(program, has_two_connections=True))
 
 
-async def test_two_go_programs_receive_each_others_audio(
+async def test_two_livekit_go_sdk_clients_receive_each_others_audio(
     node: RunningNode, gus: LiveKitClient, program: list[Path]
 ) -> None:
     async with process_client(program, has_two_connections=True) as gina:
@@ -104,7 +108,9 @@ async def test_two_go_programs_receive_each_others_audio(
         await gus.receives("gina", "audio")
 
 
-async def test_the_go_sdk_receives_more_tracks_after_it_has_published(node: RunningNode, gus: LiveKitClient) -> None:
+async def test_livekit_go_sdk_receives_more_tracks_after_it_has_published(
+    node: RunningNode, gus: LiveKitClient
+) -> None:
     """With one connection, the SDK offers three audio sections, and publishes in one of them."""
     await join(gus, node, "gus")
     await gus.run("speak")
@@ -115,7 +121,7 @@ async def test_the_go_sdk_receives_more_tracks_after_it_has_published(node: Runn
             await gus.receives(f"guest{number}", "audio")
 
 
-async def test_an_idle_go_program_keeps_its_connection(
+async def test_idle_livekit_go_sdk_client_keeps_its_connection(
     node: RunningNode, program: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The SDK sends no pings. Its answers to those of the node also confirm the events that it has received."""
@@ -131,7 +137,9 @@ async def test_an_idle_go_program_keeps_its_connection(
         assert participant.session.sink is connection
 
 
-async def test_a_track_in_the_join_request_of_the_go_sdk_is_heard(node: RunningNode, program: list[Path]) -> None:
+async def test_audio_track_in_the_join_request_of_the_livekit_go_sdk_reaches_a_subscriber(
+    node: RunningNode, program: list[Path]
+) -> None:
     async with python_client() as lena, process_client(program, has_two_connections=False) as gus:
         await join(lena, node, "lena")
         await join(gus, node, "gus", speakAtJoin=True)

@@ -35,7 +35,7 @@ async def ingress_api(node: RunningNode) -> AsyncIterator[Any]:
         yield livekit.ingress
 
 
-async def test_subscriber_decodes_an_ffmpeg_ingress_and_the_application_is_notified(tmp_path: Path) -> None:
+async def test_livekit_ingress_from_ffmpeg_reaches_a_subscriber_and_sends_webhooks(tmp_path: Path) -> None:
     events: asyncio.Queue[api.WebhookEvent] = asyncio.Queue()
 
     async def receive(request: web.Request) -> web.Response:
@@ -66,7 +66,7 @@ async def test_subscriber_decodes_an_ffmpeg_ingress_and_the_application_is_notif
             assert listed == info
 
 
-async def test_changes_at_one_node_reach_the_encoder_at_another() -> None:
+async def test_livekit_ingress_changes_at_one_node_apply_to_the_whip_encoder_at_another() -> None:
     async with two_nodes(media={}) as (one, other), ingress_api(one) as ingress:
         video = {"name": "slides", "source": api.TrackSource.SCREEN_SHARE}
         info = await ingress.create_ingress(api.CreateIngressRequest(**STREAM, video=video))
@@ -102,7 +102,7 @@ async def test_changes_at_one_node_reach_the_encoder_at_another() -> None:
         assert (await ask(url, body=ENCODER)).status == 401
 
 
-async def test_an_ingress_that_could_not_work_is_refused_by_name() -> None:
+async def test_livekit_ingress_with_unsupported_options_is_refused_with_the_name_of_the_option() -> None:
     async with running_node(doors=DOORS, media={"embedded": False}) as node:
         for fields, named in (
             ({"input_type": api.RTMP_INPUT}, b"RTMP_INPUT"),
@@ -124,7 +124,9 @@ async def test_an_ingress_that_could_not_work_is_refused_by_name() -> None:
         assert not node.node.plane.register
 
 
-async def test_tokens_and_stream_keys_open_only_their_own_entrances(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_livekit_ingress_api_needs_its_grant_and_a_stream_key_is_not_accepted_as_a_token(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async with running_node(doors=DOORS, media={"embedded": False}) as node, ingress_api(node) as ingress:
         create = api.CreateIngressRequest(**STREAM)
         info, second = [await ingress.create_ingress(create) for _ in range(2)]

@@ -96,7 +96,7 @@ def list_jobs(node: RunningNode) -> list[Job]:
     return [*node.node.plane.sessions.rooms["r"].jobs.values()]
 
 
-async def test_a_rejected_job_ends() -> None:
+async def test_livekit_agent_job_ends_when_its_worker_rejects_it() -> None:
     async with call() as node, running_worker(node) as worker:
         job = (await worker.receive("availability")).job
         assert (job.room.metadata, job.room.sid[:3], job.room.num_participants) == ("shop", "RM_", 1)
@@ -104,13 +104,13 @@ async def test_a_rejected_job_ends() -> None:
         await wait_until(lambda: not list_jobs(node))
 
 
-async def test_a_job_that_succeeds_before_it_connects_ends() -> None:
+async def test_livekit_agent_job_ends_if_it_reports_success_before_it_connects() -> None:
     async with call() as node, running_worker(node) as worker:
         await worker.end(await worker.accept(), agent.JS_SUCCESS)
         await wait_until(lambda: not list_jobs(node))
 
 
-async def test_a_job_fails_after_three_crashed_processes() -> None:
+async def test_livekit_agent_job_fails_after_three_crashed_processes() -> None:
     async with call() as node, running_worker(node) as worker, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client:
         for _ in range(3):
             assignment = await worker.accept()
@@ -123,14 +123,14 @@ async def test_a_job_fails_after_three_crashed_processes() -> None:
         assert (state.status, state.error) == (agent.JS_FAILED, "the agent's process crashed or was killed")
 
 
-async def test_a_process_that_does_not_connect_in_time_is_terminated() -> None:
+async def test_livekit_agent_process_that_does_not_connect_in_time_is_terminated() -> None:
     async with call(connect_seconds=0.2, max_attempts=1) as node, running_worker(node) as worker:
         assignment = await worker.accept()
         assert (await worker.receive("termination")).job_id == assignment.job.id
         await wait_until(lambda: list_jobs(node)[0].error == "the agent did not join within 0.2 s")
 
 
-async def test_a_process_that_answers_no_pings_is_replaced_although_its_worker_lives() -> None:
+async def test_livekit_agent_process_that_answers_no_pings_is_replaced_although_its_worker_lives() -> None:
     async with (
         call(silent_seconds=1.0) as node,
         running_worker(node) as worker,
@@ -139,7 +139,7 @@ async def test_a_process_that_answers_no_pings_is_replaced_although_its_worker_l
         assert (await worker.receive("availability")).resuming
 
 
-async def test_a_process_that_joins_again_keeps_its_job(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_livekit_agent_process_that_rejoins_keeps_its_job(monkeypatch: pytest.MonkeyPatch) -> None:
     async with call() as node, running_worker(node) as worker:
         dispatcher, queries = node.node._parts.agents, []
         answer = dispatcher.get_attempt
@@ -154,7 +154,9 @@ async def test_a_process_that_joins_again_keeps_its_job(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("has_timed_out", [True, False])
-async def test_a_draining_worker_hands_over_only_the_jobs_that_outlast_it(has_timed_out: bool) -> None:
+async def test_draining_livekit_agent_worker_hands_over_only_the_jobs_still_running_when_it_exits(
+    has_timed_out: bool,
+) -> None:
     async with call(max_attempts=1) as node, AsyncExitStack() as old_worker:
         worker = await old_worker.enter_async_context(running_worker(node))
         async with joined(node, (await worker.accept()).token) as process:
@@ -173,7 +175,7 @@ async def test_a_draining_worker_hands_over_only_the_jobs_that_outlast_it(has_ti
             assert list_jobs(node) == []
 
 
-async def test_the_permissions_of_a_worker_apply_to_its_agents() -> None:
+async def test_permissions_registered_by_a_livekit_agent_worker_apply_to_its_agents() -> None:
     allowed = ParticipantPermission(can_subscribe=True, hidden=True, agent=True)
     async with (
         call() as node,
@@ -184,18 +186,18 @@ async def test_the_permissions_of_a_worker_apply_to_its_agents() -> None:
         assert len(node.node.plane.sessions.rooms["r"].dispatcher.listed) == 1
 
 
-async def test_a_worker_of_a_deployment_is_refused() -> None:
+async def test_livekit_agent_worker_that_registers_with_the_unsupported_deployment_field_is_refused() -> None:
     async with running_node(doors={"livekit": True}) as node, worker_socket(node, deployment="staging") as socket:
         assert (await socket.receive()).extra == "the worker cannot register: deployment is not supported"
 
 
-async def test_a_worker_can_simulate_a_job() -> None:
+async def test_livekit_agent_worker_is_offered_a_job_after_a_simulate_job_request() -> None:
     async with running_node(doors={"livekit": True}) as node, running_worker(node) as worker:
         await worker.send(simulate_job=agent.SimulateJobRequest(room=api.Room(name="trial")))
         assert (await worker.receive("availability")).job.room.name == "trial"
 
 
-async def test_an_rpc_above_15_kib_reaches_an_agent_whose_seat_was_reserved() -> None:
+async def test_livekit_rpc_above_15_kib_reaches_an_agent_that_was_listed_in_the_room_before_it_connected() -> None:
     async with (
         running_node(doors={"livekit": True}, agents=PATIENT | {"connect_seconds": 60.0}) as node,
         running_worker(node) as worker,

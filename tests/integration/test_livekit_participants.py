@@ -35,7 +35,7 @@ def consumer_of(node: RunningNode, identity: str):
     return next(iter(node.node.plane.sessions.rooms[ROOM].find_participant(identity).consumers.values()), None)
 
 
-async def test_the_python_sdk_sees_join_times_permissions_counts_quality_and_large_calls(node: RunningNode) -> None:
+async def test_livekit_python_sdk_gets_participant_details_and_can_send_large_rpcs(node: RunningNode) -> None:
     async with python_client() as lena, python_client() as otto:
         before = time.time()
         await join(lena, node, "lena")
@@ -54,7 +54,9 @@ async def test_the_python_sdk_sees_join_times_permissions_counts_quality_and_lar
         assert await lena.run("call", "otto", "x" * 40_000) == "lena says " + "x" * 40_000
 
 
-async def test_others_see_permission_changes_and_disconnect_reasons(node: RunningNode) -> None:
+async def test_livekit_clients_see_the_permission_changes_and_disconnect_reasons_of_other_participants(
+    node: RunningNode,
+) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann, joined(node, node.token("ben", ROOM)) as ben:
         await receive(ann, "update")
         permission = ParticipantPermission(can_subscribe=True)
@@ -71,7 +73,9 @@ async def test_others_see_permission_changes_and_disconnect_reasons(node: Runnin
         assert (left.name, left.metadata, left.disconnect_reason) == ("Ben", "host", DisconnectReason.CLIENT_INITIATED)
 
 
-async def test_a_phone_gets_the_version_the_region_and_an_ice_server_of_the_node(node: RunningNode) -> None:
+async def test_livekit_join_response_gives_an_android_client_the_server_version_region_and_an_ice_server(
+    node: RunningNode,
+) -> None:
     async with joined(node, node.token("ann", ROOM), "/rtc?sdk=android") as ann:
         response = (await receive(ann, "join")).join
     assert response.server_version == response.server_info.version != ""
@@ -80,7 +84,7 @@ async def test_a_phone_gets_the_version_the_region_and_an_ice_server_of_the_node
     assert (response.room.num_participants, abs(response.room.creation_time - time.time()) < 600) == (1, True)
 
 
-async def test_query_parameters_of_a_join_take_effect_or_are_refused(node: RunningNode) -> None:
+async def test_query_parameters_of_a_livekit_join_take_effect_or_are_refused(node: RunningNode) -> None:
     attributes = base64.urlsafe_b64encode(b'{"seat": "7", "empty": ""}').decode()
     path = f"/rtc?attributes={attributes}&client_protocol=1&capabilities=CAP_PACKET_TRAILER,CAP_OF_TOMORROW"
     async with joined(node, node.token("ann", ROOM), path), joined(node, node.token("ben", ROOM)) as ben:
@@ -95,7 +99,7 @@ async def test_query_parameters_of_a_join_take_effect_or_are_refused(node: Runni
         assert error.value.status == status
 
 
-async def test_a_refreshed_token_is_a_jwt_that_resumes_the_session(node: RunningNode) -> None:
+async def test_refreshed_livekit_token_is_a_jwt_that_resumes_the_session(node: RunningNode) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         sid = (await receive(ann, "join")).join.participant.sid
         token = (await receive(ann, "refresh_token")).refresh_token
@@ -107,7 +111,7 @@ async def test_a_refreshed_token_is_a_jwt_that_resumes_the_session(node: Running
 
 
 @pytest.mark.parametrize("has_grant", [False, True])
-async def test_a_refreshed_token_has_the_changes_of_the_server_and_granted_changes_of_the_participant(
+async def test_refreshed_livekit_token_carries_metadata_changes_by_the_server_and_permitted_own_changes(
     node: RunningNode, has_grant: bool
 ) -> None:
     grants = api.VideoGrants(room_join=True, room=ROOM, can_update_own_metadata=has_grant or None)
@@ -128,7 +132,7 @@ async def test_a_refreshed_token_has_the_changes_of_the_server_and_granted_chang
     assert own.attributes == {"team": "red"} | ({"mood": "calm"} if has_grant else {})
 
 
-async def test_subscriber_gets_stream_states_and_subscription_errors(node: RunningNode) -> None:
+async def test_livekit_subscriber_gets_stream_states_and_subscription_errors(node: RunningNode) -> None:
     async with ours(node, "otto") as otto, joined(node, node.token("ann", ROOM), "/rtc?adaptive_stream=1") as ann:
         await otto.call("createProducer", transport="t", kind="video", source="camera", id="cam")
         (stream,) = (await receive(ann, "stream_state_update")).stream_state_update.stream_states
@@ -156,7 +160,7 @@ async def test_subscriber_gets_stream_states_and_subscription_errors(node: Runni
     ("scenario", "action"),
     [("migration", "RESUME"), ("node_failure", "RECONNECT"), ("server_leave", "DISCONNECT")],
 )
-async def test_a_simulated_failure_makes_the_client_reconnect_or_leave(
+async def test_livekit_simulate_request_makes_the_node_ask_the_client_to_reconnect_or_leave(
     node: RunningNode, scenario: str, action: str
 ) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
@@ -164,7 +168,7 @@ async def test_a_simulated_failure_makes_the_client_reconnect_or_leave(
         assert LeaveRequest.Action.Name((await receive(ann, "leave")).leave.action) == action
 
 
-async def test_a_join_that_its_client_has_abandoned_does_not_replace_the_session(node: RunningNode) -> None:
+async def test_livekit_join_abandoned_by_its_client_does_not_replace_the_existing_session(node: RunningNode) -> None:
     token, address = LIVEKIT.token(), urlsplit(node.url)
     async with joined(node, token) as client:
         await receive(client, "join")

@@ -19,11 +19,11 @@ async def test_livekit_python_sdk_application_works_unchanged(feature: str) -> N
         await FEATURES[feature](node, python_client)
 
 
-async def test_a_call_continues_when_a_node_is_killed(tmp_path: Path) -> None:
+async def test_livekit_python_sdk_call_continues_when_a_node_is_killed(tmp_path: Path) -> None:
     await survive_the_loss_of_a_node(tmp_path, python_client)
 
 
-async def test_a_loud_and_a_quiet_speaker_are_reported_with_their_levels() -> None:
+async def test_livekit_active_speaker_updates_carry_the_audio_levels_of_a_loud_and_a_quiet_speaker() -> None:
     async with running_node(doors={"livekit": True}) as node, python_client() as lena, python_client() as mike:
         for client, identity, peak in ((lena, "lena", 2_000), (mike, "mike", 20_000)):
             await join(client, node, identity)

@@ -113,7 +113,7 @@ def find_ann(message: SignalResponse) -> ParticipantInfo:
     return next(participant for participant in message.update.participants if participant.identity == "ann")
 
 
-async def test_a_restriction_applies_to_tracks_published_after_a_resume(ann: Ann) -> None:
+async def test_livekit_subscriber_allowlist_applies_to_tracks_published_after_a_resume(ann: Ann) -> None:
     async with ann.connected():
         await ann.restrict("bob")
     async with ann.connected():
@@ -121,7 +121,7 @@ async def test_a_restriction_applies_to_tracks_published_after_a_resume(ann: Ann
     assert ann.participant.producers[id].allow == {"bob"}
 
 
-async def test_a_restriction_outlasts_the_loss_of_the_last_token(ann: Ann) -> None:
+async def test_livekit_subscriber_allowlist_survives_a_resume_with_an_older_token(ann: Ann) -> None:
     async with ann.connected():
         await ann.publish()
         earlier_token = ann.token
@@ -132,7 +132,7 @@ async def test_a_restriction_outlasts_the_loss_of_the_last_token(ann: Ann) -> No
     assert ann.participant.producers[id].allow == {"bob"}
 
 
-async def test_subscription_restriction_too_large_for_a_token_admits_no_other_subscriber(ann: Ann) -> None:
+async def test_livekit_subscriber_allowlist_too_large_for_a_token_admits_no_unlisted_subscriber(ann: Ann) -> None:
     identities = {f"a participant with the number {number}" for number in range(500)}
     async with ann.connected():
         await ann.restrict(*identities)
@@ -143,7 +143,9 @@ async def test_subscription_restriction_too_large_for_a_token_admits_no_other_su
     assert allow and allow < identities
 
 
-async def test_a_repeated_restriction_keeps_the_producer_and_lifting_it_works(ann: Ann) -> None:
+async def test_livekit_subscriber_allowlist_resent_after_a_resume_keeps_the_producer_and_can_be_lifted(
+    ann: Ann,
+) -> None:
     async with ann.connected():
         await ann.restrict("bob")
         id = await ann.publish()
@@ -156,7 +158,7 @@ async def test_a_repeated_restriction_keeps_the_producer_and_lifting_it_works(an
     assert ann.participant.producers[id].allow is None
 
 
-async def test_a_track_announced_before_a_resume_is_published_after_it(ann: Ann) -> None:
+async def test_livekit_track_announced_before_a_resume_is_published_after_it(ann: Ann) -> None:
     async with ann.connected():
         id = await ann.announce()
     async with ann.connected():
@@ -164,7 +166,9 @@ async def test_a_track_announced_before_a_resume_is_published_after_it(ann: Ann)
     assert [*ann.participant.producers] == [id]
 
 
-async def test_resumed_client_receives_the_changes_that_it_missed(node: RunningNode, ann: Ann, bob: Client) -> None:
+async def test_resumed_livekit_client_receives_the_room_and_track_changes_that_it_missed(
+    node: RunningNode, ann: Ann, bob: Client
+) -> None:
     async with ann.connected():
         id = await ann.publish()
     await bob.call("createConsumer", transport="t", producer=id, paused=False)
@@ -183,7 +187,9 @@ async def test_resumed_client_receives_the_changes_that_it_missed(node: RunningN
         assert [quality.enabled for quality in wanted.subscribed_qualities] == [True, True, True]
 
 
-async def test_a_resumed_client_learns_of_a_subscriber_who_came_and_went(ann: Ann, bob: Client) -> None:
+async def test_resumed_livekit_publisher_is_notified_of_a_subscription_that_has_already_ended(
+    ann: Ann, bob: Client
+) -> None:
     async with ann.connected():
         id = await ann.publish()
     await bob.call("createConsumer", transport="t", producer=id, id="brief", paused=False)
@@ -192,7 +198,9 @@ async def test_a_resumed_client_learns_of_a_subscriber_who_came_and_went(ann: An
         assert producer_of((await ann.receive("track_subscribed")).track_subscribed.track_sid) == id
 
 
-async def test_a_resumed_client_learns_of_a_first_subscriber_who_comes_later(ann: Ann, bob: Client) -> None:
+async def test_livekit_publisher_is_notified_of_a_first_subscriber_that_arrives_after_a_resume(
+    ann: Ann, bob: Client
+) -> None:
     async with ann.connected():
         id = await ann.publish()
     async with ann.connected():
@@ -200,7 +208,7 @@ async def test_a_resumed_client_learns_of_a_first_subscriber_who_comes_later(ann
         assert producer_of((await ann.receive("track_subscribed")).track_subscribed.track_sid) == id
 
 
-async def test_the_sync_state_replaces_requests_that_were_lost(ann: Ann, bob: Client) -> None:
+async def test_livekit_sync_state_on_resume_makes_up_for_lost_subscription_requests(ann: Ann, bob: Client) -> None:
     names = ("unsubscribed", "disabled", "enabled")
     for id in names:
         await create_camera(bob, id)
@@ -226,7 +234,7 @@ async def test_the_sync_state_replaces_requests_that_were_lost(ann: Ann, bob: Cl
         ({"disabled": True}, True, 2),
     ],
 )
-async def test_track_settings_apply_to_a_consumer_that_is_created_later(
+async def test_livekit_track_settings_apply_to_a_consumer_that_is_created_later(
     ann: Ann, bob: Client, setting: dict[str, Any], is_paused: bool, layer: int
 ) -> None:
     await create_camera(bob)

@@ -62,7 +62,9 @@ def set_grants(node: RunningNode, identity: str, **grants: Any) -> None:
 
 
 @pytest.mark.parametrize("has_two_connections", [False, True])
-async def test_granting_can_subscribe_starts_the_existing_tracks(node: RunningNode, has_two_connections: bool) -> None:
+async def test_granting_can_subscribe_subscribes_a_livekit_client_to_the_existing_tracks(
+    node: RunningNode, has_two_connections: bool
+) -> None:
     async with ours(node, "otto") as otto, python_client(has_two_connections) as lena:
         await otto.publish(TestTone(), source="microphone")
         await join(lena, node, "lena", grants={"canSubscribe": False})
@@ -74,7 +76,7 @@ async def test_granting_can_subscribe_starts_the_existing_tracks(node: RunningNo
         await lena.hears("otto")
 
 
-async def test_a_player_continues_when_can_subscribe_is_granted_again(node: RunningNode) -> None:
+async def test_whep_player_continues_when_can_subscribe_is_granted_again(node: RunningNode) -> None:
     async with ours(node, "otto") as otto, player(endpoint_url(node, "/whep"), node.token("vera", ROOM)) as vera:
         await otto.publish(TestTone(), source="microphone")
         await otto.publish(TestPicture(160, 90, fps=10), source="camera")
@@ -88,7 +90,9 @@ async def test_a_player_continues_when_can_subscribe_is_granted_again(node: Runn
         await vera.wait_for_playback()
 
 
-async def test_a_client_that_may_not_subscribe_stays_while_others_publish(node: RunningNode) -> None:
+async def test_livekit_client_without_the_subscribe_grant_stays_connected_while_others_publish(
+    node: RunningNode,
+) -> None:
     async with (
         joined(node, node.token("ann", ROOM, canSubscribe=False)) as ann,
         joined_client(node, "bob", ROOM) as bob,
@@ -102,7 +106,7 @@ async def test_a_client_that_may_not_subscribe_stays_while_others_publish(node: 
         await receive(ann, "pong")
 
 
-async def test_a_withdrawn_permission_stays_withdrawn_after_a_full_reconnect(node: RunningNode) -> None:
+async def test_withdrawn_livekit_permission_stays_withdrawn_after_a_full_reconnect(node: RunningNode) -> None:
     async with joined(node, node.token("ann", ROOM)) as ann:
         await receive(ann, "refresh_token")
         set_grants(node, "ann", can_publish=False)
@@ -112,7 +116,7 @@ async def test_a_withdrawn_permission_stays_withdrawn_after_a_full_reconnect(nod
         assert not (await receive(ann, "join")).join.participant.permission.can_publish
 
 
-async def test_a_participant_cannot_appear_as_an_agent(node: RunningNode) -> None:
+async def test_livekit_participant_cannot_pose_as_an_agent_through_its_attributes(node: RunningNode) -> None:
     as_agent = {"lk.kind": "agent"}
     query = join_query(JoinRequest(participant_attributes=as_agent))
     assert not await is_admitted(node.url, LIVEKIT, LIVEKIT.token(), query=query)
@@ -142,7 +146,7 @@ async def test_a_participant_cannot_appear_as_an_agent(node: RunningNode) -> Non
         ({}, {"stream": "x" * 5000}, RequestResponse.LIMIT_EXCEEDED),
     ],
 )
-async def test_a_track_that_cannot_be_published_is_refused_and_not_confirmed(
+async def test_livekit_track_that_cannot_be_published_is_refused_and_not_confirmed(
     node: RunningNode, token: dict[str, Any], track: dict[str, Any], reason: int
 ) -> None:
     async with joined(node, node.token("ann", ROOM, **token), "/rtc/v1") as ann:
@@ -156,7 +160,7 @@ async def test_a_track_that_cannot_be_published_is_refused_and_not_confirmed(
         assert (refusal.reason, refusal.add_track.cid, "track_published" in answers) == (reason, "c", False)
 
 
-async def test_validation_gives_the_answer_that_a_join_would_get() -> None:
+async def test_livekit_validate_endpoint_gives_the_answer_that_a_join_would_get() -> None:
     async def validate(identity: str, **grants: Any) -> tuple[int, str]:
         token = VALIDATION.token(identity, **grants)
         response = await exchange(node.url, VALIDATION.request(token))
@@ -177,7 +181,7 @@ async def test_validation_gives_the_answer_that_a_join_would_get() -> None:
         assert await validate("ben") == (503, "the room holds at most 2 participants")
 
 
-async def test_a_join_request_announces_a_limited_number_of_tracks(node: RunningNode) -> None:
+async def test_livekit_join_request_with_more_than_32_tracks_is_refused(node: RunningNode) -> None:
     def query(tracks: int) -> str:
         return join_query(JoinRequest(add_track_requests=[{}] * tracks))
 
@@ -188,7 +192,7 @@ async def test_a_join_request_announces_a_limited_number_of_tracks(node: Running
     assert await is_admitted(node.url, LIVEKIT, LIVEKIT.token(), query=query(32))
 
 
-async def test_a_message_counts_as_one_request_for_every_twenty_fields() -> None:
+async def test_rate_limiter_charges_a_livekit_message_one_request_for_every_twenty_fields() -> None:
     async with running_node(doors=DOORS, limits={"requests_per_second": 1}) as node:
         async with joined(node, node.token("ann", ROOM)) as ann:
             await receive(ann, "refresh_token")
@@ -209,7 +213,7 @@ async def test_a_message_counts_as_one_request_for_every_twenty_fields() -> None
 
 
 @pytest.mark.parametrize("client", [LIVEKIT, PARTICIPANT], ids=lambda client: client.name)
-async def test_a_client_enters_a_room_whose_snapshot_exceeds_the_limit_of_its_outbox(
+async def test_livekit_client_joins_a_room_whose_snapshot_exceeds_the_send_queue_limit(
     node: RunningNode, client: Client
 ) -> None:
     async with AsyncExitStack() as stack:
@@ -242,7 +246,7 @@ async def test_a_client_enters_a_room_whose_snapshot_exceeds_the_limit_of_its_ou
             pass
 
 
-async def test_untranslatable_event_does_not_drop_other_events(
+async def test_room_event_that_fails_translation_to_livekit_does_not_drop_other_events(
     node: RunningNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def apply(view: RoomView, event: events.Event, original: Any = RoomView.apply) -> Any:
@@ -258,7 +262,7 @@ async def test_untranslatable_event_does_not_drop_other_events(
     assert sum(record.levelno == logging.ERROR for record in caplog.records) == 1
 
 
-async def test_log_lines_of_workers_and_api_calls_name_the_caller(
+async def test_log_lines_of_livekit_agent_workers_and_api_calls_name_the_caller(
     node: RunningNode, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG, "palaver.doors.livekit")

@@ -74,20 +74,20 @@ LIST = ListRoomsRequest(names=["a", "b"]).SerializeToString()
         ("livekit.RoomService", LIST, {}, (404, "bad_route")),
     ],
 )
-async def test_a_request_gets_a_response_or_an_error_in_twirps_form(
+async def test_livekit_api_request_gets_a_response_or_a_twirp_error(
     node: RunningNode, method: str, body: bytes, request_options: dict[str, str], error: tuple[int, str]
 ) -> None:
     assert await post(node, method, body, server_token(roomList=True), **request_options) == error
 
 
-async def test_a_server_url_may_end_with_a_slash(node: RunningNode) -> None:
+async def test_livekit_api_accepts_a_server_url_with_a_trailing_slash(node: RunningNode) -> None:
     headers = {"Authorization": f"Bearer {server_token(roomList=True)}"}
     url = f"{http_url(node)}//twirp/livekit.RoomService/ListRooms"
     async with aiohttp.request("POST", url, json={}, headers=headers) as response:
         assert await response.json() == {"rooms": []}
 
 
-async def test_pages_of_other_origins_may_call_the_server_api(node: RunningNode) -> None:
+async def test_livekit_api_allows_cross_origin_requests(node: RunningNode) -> None:
     url, origin = f"{http_url(node)}/twirp/livekit.RoomService/ListRooms", {"Origin": "https://app.example.org"}
     async with aiohttp.request("OPTIONS", url, headers=origin) as preflight:
         assert (preflight.status, preflight.headers["Access-Control-Allow-Origin"]) == (204, "*")
@@ -98,7 +98,7 @@ async def test_pages_of_other_origins_may_call_the_server_api(node: RunningNode)
             assert (response.status, response.headers["Access-Control-Allow-Origin"]) == (status, "*")
 
 
-async def test_each_method_needs_its_grant(node: RunningNode) -> None:
+async def test_each_livekit_room_service_method_requires_its_token_grant(node: RunningNode) -> None:
     create = CreateRoomRequest(name="demo").SerializeToString()
     participant = RoomParticipantIdentity(room="demo", identity="alice").SerializeToString()
     refused = (401, "unauthenticated")
@@ -117,13 +117,13 @@ async def test_each_method_needs_its_grant(node: RunningNode) -> None:
         assert await post(node, f"livekit.RoomService/{method}", body, token) == answer, (method, token)
 
 
-async def test_data_for_a_room_that_is_not_open_is_refused(node: RunningNode) -> None:
+async def test_livekit_send_data_to_a_room_that_is_not_open_gets_not_found(node: RunningNode) -> None:
     body = SendDataRequest(room="demo", data=b"hello").SerializeToString()
     token = server_token(roomAdmin=True, room="demo")
     assert await post(node, "livekit.RoomService/SendData", body, token) == (404, "not_found")
 
 
-async def test_a_data_producer_is_no_track(node: RunningNode) -> None:
+async def test_livekit_mute_published_track_gets_not_found_for_a_data_producer(node: RunningNode) -> None:
     async with joined_client(node, "ada", "demo") as ada:
         await ada.call("createProducer", id="cursor", transport="t", kind="data", source="data")
         body = MuteRoomTrackRequest(room="demo", identity="ada", track_sid="TR_cursor").SerializeToString()
@@ -132,7 +132,7 @@ async def test_a_data_producer_is_no_track(node: RunningNode) -> None:
         assert answer == (404, "not_found")
 
 
-async def test_a_demoted_moderator_cannot_administer_the_room(node: RunningNode) -> None:
+async def test_demoted_moderator_cannot_administer_the_room_through_the_livekit_api(node: RunningNode) -> None:
     token = node.token("mona", "demo", role="moderator")
     body = RoomParticipantIdentity(room="demo", identity="olga").SerializeToString()
     async with joined_client(node, "olga", "demo", role="owner") as olga:
@@ -144,7 +144,7 @@ async def test_a_demoted_moderator_cannot_administer_the_room(node: RunningNode)
         assert answer == (401, "unauthenticated")
 
 
-async def test_a_banned_moderator_cannot_administer_a_room(node: RunningNode) -> None:
+async def test_banned_moderator_cannot_administer_the_room_through_the_livekit_api(node: RunningNode) -> None:
     token = node.token("mona", "demo", role="moderator")
     body = CreateAgentDispatchRequest(room="demo", agent_name="helper").SerializeToString()
     node.node.plane.administration.ban("mona", "demo", None, "", OPERATOR)
@@ -152,7 +152,7 @@ async def test_a_banned_moderator_cannot_administer_a_room(node: RunningNode) ->
     assert answer == (401, "unauthenticated")
 
 
-async def test_a_token_for_one_room_cannot_register_workers(node: RunningNode) -> None:
+async def test_token_for_one_room_cannot_register_livekit_agent_workers(node: RunningNode) -> None:
     async with aiohttp.ClientSession() as http:
         headers = {"Authorization": f"Bearer {server_token(agent=True, room='demo')}"}
         upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
@@ -161,7 +161,7 @@ async def test_a_token_for_one_room_cannot_register_workers(node: RunningNode) -
             assert (response.status, "without a room" in await response.text()) == (401, True)
 
 
-async def test_a_token_without_an_identity_cannot_join(node: RunningNode) -> None:
+async def test_livekit_server_token_without_an_identity_cannot_join_a_room(node: RunningNode) -> None:
     async with aiohttp.ClientSession() as http, http.ws_connect(node.url, protocols=["palaver.v1"]) as socket:
         params = {"room": "demo", "token": server_token(roomJoin=True, roomCreate=True)}
         await socket.send_json({"jsonrpc": "2.0", "id": 1, "method": "join", "params": params})
@@ -179,7 +179,7 @@ async def test_a_token_without_an_identity_cannot_join(node: RunningNode) -> Non
         ({"hidden": True}, True, None),
     ],
 )
-async def test_a_permission_that_cannot_take_effect_is_refused_by_name(
+async def test_livekit_update_participant_refuses_and_names_a_permission_that_cannot_take_effect(
     node: RunningNode, permission: dict[str, Any], is_hidden: bool, named: bytes | None
 ) -> None:
     async with connected_client(node.url) as ada:
@@ -190,7 +190,7 @@ async def test_a_permission_that_cannot_take_effect_is_refused_by_name(
     assert named is None or named in body
 
 
-async def test_responses_have_timeouts_publishers_and_join_times(node: RunningNode) -> None:
+async def test_livekit_room_service_reports_room_timeouts_publisher_counts_and_join_times(node: RunningNode) -> None:
     token = server_token(roomCreate=True, roomList=True, roomAdmin=True, room="demo")
     await call_api(node, token, "CreateRoom", CreateRoomRequest(name="demo", empty_timeout=70, departure_timeout=7))
     async with joined_client(node, "ada", "demo") as ada, joined_client(node, "bob", "demo"):
@@ -204,7 +204,7 @@ async def test_responses_have_timeouts_publishers_and_join_times(node: RunningNo
         assert participant.joined_at == participant.joined_at_ms // 1000 >= room.creation_time
 
 
-async def test_a_new_room_requests_its_agents_once(node: RunningNode) -> None:
+async def test_repeated_livekit_create_room_dispatches_the_agents_of_the_room_only_once(node: RunningNode) -> None:
     agents = [{"agent_name": "tutor", "metadata": "maths", "restart_policy": JRP_NEVER}, {"agent_name": "scribe"}]
     for _ in range(2):
         request = CreateRoomRequest(name="demo", agents=agents)
@@ -222,7 +222,7 @@ async def test_a_new_room_requests_its_agents_once(node: RunningNode) -> None:
         ({"agents": [{}] * 33}, b"32 agents"),
     ],
 )
-async def test_a_room_with_unsupported_features_is_not_created(
+async def test_livekit_create_room_refuses_unsupported_features(
     node: RunningNode, fields: dict[str, Any], named: bytes
 ) -> None:
     code, body = await call_api(
@@ -231,7 +231,7 @@ async def test_a_room_with_unsupported_features_is_not_created(
     assert (code, named in body, node.node.plane.sessions.rooms) == ("invalid_argument", True, {})
 
 
-async def test_the_registries_of_workers_are_no_rooms_for_the_server_api(node: RunningNode) -> None:
+async def test_livekit_api_hides_and_refuses_the_room_names_reserved_for_agent_workers(node: RunningNode) -> None:
     name = "agents:bot"
     token = server_token(roomList=True, roomCreate=True, roomAdmin=True, room=name)
     admin = AdminApiClient(node.node._parts.admin.door_api.execute)
@@ -245,7 +245,9 @@ async def test_the_registries_of_workers_are_no_rooms_for_the_server_api(node: R
             assert (code, b"reserved" in body) == ("invalid_argument", True), method
 
 
-async def test_a_message_of_the_operator_has_the_nesting_limit_of_clients(node: RunningNode) -> None:
+async def test_message_sent_through_the_admin_api_has_the_same_json_nesting_limit_as_client_messages(
+    node: RunningNode,
+) -> None:
     async with joined_client(node, "ada", "demo") as ada:
         for depth, status in ((30, 200), (31, 400), (900, 400)):
             body = b'{"topic": "t", "data": %b}' % (b"[" * depth + b"]" * depth)

@@ -11,7 +11,7 @@ from harness.node import wait_until
 
 
 @with_each_sdk
-async def test_every_feature_works_at_the_owner_of_a_room_and_at_another_node(sdk: str) -> None:
+async def test_livekit_server_sdks_work_at_the_room_owner_node_and_at_another_node(sdk: str) -> None:
     async with two_nodes() as (asked, other), SERVER_SDKS[sdk](asked) as call:
         assert asked.node.rooms is not None
         ownership = asked.node.rooms.router.ownership

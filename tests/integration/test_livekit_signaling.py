@@ -20,7 +20,7 @@ from palaver.doors.livekit import participant, subscriptions
 LIVEKIT = {"livekit": True}
 
 
-async def test_a_phone_gets_an_offer_in_an_empty_room() -> None:
+async def test_livekit_client_gets_an_sdp_offer_even_in_an_empty_room() -> None:
     async with running_node(doors=LIVEKIT) as node, joined(node, node.token("ann", "r")) as ann:
         answer = (await receive(ann, "join")).join
         assert (answer.room.name, answer.participant.identity, answer.subscriber_primary) == ("r", "ann", False)
@@ -28,7 +28,7 @@ async def test_a_phone_gets_an_offer_in_an_empty_room() -> None:
         assert offer.sdp.startswith("v=0") and "a=ice-ufrag:" in offer.sdp
 
 
-async def test_a_client_learns_why_its_token_is_refused() -> None:
+async def test_livekit_client_learns_why_its_token_is_refused() -> None:
     async with running_node(doors=LIVEKIT) as node, ClientSession() as http:
         root = node.url.removesuffix("/v1").replace("ws:", "http:")
         good = node.token("ann", "r")
@@ -44,7 +44,7 @@ async def test_a_client_learns_why_its_token_is_refused() -> None:
                 assert refused.value.status == status
 
 
-async def test_a_client_learns_that_the_node_is_full_or_draining() -> None:
+async def test_livekit_client_learns_that_the_node_is_full_or_draining() -> None:
     async with running_node(doors=LIVEKIT, gateway={"max_connections": 2}) as node, ClientSession() as http:
 
         async def validate() -> set[tuple[int, str, str]]:
@@ -63,7 +63,7 @@ async def test_a_client_learns_that_the_node_is_full_or_draining() -> None:
         assert await validate() == {(503, "this node is draining", "*")}
 
 
-async def test_each_kind_of_unknown_request_is_logged_once(
+async def test_each_kind_of_unknown_livekit_request_is_logged_once(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(participant, "_unknown_requests", set())
@@ -84,7 +84,7 @@ async def test_each_kind_of_unknown_request_is_logged_once(
     ]
 
 
-async def test_a_locked_room_and_a_lost_seat_are_reasons_to_leave() -> None:
+async def test_livekit_client_gets_a_leave_request_for_a_locked_room_or_a_lost_session() -> None:
     async with running_node(doors=LIVEKIT) as node:
         async with connect(node.url, node.token("mod", "r", role="moderator")) as moderator:
             await moderator.join("r")
@@ -97,7 +97,7 @@ async def test_a_locked_room_and_a_lost_seat_are_reasons_to_leave() -> None:
             assert (leave.reason, leave.action) == (DisconnectReason.STATE_MISMATCH, LeaveRequest.RECONNECT)
 
 
-async def test_a_refused_request_is_answered_with_its_id() -> None:
+async def test_refused_livekit_request_is_answered_with_its_request_id() -> None:
     async with running_node(doors=LIVEKIT) as node:
         token = node.token("ann", "r", canUpdateOwnMetadata=False)
         async with joined(node, token) as ann:
@@ -109,7 +109,9 @@ async def test_a_refused_request_is_answered_with_its_id() -> None:
             assert (await receive(ann, "pong_resp")).pong_resp.last_ping_timestamp == 5
 
 
-async def test_tracks_beyond_the_limit_of_one_request_are_received_too(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_livekit_client_is_subscribed_to_more_tracks_than_fit_in_one_subscribe_request(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(subscriptions, "MAX_CONSUMERS_PER_REQUEST", 2)
     async with running_node(doors=LIVEKIT) as node, connect(node.url, node.token("bob", "r")) as bob:
         await bob.join("r")
@@ -122,7 +124,7 @@ async def test_tracks_beyond_the_limit_of_one_request_are_received_too(monkeypat
             await wait_until(lambda: len(receiver.consumers) == 5)
 
 
-async def test_a_silent_client_loses_its_connection_but_not_its_seat(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_livekit_client_is_disconnected_but_keeps_its_session(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(websocket, "HEARTBEAT_SECONDS", 0.2)
     async with running_node(doors=LIVEKIT) as node, joined(node, node.token("ann", "r"), autoping=False) as ann:
         async with asyncio.timeout(30):
@@ -132,7 +134,7 @@ async def test_a_silent_client_loses_its_connection_but_not_its_seat(monkeypatch
         await wait_until(lambda: silent.session.sink is None)
 
 
-async def test_a_client_that_reads_nothing_is_disconnected() -> None:
+async def test_livekit_client_that_reads_nothing_is_disconnected() -> None:
     limits = {"outbox_shed_bytes": 20_000, "outbox_close_bytes": 100_000}
     async with (
         running_node(doors=LIVEKIT, gateway={"port": 0, **limits}) as node,

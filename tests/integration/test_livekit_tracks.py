@@ -95,7 +95,7 @@ async def refusal(socket: Socket, **request: Any) -> RequestResponse.Reason:
     return (await receive(socket, "request_response")).request_response.reason
 
 
-async def test_the_python_sdk_decodes_video_in_each_codec_that_the_application_chooses(node: RunningNode) -> None:
+async def test_livekit_python_sdk_decodes_video_in_each_codec_that_the_application_chooses(node: RunningNode) -> None:
     async with python_client() as lena, python_client(True) as max:
         await asyncio.gather(join(lena, node, "lena"), join(max, node, "max"))
         await max.until(lambda state: "lena" in state["participants"], "sees Lena")
@@ -113,7 +113,7 @@ async def test_the_python_sdk_decodes_video_in_each_codec_that_the_application_c
     ("declared", "offered", "sent"),
     [("h264", "VP8", "H264"), ("video/VP9", "VP8", "VP9"), ("theora", "H264", "VP8"), ("", "H264", "H264")],
 )
-async def test_the_answer_and_the_track_info_name_the_chosen_codec(
+async def test_sdp_answer_and_livekit_track_info_name_the_codec_that_the_publisher_chose(
     ann: Socket, bob: Socket, declared: str, offered: str, sent: str
 ) -> None:
     enabled = (await receive(ann, "join")).join.enabled_publish_codecs
@@ -139,7 +139,7 @@ async def test_the_answer_and_the_track_info_name_the_chosen_codec(
         ("browser=Safari&browser_version=18.3", ["AV1"]),
     ],
 )
-async def test_a_device_with_a_broken_encoder_publishes_in_another_codec(
+async def test_livekit_client_on_a_device_with_a_known_broken_encoder_publishes_in_another_codec(
     node: RunningNode, bob: Socket, device: str, excluded: list[str]
 ) -> None:
     async with joined(node, node.token("ann", ROOM), f"/rtc?{device}") as ann:
@@ -151,7 +151,9 @@ async def test_a_device_with_a_broken_encoder_publishes_in_another_codec(
         assert (await next_track(bob)).mime_type == "video/VP8"
 
 
-async def test_a_track_is_published_if_its_offer_arrives_before_its_announcement(ann: Socket, bob: Socket) -> None:
+async def test_livekit_track_is_published_if_its_sdp_offer_arrives_before_its_add_track_request(
+    ann: Socket, bob: Socket
+) -> None:
     assert first_codecs(await negotiate(ann, section("cam", "H264", "VP8"))) == ["H264"]
     published = await announce(ann, camera("h264"))
     track = await next_track(bob)
@@ -160,7 +162,7 @@ async def test_a_track_is_published_if_its_offer_arrives_before_its_announcement
 
 @pytest.mark.parametrize("is_offer_first", [False, True])
 @pytest.mark.parametrize("cid", ["sender", "cam"], ids=["Swift", "Android"])
-async def test_a_backup_codec_is_requested_on_demand_and_joins_its_track(
+async def test_livekit_backup_video_codec_is_requested_on_demand_and_added_to_the_same_track(
     node: RunningNode, ann: Socket, cid: str, is_offer_first: bool
 ) -> None:
     sid = (await announce(ann, camera("vp9", "vp8"))).sid
@@ -186,7 +188,7 @@ async def test_a_backup_codec_is_requested_on_demand_and_joins_its_track(
     assert (producer.mid, producer.backup_mid) == ("0", None)
 
 
-async def test_a_backup_codec_of_audio_is_requested_on_demand(node: RunningNode, ann: Socket) -> None:
+async def test_livekit_backup_audio_codec_is_requested_on_demand(node: RunningNode, ann: Socket) -> None:
     sid = (
         await announce(ann, {"cid": "mic", "simulcast_codecs": [{"codec": "audio/PCMU"}, {"codec": "audio/opus"}]})
     ).sid
@@ -199,7 +201,7 @@ async def test_a_backup_codec_of_audio_is_requested_on_demand(node: RunningNode,
             assert [entry.codec for entry in update.subscribed_audio_codecs if entry.enabled] == expected
 
 
-async def test_invalid_announcements_and_updates_are_refused(ann: Socket) -> None:
+async def test_invalid_livekit_add_track_and_update_track_requests_are_refused(ann: Socket) -> None:
     sid = (await announce(ann, camera("vp8"))).sid
     await negotiate(ann, section("cam", "VP8"))
     for fields in ({"sid": sid}, {"type": TrackType.DATA}, {"stream": "x" * 257}, {"layers": LAYERS * 5}):
@@ -210,7 +212,9 @@ async def test_invalid_announcements_and_updates_are_refused(ann: Socket) -> Non
     assert await refusal(ann, update_audio_track=too_many) == RequestResponse.INVALID_REQUEST
 
 
-async def test_others_see_the_declared_properties_of_a_track_and_their_changes(ann: Socket, bob: Socket) -> None:
+async def test_livekit_participants_see_the_declared_properties_of_an_audio_track_and_their_changes(
+    ann: Socket, bob: Socket
+) -> None:
     buffered, stereo = AudioTrackFeature.TF_PRECONNECT_BUFFER, AudioTrackFeature.TF_STEREO
     sid = (await announce(ann, {"cid": "mic", "stream": "my music", "disable_red": True, "disable_dtx": True})).sid
     await send(ann, update_audio_track={"track_sid": sid, "features": [buffered, stereo]})
@@ -224,7 +228,7 @@ async def test_others_see_the_declared_properties_of_a_track_and_their_changes(a
     assert (track.stereo, track.disable_dtx, track.stream) == (False, True, "my music")
 
 
-async def test_others_see_the_new_size_of_a_video(ann: Socket, bob: Socket) -> None:
+async def test_livekit_participants_see_the_updated_resolution_of_a_video_track(ann: Socket, bob: Socket) -> None:
     sid = (await announce(ann, camera("vp8", packet_trailer_features=[1]))).sid
     await negotiate(ann, section("cam", "VP8"))
     assert (await next_track(bob)).height == 360
@@ -233,7 +237,7 @@ async def test_others_see_the_new_size_of_a_video(ann: Socket, bob: Socket) -> N
     assert (track.width, track.height, track.packet_trailer_features) == (360, 640, [1])
 
 
-async def test_a_microphone_gets_no_layer_requests_and_is_unpublished_with_its_grant(
+async def test_livekit_audio_track_gets_no_quality_updates_and_is_unpublished_when_its_grant_is_withdrawn(
     node: RunningNode, ann: Socket
 ) -> None:
     sid = (await announce(ann, {"cid": "mic"})).sid

@@ -14,7 +14,7 @@ from harness.web_app import serve_application
 
 
 @with_each_sdk
-async def test_webhook_receivers_of_the_sdks_accept_all_events(sdk: str) -> None:
+async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str) -> None:
     deliveries: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
 
     async def receive(request: web.Request) -> web.Response:

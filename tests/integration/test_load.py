@@ -13,7 +13,7 @@ from harness.raw_client import joined_client
 from palaver.sharing import wire
 
 
-def test_a_starved_process_is_loaded_although_it_uses_little_cpu_time(tmp_path: Path) -> None:
+def test_cpu_starved_node_reports_high_load_although_it_uses_little_cpu_time(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
 
         def starve() -> bool:

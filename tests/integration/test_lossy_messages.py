@@ -92,7 +92,7 @@ async def test_data_channel_message_is_refused_like_a_websocket_message() -> Non
         assert {each["data"] for each in heard} == {0, 1, 2}
 
 
-async def test_recreated_transport_restores_its_sections_and_data_channel() -> None:
+async def test_recreated_client_transport_restores_its_sdp_sections_and_data_channel() -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (node, (alice, bob)):
         await talk(alice, bob)
         await channels(alice, bob)

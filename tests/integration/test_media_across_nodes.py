@@ -50,7 +50,9 @@ async def wait_for_sound(sink: Sink) -> None:
 
 @without_congestion
 @without_ice_timeout
-async def test_a_call_at_three_nodes_survives_its_owner_and_one_media_node(tmp_path: Path) -> None:
+async def test_call_across_three_media_nodes_survives_the_loss_of_the_room_owner_and_one_media_node(
+    tmp_path: Path,
+) -> None:
     async with room_in_regions(tmp_path, "oabc") as cluster, AsyncExitStack() as stack:
         clients = {name: await stack.enter_async_context(joined_client(cluster.nodes[name], name)) for name in "abc"}
         speakers: list[set[str]] = []
@@ -143,7 +145,9 @@ async def wait_for_stream(*players: Player) -> None:
 
 
 @without_congestion
-async def test_players_at_other_nodes_outlive_a_third_node_and_the_node_of_the_encoder(tmp_path: Path) -> None:
+async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_node_of_the_whip_encoder(
+    tmp_path: Path,
+) -> None:
     async with room_in_regions(tmp_path, "abcd", "--set", "doors.whip=true") as cluster, AsyncExitStack() as stack:
         a, b, c, d = (cluster.nodes[name] for name in "abcd")
 
@@ -181,7 +185,7 @@ async def test_players_at_other_nodes_outlive_a_third_node_and_the_node_of_the_e
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
 
-async def test_a_recording_has_the_tracks_of_other_nodes_and_outlives_one_of_them(tmp_path: Path) -> None:
+async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the_loss_of_one(tmp_path: Path) -> None:
     folder = tmp_path / "calls"
 
     def size(identity: str) -> int:
@@ -228,7 +232,7 @@ async def test_a_recording_has_the_tracks_of_other_nodes_and_outlives_one_of_the
 
 @needs_hosts()
 @without_ice_timeout
-async def test_a_call_uses_one_node_if_a_firewall_blocks_the_pipes(tmp_path: Path) -> None:
+async def test_call_falls_back_to_one_media_node_if_a_firewall_blocks_media_between_nodes(tmp_path: Path) -> None:
     settings = ("media.addresses=10.77.0.{}", "gateway.host=10.77.0.{}", "node.region=region-{}")
     flags = {host: (*NATIVE, *(f"--set={setting.format(host)}" for setting in settings)) for host in (1, 2)}
     with host_cluster(tmp_path, 2, flags) as cluster:

@@ -13,7 +13,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.sdp import Description
 
 
-async def test_only_host_candidates_of_the_chosen_addresses_are_gathered() -> None:
+async def test_peer_connection_gathers_only_host_candidates_of_the_configured_addresses() -> None:
     pc = peer_connection(addresses=LOOPBACK)
     pc.addTransceiver("audio")
     await pc.setLocalDescription()
@@ -23,7 +23,7 @@ async def test_only_host_candidates_of_the_chosen_addresses_are_gathered() -> No
     await close_connection(pc)
 
 
-async def test_connection_finishes_closing_after_the_caller_is_cancelled() -> None:
+async def test_peer_connection_finishes_closing_after_the_caller_is_cancelled() -> None:
     async with no_tasks_left():
         pc = peer_connection(addresses=LOOPBACK)
         pc.addTransceiver("audio")
@@ -37,7 +37,7 @@ async def test_connection_finishes_closing_after_the_caller_is_cancelled() -> No
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_a_connection_closed_while_it_connects_leaves_nothing(seed: int) -> None:
+async def test_peer_connection_closed_while_connecting_leaks_no_tasks_sockets_or_decoders(seed: int) -> None:
     chance = random.Random(seed)
     sockets = open_sockets()
     async with no_tasks_left():

@@ -13,7 +13,7 @@ from harness.node import running_node
 from palaver.rtc.patterns import TestTone
 
 
-async def test_a_call_connects_again_after_a_fault_of_the_engine(caplog: pytest.LogCaptureFixture) -> None:
+async def test_call_reconnects_after_a_crash_of_the_native_media_engine(caplog: pytest.LogCaptureFixture) -> None:
     async with room_with_clients("alice", "bob", media={"engine": "native"}) as (node, (alice, bob)):
         voice = await alice.publish(TestTone())
         sink = await subscribe_and_wait(bob, voice)
@@ -32,7 +32,7 @@ async def test_a_call_connects_again_after_a_fault_of_the_engine(caplog: pytest.
         assert media.port == port
 
 
-async def test_another_protocol_on_the_tcp_port_is_closed() -> None:
+async def test_media_tcp_port_closes_a_connection_that_sends_http() -> None:
     async with running_node(media={"engine": "native"}) as node, asyncio.timeout(10):
         reader, writer = await asyncio.open_connection("127.0.0.1", node.node.media.port)
         writer.write(b"GET / HTTP/1.1\r\n\r\n")

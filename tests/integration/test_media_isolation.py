@@ -63,7 +63,9 @@ async def send_in_one_batch(channel: RTCDataChannel, messages: list[bytes]) -> N
         await dtls._send_data(packet)
 
 
-async def test_an_exception_for_one_event_drops_no_other_event(caplog: pytest.LogCaptureFixture) -> None:
+async def test_exception_while_handling_one_media_engine_event_drops_no_other_event(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async with open_chat() as chat:
         handled = []
 
@@ -82,7 +84,9 @@ async def test_an_exception_for_one_event_drops_no_other_event(caplog: pytest.Lo
         caplog.clear()
 
 
-async def test_other_callbacks_run_between_events_that_exceed_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_media_node_yields_to_the_event_loop_when_engine_events_exceed_their_time_budget(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(native, "TURN_SECONDS", 0.0, raising=False)
     async with open_chat() as chat:
         order: list[bytes | None] = []
@@ -98,7 +102,7 @@ async def test_other_callbacks_run_between_events_that_exceed_a_turn(monkeypatch
         assert order == [entry for message in messages for entry in (message, None)]
 
 
-async def test_a_flood_does_not_queue_up_before_the_message_of_another_client() -> None:
+async def test_data_channel_flood_of_one_client_does_not_delay_the_message_of_another() -> None:
     async with open_chat() as chat:
         flood = [bytes([number]) for number in range(200)]
         wrapper, loop = chat.node._engine, asyncio.get_running_loop()
@@ -112,7 +116,7 @@ async def test_a_flood_does_not_queue_up_before_the_message_of_another_client() 
         assert [data for peer, _, data, _ in chat.events.said if peer == "alice"] == flood
 
 
-async def test_a_message_that_is_too_large_for_a_client_is_dropped_alone(
+async def test_media_node_drops_only_the_data_channel_message_that_exceeds_the_size_limit_of_its_recipient(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rtcsctptransport, "LOCAL_MAX_MESSAGE_SIZE", 65_536)
@@ -127,7 +131,7 @@ async def test_a_message_that_is_too_large_for_a_client_is_dropped_alone(
         assert chat.events.states_of(alice.send)[-1] == "connected"
 
 
-async def test_the_transport_of_a_client_fails_with_its_reliable_channel() -> None:
+async def test_overflow_of_a_reliable_data_channel_fails_only_the_transport_of_that_client() -> None:
     async with open_chat() as chat:
         alice, bob = chat.peers
         for _ in range(200):  # 12.5 MiB, of which Alice reads nothing meanwhile
@@ -154,7 +158,7 @@ async def test_an_exception_for_one_producer_does_not_stop_the_forwarding_of_ano
         caplog.clear()
 
 
-async def test_zeros_close_a_tcp_connection_unless_it_has_passed_ice() -> None:
+async def test_zero_bytes_close_a_media_tcp_connection_unless_it_has_passed_an_ice_check() -> None:
     async with open_chat() as chat, asyncio.timeout(DEADLINE):
         pc = chat.peers[0].sending
         local, remote = (

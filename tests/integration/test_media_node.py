@@ -32,7 +32,7 @@ def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(media, "ENGINE", request.param)
 
 
-async def test_video_and_audio_reach_two_subscribers() -> None:
+async def test_media_node_forwards_video_and_audio_to_two_subscribers() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
         sinks = [
@@ -50,7 +50,7 @@ async def test_video_and_audio_reach_two_subscribers() -> None:
             assert stats["busyMicros"] > 0
 
 
-async def test_received_frame_matches_a_sent_frame() -> None:
+async def test_video_frame_forwarded_by_the_media_node_matches_a_published_frame() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         picture = TestPicture()
         await alice.publish(camera=picture)
@@ -59,7 +59,7 @@ async def test_received_frame_matches_a_sent_frame() -> None:
         assert 0 < read_number(sink.last) <= picture.frames
 
 
-async def test_pausing_a_producer_stops_its_frames_and_resuming_brings_them_back_in_time() -> None:
+async def test_pausing_a_producer_stops_its_frames_and_resuming_continues_with_rising_timestamps() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         picture = TestPicture()
         await alice.publish(camera=picture)
@@ -90,7 +90,7 @@ async def test_pausing_a_consumer_stops_only_its_own_frames() -> None:
         assert at_bob.times == sorted(set(at_bob.times))
 
 
-async def test_no_old_frame_is_sent_after_a_pause() -> None:
+async def test_resumed_consumer_gets_no_stale_frame_from_the_time_of_its_pause() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         picture = TestPicture()
         await alice.publish(camera=picture)
@@ -104,7 +104,7 @@ async def test_no_old_frame_is_sent_after_a_pause() -> None:
         assert read_number(sink.last) >= resumed_at - 3, "a frame or two may be under way"
 
 
-async def test_a_late_consumer_gets_a_new_section_by_a_second_offer() -> None:
+async def test_consumer_added_later_gets_a_new_sdp_section_through_renegotiation() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         first = await send_video(alice, bob)
         await alice.publish(microphone=TestTone(), screen=TestPicture(width=160, height=120))
@@ -116,7 +116,7 @@ async def test_a_late_consumer_gets_a_new_section_by_a_second_offer() -> None:
         assert first.last.width == 320
 
 
-async def test_a_closed_consumer_leaves_its_section_to_the_next_of_its_kind() -> None:
+async def test_sdp_section_of_a_closed_consumer_is_reused_by_the_next_consumer_of_the_same_kind() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture(), screen=TestPicture(width=160, height=120))
         await bob.subscribe("video", "camera", "c1")
@@ -130,7 +130,7 @@ async def test_a_closed_consumer_leaves_its_section_to_the_next_of_its_kind() ->
         assert bob.sinks[mid].times == sorted(set(bob.sinks[mid].times))
 
 
-async def test_closing_a_producer_ends_its_consumers_and_frees_its_section() -> None:
+async def test_closing_a_producer_ends_its_consumers_and_frees_its_sdp_section() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         sink = await send_video(alice, bob)
         node.close_producer("r", "camera")
@@ -140,7 +140,7 @@ async def test_closing_a_producer_ends_its_consumers_and_frees_its_section() -> 
         await sink.wait_for_frames()
 
 
-async def test_produce_and_consume_may_come_before_every_offer() -> None:
+async def test_media_node_accepts_producers_and_consumers_before_any_sdp_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         assert node.consume(bob.recv, "c1", "camera", "video", False) is None
         node.produce(alice.send, "camera", "video", None, False)
@@ -151,7 +151,7 @@ async def test_produce_and_consume_may_come_before_every_offer() -> None:
         await bob.sink(answer.consumers["c1"]).wait_for_frames()
 
 
-async def test_candidates_may_come_before_the_offer_and_one_by_one() -> None:
+async def test_media_node_accepts_trickled_ice_candidates_even_before_the_sdp_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         pc = alice.sending
         pc.addTransceiver(TestPicture(), "sendonly")
@@ -167,7 +167,7 @@ async def test_candidates_may_come_before_the_offer_and_one_by_one() -> None:
         await (await bob.subscribe("video", "camera", "c1")).wait_for_frames()
 
 
-async def test_media_node_can_create_the_offer() -> None:
+async def test_media_node_can_create_the_sdp_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
         for consumer, producer, kind in (("c1", "camera", "video"), ("c2", "microphone", "audio")):
@@ -189,7 +189,7 @@ async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | N
     return offer
 
 
-async def test_a_client_connects_before_the_node_has_media_to_offer() -> None:
+async def test_client_transport_connects_before_the_media_node_has_any_track_to_offer() -> None:
     if media.ENGINE == "aiortc":
         pytest.skip("the media node on aiortc has no data channels")
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
@@ -203,7 +203,7 @@ async def test_a_client_connects_before_the_node_has_media_to_offer() -> None:
         await bob.sink(offer.consumers["c1"]).wait_for_frames()
 
 
-async def test_an_offer_names_the_sections_whose_track_has_changed() -> None:
+async def test_media_node_offer_maps_a_new_consumer_to_the_sdp_section_that_it_reuses() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         await alice.publish(first=TestPicture())
         await carol.publish(second=TestPicture())
@@ -217,7 +217,7 @@ async def test_an_offer_names_the_sections_whose_track_has_changed() -> None:
         await bob.sink(mid).wait_for_frames()
 
 
-async def test_new_peer_connection_of_a_client_gets_a_new_offer() -> None:
+async def test_media_node_creates_a_new_sdp_offer_for_a_client_that_replaced_its_peer_connection() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture())
         node.consume(bob.recv, "c1", "camera", "video", False)
@@ -238,7 +238,7 @@ async def test_offer_with_new_ice_credentials_restarts_the_transport() -> None:
         assert sink.times == sorted(set(sink.times))
 
 
-async def test_repeated_offer_is_answered_again() -> None:
+async def test_media_node_answers_a_repeated_sdp_offer_again() -> None:
     """As for a client whose first answer was lost with the node that decided its room."""
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         alice.sending.addTransceiver(TestPicture(), "sendonly")
@@ -250,7 +250,7 @@ async def test_repeated_offer_is_answered_again() -> None:
         await (await bob.subscribe("video", "camera", "c1")).wait_for_frames()
 
 
-async def test_takeover_keeps_adopted_media_and_closes_the_rest() -> None:
+async def test_media_node_keeps_the_media_that_a_new_room_owner_adopts_and_closes_the_rest() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", "carol", states=states) as (node, (alice, bob, carol)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
@@ -267,7 +267,7 @@ async def test_takeover_keeps_adopted_media_and_closes_the_rest() -> None:
         await sink.wait_for_frames()
 
 
-async def test_transport_states_are_reported_in_order() -> None:
+async def test_media_node_reports_transport_states_in_order() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", states=states) as (node, (alice,)):
         await alice.publish(camera=TestPicture())
@@ -277,7 +277,7 @@ async def test_transport_states_are_reported_in_order() -> None:
         assert states.states_of(alice.send) == ["new", "connecting", "connected", "closed"]
 
 
-async def test_a_client_that_hangs_up_closes_its_transport() -> None:
+async def test_media_node_closes_the_transport_of_a_client_that_closes_its_peer_connection() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         await send_video(alice, bob)
@@ -325,7 +325,7 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
         await eventually(lambda: ("alice", "notes", False) in states.channels, "its end is told")
 
 
-async def test_a_file_reaches_a_slow_reader_completely() -> None:
+async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
     if media.ENGINE == "aiortc":
         pytest.skip("the media node on aiortc has no data channels")
     states = RecordedMediaEvents()
@@ -352,7 +352,7 @@ def second_section(sdp: str) -> str:
     return section.replace("VP8/", "XX8/").replace("H264/", "XX4/")
 
 
-async def test_section_without_a_supported_codec_is_rejected_alone() -> None:
+async def test_media_node_rejects_only_the_sdp_section_without_a_supported_codec() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         await alice.publish(camera=TestPicture())
         sink = await bob.subscribe("video", "camera", "c1")
@@ -365,7 +365,7 @@ async def test_section_without_a_supported_codec_is_rejected_alone() -> None:
         await sink.wait_for_frames()
 
 
-async def test_a_refused_re_offer_leaves_the_call_as_it_was() -> None:
+async def test_media_keep_flowing_after_the_media_node_refuses_a_renegotiation_offer() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         sink = await send_video(alice, bob)
         good = bob.receiving.localDescription.sdp
@@ -384,7 +384,7 @@ async def test_a_refused_re_offer_leaves_the_call_as_it_was() -> None:
         await (await bob.subscribe("audio", "microphone", "c2")).wait_for_frames()
 
 
-async def test_closing_a_transport_during_its_offer_leaves_nothing() -> None:
+async def test_closing_a_transport_during_its_sdp_offer_fails_the_offer_and_leaks_no_transport() -> None:
     async with connected_peers("alice") as (node, (alice,)):
         alice.sending.addTransceiver("video", "sendonly")
         await alice.sending.setLocalDescription(await alice.sending.createOffer())
@@ -416,7 +416,7 @@ async def test_closing_a_transport_during_renegotiation_leaks_nothing() -> None:
         await asyncio.gather(*map(leave, peers))
 
 
-async def test_unknown_ids_are_ignored() -> None:
+async def test_media_node_ignores_unknown_transport_producer_and_consumer_ids() -> None:
     async with media_node() as node:
         nobody = SfuTransportId("n1", "r", "nobody", "t")
         node.add_candidates(nobody, [Candidate("candidate:1 1 udp 1 127.0.0.1 9 typ host", "0", 0)])
@@ -454,7 +454,7 @@ async def test_producer_continues_after_its_client_stops_and_restarts_sending() 
         await asyncio.wait([sound._task])
 
 
-async def test_section_continues_after_an_rtcp_bye() -> None:
+async def test_media_node_keeps_forwarding_a_track_after_an_rtcp_bye() -> None:
     async with connected_peers("alice", "bob") as (_, (alice, bob)):
         await alice.publish(microphone=TestTone())
         sink = await bob.subscribe("audio", "microphone", "c1")

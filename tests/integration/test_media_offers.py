@@ -32,7 +32,9 @@ from palaver.signaling.ports import CodecUnsupported, Direction, SfuTransportId
     ],
     ids=["mixed", "no BUNDLE", "ice-lite", "64 sections"],
 )
-async def test_answer_accepts_or_rejects_each_section_in_offer_order(sdp: str, expected: list[bool]) -> None:
+async def test_media_node_sdp_answer_accepts_or_rejects_each_section_in_offer_order(
+    sdp: str, expected: list[bool]
+) -> None:
     async with media_node() as node:
         answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", sdp)).sdp
         assert [accepted for _, accepted, _, _ in section_summaries(answer)] == expected
@@ -69,7 +71,7 @@ async def test_h264_is_negotiated_in_a_profile_that_every_decoder_has(
     assert {*re.findall(r"a=(?:fmtp|rtcp-fb):(\d+)", answer)} == {*listed} <= types.keys()
 
 
-async def test_the_answer_has_the_payload_types_of_the_offer() -> None:
+async def test_media_node_sdp_answer_uses_the_payload_types_of_the_offer() -> None:
     phone = "\r\n".join(["m=audio 9 RTP/SAVPF 0 50", *TRANSPORT, "a=rtcp-mux", "a=rtpmap:50 opus/48000/2"])
     sdp = offer([phone], [line.replace("96", "45") for line in media("VP8")])
     async with media_node() as node:
@@ -77,7 +79,7 @@ async def test_the_answer_has_the_payload_types_of_the_offer() -> None:
         assert [line.split()[3:] for line in answer.splitlines() if line.startswith("m=")] == [["0", "50"], ["45"]]
 
 
-async def test_media_flow_beside_a_data_channel_and_continue_when_a_section_ends() -> None:
+async def test_media_flow_beside_a_data_channel_and_continue_when_another_sdp_section_is_stopped() -> None:
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         alice.sending.createDataChannel("chat")
         await alice.publish(microphone=TestTone(), camera=TestPicture())
@@ -93,7 +95,7 @@ async def test_media_flow_beside_a_data_channel_and_continue_when_a_section_ends
         await (await bob.subscribe("video", "screen", "c3")).wait_for_frames()
 
 
-async def test_a_transport_whose_sections_have_all_ended_can_be_used_again() -> None:
+async def test_transport_can_be_used_again_after_all_its_sdp_sections_were_stopped() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         await alice.publish(camera=TestPicture())
@@ -109,7 +111,7 @@ async def test_a_transport_whose_sections_have_all_ended_can_be_used_again() -> 
         await again.close()
 
 
-async def test_offer_without_a_supported_codec_is_refused_with_the_supported_codecs() -> None:
+async def test_sdp_offer_without_a_supported_codec_gets_an_error_that_lists_the_supported_codecs() -> None:
     async with media_node() as node:
         with pytest.raises(CodecUnsupported, match=r"opus.* for audio and VP8, H264.* for video"):
             await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", offer(media("speex")))

@@ -46,7 +46,7 @@ async def two_nodes() -> AsyncIterator[TwoNodes]:
         await asyncio.gather(nodes.origin.close(), nodes.edge.close())
 
 
-async def test_video_and_audio_cross_pipes_through_a_pause_and_a_takeover() -> None:
+async def test_inter_node_media_pipes_carry_video_and_audio_through_a_pause_and_a_room_takeover() -> None:
     async with two_nodes() as nodes:
         origin, edge, alice, bob = nodes.origin, nodes.edge, nodes.alice, nodes.bob
         assert origin.pipe_addresses == (f"127.0.0.1:{origin.port}",)
@@ -78,7 +78,7 @@ async def test_video_and_audio_cross_pipes_through_a_pause_and_a_takeover() -> N
         assert not edge._producers
 
 
-async def test_a_consumer_continues_when_its_source_changes_between_a_local_publisher_and_a_pipe() -> None:
+async def test_consumer_continues_when_its_source_switches_between_a_local_publisher_and_another_node() -> None:
     async with two_nodes() as nodes:
         picture = await send_video(nodes.carol, nodes.bob)
         await nodes.alice.publish(camera=TestPicture())
@@ -93,7 +93,7 @@ async def test_a_consumer_continues_when_its_source_changes_between_a_local_publ
         await picture.wait_for_frames(10)
 
 
-async def test_a_consumer_without_the_main_codec_gets_the_backup_codec_through_its_own_pipe() -> None:
+async def test_consumer_without_the_main_codec_gets_the_backup_codec_through_a_separate_inter_node_pipe() -> None:
     def restrict_to_pcmu(transceiver: RTCRtpTransceiver) -> None:
         codecs = RTCRtpSender.getCapabilities("audio").codecs
         transceiver.setCodecPreferences([codec for codec in codecs if codec.mimeType == "audio/PCMU"])
@@ -111,7 +111,7 @@ async def test_a_consumer_without_the_main_codec_gets_the_backup_codec_through_i
         assert ("c1", -1, 0, "codec") in nodes.events.layers
 
 
-async def test_a_pipe_is_reported_when_its_sending_end_falls_silent() -> None:
+async def test_inter_node_media_pipe_is_reported_as_silent_when_its_sending_node_stops() -> None:
     async with two_nodes() as nodes:
         nodes.open_pipe(7, "camera", "video")
         await eventually(lambda: nodes.origin.stats()["pipeBytesReceived"] > 0, "the pipe is established")
@@ -119,7 +119,7 @@ async def test_a_pipe_is_reported_when_its_sending_end_falls_silent() -> None:
         await eventually(lambda: nodes.events.silent_pipes == [("r", 7)], "the silence is reported")
 
 
-async def test_pipes_are_reported_as_lost_after_a_crash_of_the_engine_and_can_be_replaced() -> None:
+async def test_inter_node_media_pipes_are_reported_as_lost_after_an_engine_crash_and_can_be_replaced() -> None:
     async with two_nodes() as nodes:
         await nodes.alice.publish(camera=TestPicture())
         nodes.open_pipe(7, "camera", "video")
@@ -132,7 +132,7 @@ async def test_pipes_are_reported_as_lost_after_a_crash_of_the_engine_and_can_be
         assert (nodes.edge.stats()["pipes"], nodes.edge._producers) == (0, {})
 
 
-async def test_a_backlog_at_one_node_can_throttle_the_sender_at_another() -> None:
+async def test_data_channel_backlog_at_one_node_can_throttle_the_sender_at_another() -> None:
     async with two_nodes() as nodes:
         origin, alice, bob = nodes.origin, nodes.alice, nodes.bob
         sent, received = alice.sending.createDataChannel("file"), []

@@ -49,7 +49,7 @@ async def test_node_exports_all_metrics_that_dashboard_and_alerts_query(numbers:
         assert unknown == [], page_of_docs.name
 
 
-async def test_counters_used_by_alerts_start_at_zero() -> None:
+async def test_prometheus_counters_used_by_alerts_start_at_zero() -> None:
     """Prometheus knows no increase of a number that was not there before."""
     async with running_node() as node:
         shown = (await node.ask("/metrics")).text
@@ -79,7 +79,7 @@ def promtool(*command: str | Path) -> str:
 
 @needs_promtool
 @pytest.mark.usefixtures("programs")
-def test_each_alert_fires_for_its_issue_and_none_for_a_healthy_node() -> None:
+def test_each_prometheus_alert_fires_for_its_issue_and_none_for_a_healthy_node() -> None:
     alerts = re.findall(r"alert: (\w+)", RULES.read_text())
     assert len(alerts) == RULES.read_text().count("runbook: ")
     assert f"{len(alerts)} rules found" in promtool("check", "rules", RULES)
@@ -102,7 +102,7 @@ def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
     assert f"{len(asked)} rules found" in promtool("check", "rules", file)
 
 
-async def test_a_call_shows_in_the_metrics() -> None:
+async def test_prometheus_metrics_count_the_room_participant_and_requests_of_a_joined_client() -> None:
     async with running_node() as node, Client(node.url, node.token("alice", room="room")) as client:
         await client.join("room")
         families = text_string_to_metric_families((await node.ask("/metrics")).text)

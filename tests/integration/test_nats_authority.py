@@ -68,7 +68,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[Invited]:
             await member.close()
 
 
-async def test_banned_node_is_refused_permanently_by_all_members(nodes: Invited) -> None:
+async def test_node_banned_from_a_nats_cluster_is_refused_permanently_by_all_members(nodes: Invited) -> None:
     await nodes.start("abc")
     await wait_until(lambda: all(len(nodes.linked(name)) == 2 for name in "abc"))
     banned = nodes.members["c"].node_id
@@ -89,7 +89,7 @@ async def test_banned_node_is_refused_permanently_by_all_members(nodes: Invited)
         assert link.discovery.admission.refusal_reason(nodes.members["c"].open_links().discovery.admission.greeting)
 
 
-async def test_node_banned_during_the_link_handshake_gets_no_link(
+async def test_node_banned_during_its_handshake_over_nats_gets_no_inter_node_link(
     nodes: Invited, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     callers = []
@@ -109,7 +109,7 @@ async def test_node_banned_during_the_link_handshake_gets_no_link(
     assert caller.open_links().link_with(banned) is None
 
 
-async def test_authority_key_rotation_keeps_links_open(nodes: Invited) -> None:
+async def test_cluster_authority_key_rotation_keeps_inter_node_links_over_nats_open(nodes: Invited) -> None:
     await nodes.start("abc")
     await wait_until(lambda: all(len(nodes.linked(name)) == 2 for name in "abc"))
     first = nodes.authority.ledger.keys[0].id

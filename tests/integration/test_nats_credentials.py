@@ -80,7 +80,7 @@ async def test_nats_server_certificate_is_verified(tmp_path: Path) -> None:
         assert "secure connection" in await outcome(server.url.replace("nats:", "tls:"))
 
 
-def test_links_work_over_nats_with_tls_on_uvloop(tmp_path: Path) -> None:
+def test_inter_node_links_work_over_nats_with_tls_on_uvloop(tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     pem = certificate(tmp_path, authority)["tls_key"]
@@ -151,7 +151,7 @@ async def test_node_authenticates_to_nats_with_a_credentials_file(tmp_path: Path
 
 
 @pytest.mark.parametrize("subject", ["palaver.palaver.>", "palaver.palaver.all"])
-async def test_refused_nats_subject_is_reported(tmp_path: Path, subject: str) -> None:
+async def test_node_reports_that_the_nats_server_denies_a_subject(tmp_path: Path, subject: str) -> None:
     config = tmp_path / "nats.conf"
     user = {"user": "a", "password": "b", "permissions": {"subscribe": {"deny": subject}}}
     config.write_text(json.dumps({"authorization": {"users": [user]}}))

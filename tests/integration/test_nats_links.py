@@ -80,7 +80,7 @@ class TestNatsLinks(LinkContractTests):
     pass
 
 
-async def test_nats_outage_breaks_all_links_and_recovery_restores_them(own: NatsWorld) -> None:
+async def test_nats_outage_breaks_all_inter_node_links_and_recovery_restores_them(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     wholes: list[bool] = []
     a.ended = lambda member, is_complete: wholes.append(is_complete)
@@ -100,7 +100,7 @@ async def test_nats_outage_breaks_all_links_and_recovery_restores_them(own: Nats
     assert own.running["a"].why_alone() is None
 
 
-async def test_stalled_nats_server_is_disconnected_and_links_recover(own: NatsWorld) -> None:
+async def test_stalled_nats_server_is_disconnected_and_inter_node_links_recover(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     own.server.pause()
     await own.until(lambda: a.unlinked_from and b.unlinked_from)
@@ -109,7 +109,9 @@ async def test_stalled_nats_server_is_disconnected_and_links_recover(own: NatsWo
 
 
 @pytest.mark.parametrize("own", ["max_pending: 1048576\nwrite_deadline: 100ms\n"], indirect=True, ids=["impatient"])
-async def test_slow_nats_consumer_loses_its_links_and_gets_new_ones(own: NatsWorld) -> None:
+async def test_node_dropped_by_nats_as_a_slow_consumer_loses_its_inter_node_links_and_gets_new_ones(
+    own: NatsWorld,
+) -> None:
     a, b = await linked_pair(own)
     wholes: list[bool] = []
     a.ended = lambda member, is_complete: wholes.append(is_complete)
@@ -123,7 +125,7 @@ async def test_slow_nats_consumer_loses_its_links_and_gets_new_ones(own: NatsWor
 
 
 @pytest.mark.parametrize("own", ["max_payload: 4096\n"], indirect=True, ids=["4 KiB"])
-async def test_messages_are_split_to_fit_max_payload(own: NatsWorld) -> None:
+async def test_inter_node_messages_are_split_to_fit_the_nats_max_payload(own: NatsWorld) -> None:
     a, b = await linked_pair(own)
     long = bytes(range(256)) * 1_000
     a.links.send(b.links.me, long)
@@ -131,7 +133,7 @@ async def test_messages_are_split_to_fit_max_payload(own: NatsWorld) -> None:
     assert b.heard == {a.links.me: [long]}
 
 
-async def test_eavesdropper_that_replays_messages_cannot_read_or_break_links(world: NatsWorld) -> None:
+async def test_nats_eavesdropper_that_replays_messages_cannot_read_or_break_inter_node_links(world: NatsWorld) -> None:
     a, b = await linked_pair(world)
     stranger = await nats.connect(world.server.url)
     heard: list[tuple[str, bytes]] = []
@@ -167,7 +169,7 @@ async def test_eavesdropper_that_replays_messages_cannot_read_or_break_links(wor
     await stranger.close()
 
 
-async def test_only_nodes_on_the_key_allowlist_get_links(world: NatsWorld) -> None:
+async def test_only_nodes_on_the_key_allowlist_get_inter_node_links_over_nats(world: NatsWorld) -> None:
     names = ("a", "b")
     for name in names:
         (world.directory / name).mkdir()
@@ -181,7 +183,7 @@ async def test_only_nodes_on_the_key_allowlist_get_links(world: NatsWorld) -> No
     assert a.links_seen == [b.links.me, late.links.me]
 
 
-async def test_node_removed_from_the_key_allowlist_loses_its_link(world: NatsWorld) -> None:
+async def test_node_removed_from_the_key_allowlist_loses_its_inter_node_link_over_nats(world: NatsWorld) -> None:
     a, b = await linked_pair(world)
     assert a.linked_with == {b.links.me}
     mine = world.running["a"].keeper.keys.public_key.hex()

@@ -122,7 +122,9 @@ async def test_nats_outage_keeps_local_rooms_available(tmp_path: Path) -> None:
                 assert await node.ask("/readyz") == (200, "ok\n")
 
 
-async def test_all_nodes_refuse_clients_during_a_nats_outage_if_minorities_refuse(tmp_path: Path) -> None:
+async def test_all_nodes_refuse_clients_during_a_nats_outage_if_set_to_refuse_in_a_minority_partition(
+    tmp_path: Path,
+) -> None:
     with nats_server(tmp_path) as server:
         async with AsyncExitStack() as stack:
             nodes = [await stack.enter_async_context(node_at(server, name, partition="refuse")) for name in "abc"]
@@ -180,7 +182,7 @@ async def test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed(tmp_
             assert (alice.room.you.id, set(bob.room.peers)) == (seat, {seat})
 
 
-async def test_workers_share_rooms_over_the_server(tmp_path: Path) -> None:
+async def test_worker_processes_share_rooms_over_a_nats_server(tmp_path: Path) -> None:
     cluster = "[cluster]\nenabled = true\nnats = '{}'\n"
     with (
         nats_server(tmp_path) as server,

@@ -34,7 +34,7 @@ def limit_descriptors(node: NodeProcess, free: int) -> None:
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (taken + free + RESERVED_DESCRIPTORS, most))
 
 
-async def test_descriptor_exhaustion_delays_new_clients_and_keeps_calls(tmp_path: Path) -> None:
+async def test_file_descriptor_exhaustion_delays_new_clients_and_keeps_calls(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
         host, port = node.url.split("/")[2].rsplit(":", 1)
         async with operator_of(node) as operator, connect(node.url, node.token("alice")) as alice:

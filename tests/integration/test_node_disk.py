@@ -56,7 +56,9 @@ async def is_ready_again(operator: Operator) -> None:
             pass
 
 
-async def test_fsync_error_fails_the_write_and_the_node_recovers(tmp_path: Path, failing_disk_library: Path) -> None:
+async def test_fsync_error_fails_the_write_of_a_ban_and_the_node_recovers(
+    tmp_path: Path, failing_disk_library: Path
+) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "state", tmp_path / "disk")
     with serving_process(tmp_path, ADMIN_SETTINGS, **disk.environ) as node:
         async with call_under_way(node) as (alice, operator):
@@ -68,7 +70,7 @@ async def test_fsync_error_fails_the_write_and_the_node_recovers(tmp_path: Path,
             assert await operator.banned() == {"bob"}
 
 
-async def test_full_disk_fails_the_write_and_the_node_recovers(tmp_path: Path) -> None:
+async def test_full_disk_fails_the_write_of_a_ban_and_the_node_recovers(tmp_path: Path) -> None:
     """A limit on the size of files stands for the disk: the next page of the journal does not fit."""
     with serving_process(tmp_path, ADMIN_SETTINGS) as node:
         async with call_under_way(node) as (alice, operator):
@@ -106,7 +108,7 @@ def test_read_only_disk_is_reported_in_one_sentence_at_startup(tmp_path: Path) -
     assert "Traceback" not in done.stderr
 
 
-async def test_every_acknowledged_ban_outlives_a_kill(tmp_path: Path) -> None:
+async def test_every_acknowledged_ban_survives_a_kill_of_the_node(tmp_path: Path) -> None:
     acknowledged: set[str] = set()
     for life in range(3):
         with serving_process(tmp_path, ADMIN_SETTINGS) as node:
@@ -142,7 +144,7 @@ def ruling(number: int) -> BanRecord:
     )
 
 
-def test_flipped_bit_in_the_ledger_is_detected_or_harmless(tmp_path: Path) -> None:
+def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path) -> None:
     """One bit in every byte that matters: the file is refused, or says what it said. No ban is altered or lost."""
     path = tmp_path / "rulings.sqlite"
     written = [ruling(number) for number in range(5)]
@@ -169,7 +171,7 @@ def test_flipped_bit_in_the_ledger_is_detected_or_harmless(tmp_path: Path) -> No
     assert refused > len(used) / 2
 
 
-def test_ledger_of_an_earlier_version_is_migrated(tmp_path: Path) -> None:
+def test_ban_database_of_an_earlier_version_is_migrated(tmp_path: Path) -> None:
     import sqlite3
 
     import msgspec
@@ -188,7 +190,7 @@ def test_ledger_of_an_earlier_version_is_migrated(tmp_path: Path) -> None:
     again.close()
 
 
-async def test_corrupt_ledger_is_reported_in_one_sentence_at_startup(tmp_path: Path) -> None:
+async def test_corrupt_ban_database_is_reported_in_one_sentence_at_startup(tmp_path: Path) -> None:
     state = tmp_path / "state"
     state.mkdir()
     (state / "rulings.sqlite").write_bytes(b"this is no database" * 100)

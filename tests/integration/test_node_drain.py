@@ -51,7 +51,7 @@ async def test_drain_fails_readiness_and_answers_new_clients_with_503_and_retry_
         assert (answer.status, answer.headers["retry-after"]) == (503, "5")
 
 
-async def test_drain_redirects_clients_to_the_given_url() -> None:
+async def test_draining_node_redirects_its_clients_to_the_configured_alternative_url() -> None:
     async with running_node(gateway={"alternatives": (ELSEWHERE,)}) as node, guests(node, "alice") as here:
         draining = start(node)
         assert await goodbye(here[0]) == (4001, f"go to {ELSEWHERE}")
@@ -66,7 +66,7 @@ async def test_drain_disconnects_clients_gradually_until_the_deadline() -> None:
         assert await draining is True
 
 
-async def test_undrain_keeps_the_remaining_clients() -> None:
+async def test_cancelling_a_node_drain_keeps_the_remaining_clients_connected() -> None:
     async with running_node() as node, guests(node, "a", "b", "c") as here:
         draining = start(node, LONG)
         assert await goodbye(here[0]) == (4001, "the node shuts down")
@@ -79,7 +79,7 @@ async def test_undrain_keeps_the_remaining_clients() -> None:
             pass  # who comes now is let in
 
 
-async def test_a_new_session_is_refused_with_retry_elsewhere_and_a_seat_is_kept() -> None:
+async def test_draining_node_tells_new_sessions_to_retry_elsewhere_and_keeps_existing_ones() -> None:
     async with running_node() as node, guests(node, "first", "alice", "") as (first, alice, late):
         bob = {"room": "room", "token": node.token("bob")}
         start(node, LONG)
@@ -91,7 +91,7 @@ async def test_a_new_session_is_refused_with_retry_elsewhere_and_a_seat_is_kept(
         assert "result" in await late.ask("join", **bob)
 
 
-async def test_second_drain_restarts_with_the_new_deadline() -> None:
+async def test_second_drain_request_restarts_the_node_drain_with_the_new_deadline() -> None:
     async with running_node() as node, guests(node, "a", "b") as here:
         slow = start(node, LONG)
         await goodbye(here[0])
@@ -100,7 +100,7 @@ async def test_second_drain_restarts_with_the_new_deadline() -> None:
         assert (await slow, await fast) == (False, True)
 
 
-async def test_shutdown_waits_for_a_later_drain_and_cannot_be_undone() -> None:
+async def test_node_shutdown_follows_the_deadline_of_a_later_drain_request_and_cannot_be_cancelled() -> None:
     async with running_node(gateway={"drain_seconds": LONG}) as node, guests(node, "a", "b", "c") as here:
         running = asyncio.create_task(node.node.run_until_stopped())
         node.node.stop()

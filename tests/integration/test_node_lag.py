@@ -12,7 +12,7 @@ from harness.node import running_node
 pytestmark = pytest.mark.uvloop
 
 
-async def test_stalled_event_loop_sheds_load_and_recovers() -> None:
+async def test_node_sheds_load_after_an_event_loop_stall_and_recovers() -> None:
     limits = {"shed_lag_ms": 400}
     async with running_node(limits=limits, media={"embedded": False}) as node:
         admission = node.node.plane.admission

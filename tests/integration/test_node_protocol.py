@@ -89,7 +89,7 @@ def learn(shown: Any, real: Any, words: dict[str, Any]) -> None:
         words[str(shown)] = real
 
 
-async def test_documented_first_conversation_matches_the_node() -> None:
+async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node() -> None:
     page = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text("utf-8")
     call, back = re.findall(r"^```\n(→.*?)^```", page, re.DOTALL | re.MULTILINE)
     async with running_node() as node, clients(node, "alice", "bob", "alice again") as (alice, bob, again):
@@ -131,7 +131,7 @@ async def test_a_room_opened_again_has_a_higher_epoch_also_after_a_restart() -> 
     assert epochs[-1] < 2**53
 
 
-async def test_a_client_that_falls_silent_closes_with_4003_and_its_seat_ends() -> None:
+async def test_silent_client_is_closed_with_4003_and_removed_from_its_room() -> None:
     settings = {"gateway": {"ping_ms": 100}, "rooms": {"flap_ms": 0, "grace_ms": 100}}
     async with running_node(**settings) as node, clients(node, "alice", "bob") as (alice, bob):
         await alice.call("join", room="r", token=node.token("alice"))

@@ -20,7 +20,7 @@ def settings_with(key: str, connections: int) -> Settings:
     return node_settings(media={"embedded": False}, gateway={"max_connections": connections}, cluster=cluster)
 
 
-async def test_invalid_key_keeps_all_old_settings_and_the_next_reload_works() -> None:
+async def test_config_reload_with_an_invalid_cluster_key_keeps_all_old_settings_and_the_next_reload_works() -> None:
     keys = [KeyManager().public_key.hex() for _ in range(2)]
     sources = [settings_with("ff" * 32, 2), settings_with(keys[1], 3)]
     async with running_node(settings_with(keys[0], 1), lambda: sources.pop(0)) as running:
@@ -31,7 +31,7 @@ async def test_invalid_key_keeps_all_old_settings_and_the_next_reload_works() ->
         assert (node.settings.cluster.keys, node.gateway.settings.max_connections) == ((keys[1],), 3)
 
 
-async def test_missing_key_set_file_keeps_the_old_settings(tmp_path: Path) -> None:
+async def test_config_reload_with_an_unreadable_jwks_keeps_the_old_settings(tmp_path: Path) -> None:
     """Else a slip in a name would turn everybody away."""
     (tmp_path / "keys").write_text('{"keys": []}')
     old, *slips = (

@@ -46,7 +46,7 @@ async def offer() -> str:
     return str(description.sdp)
 
 
-async def test_hanging_media_node_times_out_only_its_request(
+async def test_hanging_media_node_times_out_the_sdp_offer_without_blocking_other_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     sdp = await offer()
@@ -78,7 +78,9 @@ async def test_hanging_media_node_times_out_only_its_request(
         assert "sdp" in await alice.call("sdpOffer", **params), "the same offer may be made again"
 
 
-async def test_a_join_whose_media_node_hangs_takes_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_join_that_times_out_on_a_hanging_media_node_leaves_no_participant_in_the_room(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     sdp = await offer()
 
     async def hang(self: EmbeddedMediaNode, *arguments: Any) -> SdpWithConsumerMids:

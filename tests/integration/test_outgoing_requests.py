@@ -98,7 +98,7 @@ def flags(settings: dict[str, str]) -> list[str]:
 
 
 @pytest.mark.parametrize(("scheme", "variable"), [("http", "http_proxy"), ("https", "HTTPS_PROXY")])
-async def test_all_requests_of_a_node_pass_the_proxy_with_their_credentials(
+async def test_all_outgoing_requests_of_a_node_use_the_http_proxy_and_keep_their_credentials(
     proxy: Tinyproxy, authority: trustme.CA, tmp_path: Path, scheme: str, variable: str
 ) -> None:
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -126,7 +126,7 @@ async def test_all_requests_of_a_node_pass_the_proxy_with_their_credentials(
     assert not any(b"sesame" in file.read_bytes() for file in (tmp_path / "state").rglob("*") if file.is_file())
 
 
-async def test_loopback_bypasses_the_proxy_and_a_private_authority_is_explained(
+async def test_outgoing_loopback_requests_bypass_the_proxy_and_an_untrusted_ca_error_names_ssl_cert_file(
     proxy: Tinyproxy, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("https_proxy", proxy.url())
@@ -152,7 +152,7 @@ async def test_loopback_bypasses_the_proxy_and_a_private_authority_is_explained(
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-async def test_a_refusal_names_the_proxy_without_its_password(
+async def test_error_for_a_request_refused_by_the_http_proxy_names_the_proxy_without_its_password(
     proxy: Tinyproxy, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, scheme: str
 ) -> None:
     monkeypatch.setenv(f"{scheme}_proxy", proxy.url("wrong-sesame"))
@@ -175,7 +175,7 @@ async def test_a_refusal_names_the_proxy_without_its_password(
     assert "sesame" not in json.dumps(result)
 
 
-async def test_the_python_client_and_the_admin_client_use_the_proxy(
+async def test_python_client_and_the_admin_client_use_the_http_proxy(
     proxy: Tinyproxy, authority: trustme.CA, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     tls, trust = certificate(tmp_path, authority, OUTSIDE_HOST), trusting(authority)

@@ -45,7 +45,9 @@ def peer_of(node: RunningNode, room: str, identity: str) -> str:
     return node.node.plane.sessions.rooms[room].peer_of[identity]
 
 
-async def test_a_moved_client_keeps_name_and_restrictions_and_loses_a_promotion(node: RunningNode) -> None:
+async def test_client_moved_to_another_room_keeps_its_name_and_restrictions_but_loses_a_promoted_role(
+    node: RunningNode,
+) -> None:
     async with (
         joined_client(node, "olga", "hall", role="owner") as olga,
         connect(node.url, lambda: node.token("ada", "hall"), reconnect=False) as ada,
@@ -65,7 +67,7 @@ async def test_a_moved_client_keeps_name_and_restrictions_and_loses_a_promotion(
         await wait_until(lambda: node.node.plane.sessions.rooms["hall"].departed.reasons == {peer: "left"})
 
 
-async def test_a_guest_gets_a_token_for_the_destination(node: RunningNode) -> None:
+async def test_invited_guest_moved_to_another_room_gets_a_token_for_that_room(node: RunningNode) -> None:
     async with connect(node.url, (await administer(node, "invite", "hall"))["code"]) as guest:
         identity = (await guest.join("hall", name="Gil")).you.identity
         await administer(node, "move", "hall", guest.room.you.id, "shed")
@@ -73,7 +75,7 @@ async def test_a_guest_gets_a_token_for_the_destination(node: RunningNode) -> No
         assert (guest.room.you.identity, guest.room.you.name) == (identity, "Gil")
 
 
-async def test_a_node_that_cannot_sign_needs_a_token_from_the_application(
+async def test_moving_a_participant_needs_a_token_from_the_application_if_the_node_cannot_sign_one(
     node: RunningNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node.node.plane.verifier, "reissue", lambda claims, is_in_room=True: None)
@@ -87,7 +89,7 @@ async def test_a_node_that_cannot_sign_needs_a_token_from_the_application(
         await wait_until(lambda: ada.room.id == bob.room.id == "shed")
 
 
-async def test_a_destination_that_would_refuse_the_join_refuses_the_move() -> None:
+async def test_moving_a_participant_fails_if_the_destination_room_would_refuse_its_join() -> None:
     async with two_nodes(http=HTTP) as nodes, joined_client(nodes[0], "ada", "hall"):
         owner, other = owner_and_other(nodes, "hall")
         peer, cluster = peer_of(owner, "hall", "ada"), other.node._parts.admin.nodes
@@ -112,7 +114,9 @@ async def test_a_destination_that_would_refuse_the_join_refuses_the_move() -> No
         assert session.moves_by
 
 
-async def test_a_client_that_does_not_follow_is_removed(node: RunningNode, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_that_ignores_a_move_to_another_room_is_removed_from_its_old_room(
+    node: RunningNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(moves, "FOLLOW_SECONDS", -1)
     async with joined_client(node, "ada", "hall"), joined_client(node, "bob", "hall"):
         hall = node.node.plane.sessions.rooms["hall"]
@@ -120,7 +124,9 @@ async def test_a_client_that_does_not_follow_is_removed(node: RunningNode, monke
         await wait_until(lambda: [*hall.peer_of] == ["bob"])
 
 
-async def test_livekits_calls_need_their_grants_and_a_higher_role(node: RunningNode) -> None:
+async def test_livekit_move_participant_and_update_subscriptions_need_their_grants_and_a_higher_role(
+    node: RunningNode,
+) -> None:
     moderator = node.token("mona", "hall", role="moderator", destinationRoom="shed")
     async with joined_client(node, "ada", "hall"), joined_client(node, "olga", "hall", role="owner"):
         for token, identity, code in (
@@ -142,7 +148,7 @@ async def test_livekits_calls_need_their_grants_and_a_higher_role(node: RunningN
             assert (await call_api(node, moderator, "UpdateSubscriptions", update)).code == code
 
 
-async def test_a_livekit_client_that_has_missed_its_move_follows_after_a_resume(node: RunningNode) -> None:
+async def test_livekit_client_that_missed_its_move_to_another_room_follows_it_after_a_resume(node: RunningNode) -> None:
     async with joined(node, node.token("ann", "hall")) as socket:
         sid = (await receive(socket, "join")).join.participant.sid
         token = (await receive(socket, "refresh_token")).refresh_token

@@ -48,7 +48,9 @@ async def called(caller: str, callee: str, **claims: Any) -> AsyncIterator[tuple
 
 
 @pytest.mark.parametrize("ends", [("alice", "ben"), ("ben", "alice")], ids=["called", "calls"])
-async def test_observer_receives_media_and_sends_only_after_a_promotion(ends: tuple[str, str]) -> None:
+async def test_observer_in_a_peer_to_peer_call_receives_media_and_sends_only_after_a_promotion(
+    ends: tuple[str, str],
+) -> None:
     async with called(*ends, role="observer") as (calls, olga):
         for track in calls["ben"].tracks:
             await Sink(track).wait_for_frames()

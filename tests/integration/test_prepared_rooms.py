@@ -29,7 +29,7 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
         return await client.join(room)
 
 
-async def test_prepared_room_survives_the_loss_of_every_node(tmp_path: Path) -> None:
+async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         # A node only counts the participants at nodes to which it has a link.
         await wait_until_clients_know_all_nodes(cluster)
@@ -68,7 +68,7 @@ async def test_prepared_room_survives_the_loss_of_every_node(tmp_path: Path) -> 
         await asyncio.to_thread(poll_until, lambda: not prepared(again))
 
 
-def test_operators_see_prepared_rooms_that_are_not_open(tmp_path: Path) -> None:
+def test_admin_api_and_cli_list_preconfigured_rooms_that_are_not_open_yet(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "a") as cluster:
         node = cluster.nodes["a"]
         made = node.post("/v1/rooms", {"id": "plenum", "lock": {"mode": "knock"}, "endsAt": time.time() + 600})
@@ -96,7 +96,7 @@ def test_operators_see_prepared_rooms_that_are_not_open(tmp_path: Path) -> None:
         assert "not opened yet; prepared, ends " in palaver("rooms", "plenum", *asked)
 
 
-async def test_room_prepared_at_one_worker_applies_at_all_workers(tmp_path: Path) -> None:
+async def test_room_preconfigured_at_one_worker_process_has_its_settings_at_all_workers(tmp_path: Path) -> None:
     names = [f"room-{number}" for number in range(8)]
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         first, _ = node.where["workers"]

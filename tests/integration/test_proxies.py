@@ -111,7 +111,7 @@ async def test_node_gets_the_client_address_from_the_proxy_and_ignores_forged_on
         assert (await proxied.sessions())["phone"]["address"] == PHONE
 
 
-async def test_proxy_refuses_no_client_while_a_node_drains(proxied: Proxied) -> None:
+async def test_reverse_proxy_refuses_no_client_while_a_node_drains(proxied: Proxied) -> None:
     """Newcomers go to the other one, and so does who is sent away, through the proxy; the others stay until then."""
     newcomers = ("eve", "fay", "gus", "hal")
     async with proxied.people(*(earlier := ("ann", "bob", "cem", "dot"))) as old:
@@ -127,7 +127,7 @@ async def test_proxy_refuses_no_client_while_a_node_drains(proxied: Proxied) -> 
         assert all(each.state == "joined" for each in old)
 
 
-async def test_encoders_publish_through_the_proxy_while_a_node_drains(proxied: Proxied) -> None:
+async def test_whip_encoders_publish_through_the_reverse_proxy_while_a_node_drains(proxied: Proxied) -> None:
     url, token = proxied.url.replace("wss", "https").replace("/v1", "/whip/studio"), proxied.token("encoder")
     for _ in range(4):
         begun = await ask(url, body=ENCODER, token=token, tls=proxied.tls)
@@ -163,7 +163,7 @@ def test_nginx_worker_limits_allow_as_many_clients_as_a_node() -> None:
     assert files >= connections >= 2 * AT_ONE_PROCESS
 
 
-def test_idle_timeouts_exceed_the_ping_intervals_of_all_entrances() -> None:
+def test_reverse_proxy_idle_timeouts_exceed_the_ping_intervals_of_all_client_protocols() -> None:
     """The pings of the node are the only traffic of an idle client. The timeout of nginx's probe applies to no client."""
     nginx = (FILES / "nginx.conf").read_text().partition("location = /palaver-probe")[0]
     timeouts = re.findall(

@@ -205,7 +205,9 @@ class StubNodes:
         return socket
 
 
-async def test_slow_join_succeeds_slow_call_runs_once_and_idle_websocket_stays_open(tmp_path: Path) -> None:
+async def test_reverse_proxy_allows_slow_joins_never_retries_a_slow_rpc_and_keeps_idle_websockets_open(
+    tmp_path: Path,
+) -> None:
     """PerformRpc can take long, and can end with 503 after the participant has run the method."""
     authority, certificate = trustme.CA(), tmp_path / "localhost.pem"
     authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(certificate)
@@ -247,6 +249,6 @@ async def test_slow_join_succeeds_slow_call_runs_once_and_idle_websocket_stays_o
     ],
     ids=PROXIES,
 )
-def test_proxy_gives_up_on_a_node_before_livekits_sdks_do(file: str, pattern: str) -> None:
+def test_reverse_proxy_times_out_on_a_node_before_the_livekit_sdks_do(file: str, pattern: str) -> None:
     ((value, unit),) = re.findall(pattern, (FILES / file).read_text())
     assert float(value) / (1000 if unit == "ms" else 1) <= SDK_CONNECT_SECONDS - 1

@@ -15,7 +15,7 @@ from palaver.server import make_token
 MAKE_RUN, MAKE_TEST = (f"{command} {WITHOUT_BUILDS}" for command in commands())
 
 
-async def test_a_call_with_native_media_continues_when_one_of_two_nodes_is_killed(tmp_path: Path) -> None:
+async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed(tmp_path: Path) -> None:
     join, list_rooms, kill = commands("Kill a node during a call")
     with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
         first = first_terminal.start_dev_node(MAKE_RUN)
@@ -39,7 +39,9 @@ async def test_a_call_with_native_media_continues_when_one_of_two_nodes_is_kille
             assert seat in bob.room.peers
 
 
-async def test_the_deployed_node_admits_a_token_of_the_exported_key(tmp_path: Path) -> None:
+async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_with_the_exported_key(
+    tmp_path: Path,
+) -> None:
     *preparations, serve = commands("Deploy a node")
     with terminal(tmp_path / "state", tmp_path) as shell:
         for command in preparations:
@@ -51,7 +53,7 @@ async def test_the_deployed_node_admits_a_token_of_the_exported_key(tmp_path: Pa
             assert (await ada.join("garden")).you.identity == "ada"
 
 
-def test_make_test_runs_only_the_tests_that_args_names(tmp_path: Path) -> None:
+def test_make_test_runs_only_the_tests_named_in_the_args_variable(tmp_path: Path) -> None:
     with terminal(tmp_path) as shell:
         output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_the_readme_starts_with_make_run_and_make_test")
     assert re.findall(r"\d+ passed", output) == ["1 passed"]

@@ -58,7 +58,7 @@ async def test_admin_api_lists_refused_clients_with_their_reasons() -> None:
     assert over not in str(found)
 
 
-async def test_any_node_lists_the_refusals_of_the_whole_cluster() -> None:
+async def test_admin_api_of_any_node_lists_the_refused_clients_of_the_whole_cluster() -> None:
     async with three_nodes() as nodes:
         for name, node in nodes.running.items():
             await tries(node, node.token(f"of-{name}", room="attic"))

@@ -15,7 +15,7 @@ from palaver.client import connect
 LOCATIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}
 
 
-async def test_rooms_open_in_the_region_of_their_client_and_outlive_a_zone(tmp_path: Path) -> None:
+async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_a_zone(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         for name, (region, zone) in LOCATIONS.items():
             cluster.start(name, "--set", f"node.region={region}", "--set", f"cluster.zone=zone-{zone}")
@@ -37,7 +37,9 @@ async def test_rooms_open_in_the_region_of_their_client_and_outlive_a_zone(tmp_p
             assert [near.get(f"/v1/rooms/{room}")["participants"] for room in rooms] == [1] * len(rooms)
 
 
-async def test_encoders_and_operators_are_not_refused_at_a_node_that_reaches_its_limits(tmp_path: Path) -> None:
+async def test_node_at_its_limits_places_new_rooms_of_whip_encoders_and_operators_on_another_node(
+    tmp_path: Path,
+) -> None:
     with process_cluster(tmp_path, "", "--set", "doors.whip=true", *NATIVE) as cluster:
         small = cluster.start("a", "--set", "node.region=eu", "--set", "limits.sessions=2", "--set", "limits.rooms=3")
         cluster.start("b", "--set", "node.region=us")

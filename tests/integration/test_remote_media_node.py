@@ -30,7 +30,7 @@ from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
-async def test_killed_owner_causes_no_video_loss(tmp_path: Path) -> None:
+async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(tmp_path: Path) -> None:
     async with (
         room_on_loopback(tmp_path) as (cluster, owner, (one, other)),
         joined_client(one, "alice") as alice,
@@ -54,7 +54,7 @@ async def test_killed_owner_causes_no_video_loss(tmp_path: Path) -> None:
         await Sink(direct.tracks[0]).wait_for_frames()
 
 
-async def test_data_channels_continue_after_the_owner_was_killed(tmp_path: Path) -> None:
+async def test_data_channels_continue_after_the_room_owner_node_was_killed(tmp_path: Path) -> None:
     async with (
         room_on_loopback(tmp_path) as (_, owner, (one, other)),
         joined_client(one, "alice") as alice,
@@ -95,7 +95,9 @@ async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: 
         assert await asyncio.to_thread(media_node_of, owner) != one.name
 
 
-async def test_killed_home_node_causes_no_video_loss_with_a_remote_media_node(tmp_path: Path) -> None:
+async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_separate_media_node(
+    tmp_path: Path,
+) -> None:
     async with (
         room_on_loopback(tmp_path) as (_, owner, (one, other)),
         select_media_node(one),
@@ -122,7 +124,9 @@ async def test_signaling_only_nodes_fail_over_between_media_nodes(tmp_path: Path
         assert {first, await asyncio.to_thread(media_node_of, owner)} == {*"xy"}
 
 
-async def test_workers_share_the_engine_of_the_first_worker_also_after_its_restart(tmp_path: Path) -> None:
+async def test_worker_processes_share_the_media_engine_of_the_first_worker_even_after_it_restarts(
+    tmp_path: Path,
+) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2", *NATIVE) as node:
         first, second = node.where["workers"]
         async with AsyncExitStack() as stack:

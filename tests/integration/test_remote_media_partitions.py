@@ -18,7 +18,7 @@ from harness.video_measurements import media_node_of, send_numbered_video, send_
 pytestmark = [pytest.mark.timeout(180), needs_hosts()]
 
 
-async def test_partition_between_owner_and_media_node_loses_no_frame(tmp_path: Path) -> None:
+async def test_partition_between_room_owner_node_and_media_node_loses_no_video_frame(tmp_path: Path) -> None:
     async with (
         room_on_hosts(tmp_path) as room,
         room.join(room.media_node, "alice") as alice,

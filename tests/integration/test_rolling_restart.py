@@ -13,7 +13,7 @@ import pytest
 from harness.rolling_restart import SMALL_LOAD, restart_under_load
 
 
-async def test_a_rolling_restart_refuses_nobody_and_loses_no_session(tmp_path: Path) -> None:
+async def test_rolling_restart_refuses_no_client_and_loses_no_session(tmp_path: Path) -> None:
     if shutil.which("haproxy") is None:
         pytest.skip("needs haproxy")
     people, staying, report = await restart_under_load(tmp_path, SMALL_LOAD, drain_seconds=3)

@@ -32,7 +32,9 @@ async def told(node: SignalingNode) -> list[dict[str, Any]]:
     return [msgspec.json.decode(body) for _, body in rows]
 
 
-async def test_restarted_node_does_not_finish_a_room_that_ended_at_another_node(tmp_path: Path) -> None:
+async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended_at_another_node(
+    tmp_path: Path,
+) -> None:
     before, after = tmp_path / "before", tmp_path / "after"
     async with asyncio.timeout(60), member(before) as first:
         assert first.node.cluster is not None

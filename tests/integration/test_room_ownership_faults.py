@@ -44,7 +44,9 @@ def ready(node: ClusterNode) -> bool:
     return status == 200
 
 
-async def test_a_join_that_waited_at_a_stalled_owner_is_refused_after_a_ban(tmp_path: Path) -> None:
+async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
+    tmp_path: Path,
+) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
@@ -64,7 +66,7 @@ async def test_a_join_that_waited_at_a_stalled_owner_is_refused_after_a_ban(tmp_
                 assert reply["error"]["data"]["reason"] == "banned"
 
 
-async def test_member_without_links_does_not_disturb_rooms_across_nodes(tmp_path: Path) -> None:
+async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_that_span_nodes(tmp_path: Path) -> None:
     """Such is a node of a release in which rooms did not span nodes."""
     with process_cluster(tmp_path, "a") as cluster:
         seeds = (cluster.nodes["a"].gossip,)

@@ -141,7 +141,9 @@ async def test_recording_keeps_timestamps_across_a_camera_pause(node: RunningNod
     assert seen[last] - seen[first] == pytest.approx((last - first) / 15, abs=0.5), "and that time is in the file"
 
 
-async def test_each_participant_and_screen_share_gets_its_own_file(node: RunningNode, tmp_path: Path) -> None:
+async def test_recorder_writes_a_separate_file_for_each_participant_and_screen_share(
+    node: RunningNode, tmp_path: Path
+) -> None:
     async with participant(node, "al/ice") as alice, participant(node, "bob") as bob:
         await alice.publish(TestPicture())
         async with recorder(node, tmp_path) as reports:
@@ -159,7 +161,7 @@ async def test_each_participant_and_screen_share_gets_its_own_file(node: Running
     assert pictures(tmp_path / "bob-screen.webm")[0][2] == 160
 
 
-async def test_two_cameras_and_microphones_of_one_participant_have_files_of_their_own(
+async def test_recorder_writes_separate_files_for_two_cameras_and_microphones_of_one_participant(
     node: RunningNode, tmp_path: Path
 ) -> None:
     async with participant(node, "robot") as robot, recorder(node, tmp_path) as reports:
@@ -211,7 +213,7 @@ async def test_recording_index_lists_tracks_with_unsupported_codecs(tmp_path: Pa
     assert index["missing"] == ["the codec of alice's camera cannot be recorded"]
 
 
-async def test_audio_in_a_telephone_codec_is_recorded(node: RunningNode, tmp_path: Path) -> None:
+async def test_audio_in_the_pcmu_codec_is_recorded(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "telephone") as telephone:
         with only_codec("PCMU"):
             await telephone.publish(TestTone())
@@ -224,7 +226,7 @@ async def test_audio_in_a_telephone_codec_is_recorded(node: RunningNode, tmp_pat
     assert loudest > 0.01, "it is no silence"
 
 
-async def test_a_node_finishes_the_files_of_recorders_that_died_with_it(tmp_path: Path) -> None:
+async def test_restarted_node_finalizes_the_recording_files_that_its_crash_left_unfinished(tmp_path: Path) -> None:
     folder = tmp_path / "calls" / "monday"
     async with running_node() as node, participant(node, "alice") as alice:
         await alice.publish(TestPicture())
@@ -297,7 +299,7 @@ async def test_a_stalled_recorder_keeps_the_audio_that_arrives_meanwhile(tmp_pat
     assert max(later - time for time, later in pairwise(loud)) < 0.2, "there is no silence in the tone"
 
 
-async def test_a_recorder_without_the_grant_records_nothing(tmp_path: Path) -> None:
+async def test_recorder_whose_token_lacks_the_recorder_grant_fails_and_writes_no_file(tmp_path: Path) -> None:
     folder = tmp_path / "call"
     async with running_node() as node, participant(node, "alice"):
         client = connect(node.url, node.token("recorder", "r"), addresses=LOOPBACK, decode=False)
@@ -334,7 +336,7 @@ async def test_a_full_disk_ends_the_recording_and_not_the_call(tmp_path: Path, m
         assert alice.state == "joined"
 
 
-async def test_room_owner_starts_a_recording_and_participants_are_notified(tmp_path: Path) -> None:
+async def test_participant_with_the_owner_role_starts_a_recording_and_participants_are_notified(tmp_path: Path) -> None:
     settings = {"recording": {"folder": str(tmp_path)}, "media": {"engine": "native", "port": 0}}
     async with (
         no_tasks_left(),
@@ -383,7 +385,7 @@ async def test_operator_starts_and_stops_a_recording_and_sees_its_location(tmp_p
         assert "the node cannot record right now: recording.folder cannot be used (" in refused.text
 
 
-async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tmp_path: Path) -> None:
+async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_recorder_process(tmp_path: Path) -> None:
     """Nobody in the room notices, and nothing is missing but seconds."""
     folder = tmp_path / "calls"
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
@@ -463,7 +465,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
         node.post("/v1/undrain")
 
 
-async def test_recording_continues_when_its_room_moves_from_a_running_node(tmp_path: Path) -> None:
+async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node(tmp_path: Path) -> None:
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
     folder = tmp_path / "calls"
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
@@ -543,7 +545,7 @@ async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) 
         assert listed >= {"alice.webm", "alice-2.webm"}
 
 
-async def test_the_index_has_the_final_length_of_the_files_of_a_replaced_recorder(tmp_path: Path) -> None:
+async def test_recording_index_has_the_final_duration_of_the_files_of_a_replaced_recorder(tmp_path: Path) -> None:
     async with running_node() as node, participant(node, "alice") as alice:
         picture = TestPicture()
         await alice.publish(picture)

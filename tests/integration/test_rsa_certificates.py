@@ -24,7 +24,7 @@ def with_wrong_secret(key: rsa.RSAPrivateKey) -> rsa.RSAPrivateKey:
 
 
 @pytest.mark.parametrize("fault", [None, "fingerprint", "key"])
-async def test_an_rsa_certificate_is_accepted_only_with_its_fingerprint_and_its_key(
+async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_and_private_key(
     fault: Literal["fingerprint", "key"] | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     key = rsa.generate_private_key(65537, 2048)

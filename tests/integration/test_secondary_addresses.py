@@ -70,14 +70,16 @@ async def see_each_other(network: HostNetwork, node: NodeProcess, server: str) -
             await subscribe_and_wait(maud, camera)
 
 
-async def test_media_flow_over_udp_at_a_secondary_address(network: HostNetwork, tmp_path: Path) -> None:
+async def test_media_flow_over_udp_at_a_secondary_ip_address_of_the_node(network: HostNetwork, tmp_path: Path) -> None:
     floating = network.add_secondary_address(NODE)
     with ExitStack() as stack:
         node = start_node(stack, network, tmp_path, floating)
         await see_each_other(network, node, network.address(NODE))
 
 
-async def test_media_flow_through_nat_to_a_secondary_address(network: HostNetwork, tmp_path: Path) -> None:
+async def test_media_flow_through_nat_to_a_secondary_ip_address_of_the_node(
+    network: HostNetwork, tmp_path: Path
+) -> None:
     private = network.add_secondary_address(NODE)
     network.map_ports(ROUTER, NODE, (GATEWAY, MEDIA), address=private)
     with ExitStack() as stack:
@@ -85,7 +87,7 @@ async def test_media_flow_through_nat_to_a_secondary_address(network: HostNetwor
         await see_each_other(network, node, network.address(ROUTER))
 
 
-async def test_media_flow_through_nat_that_changes_the_port_also_with_workers(
+async def test_media_flow_through_port_translating_nat_to_a_node_with_two_worker_processes(
     network: HostNetwork, tmp_path: Path
 ) -> None:
     """Another program has the media port at the node's first address."""
@@ -104,7 +106,7 @@ async def test_media_flow_through_nat_that_changes_the_port_also_with_workers(
             node.stop()
 
 
-def test_a_cluster_node_on_all_addresses_is_found_at_its_secondary_one(tmp_path: Path) -> None:
+def test_cluster_node_bound_to_all_interfaces_is_reached_at_its_advertised_secondary_ip_address(tmp_path: Path) -> None:
     """Members know each other by their keys, so their datagrams may come from any address."""
     with host_cluster(tmp_path, 1) as cluster:
         cluster.network.add(NODE)

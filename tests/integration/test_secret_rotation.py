@@ -116,7 +116,9 @@ async def test_node_reloads_secrets_that_kubernetes_has_replaced(
         await serving_on
 
 
-async def test_old_certificate_stays_until_the_new_certificate_and_key_match(secrets: Mounted) -> None:
+async def test_node_keeps_its_old_tls_certificate_until_the_new_certificate_and_key_files_match(
+    secrets: Mounted,
+) -> None:
     """certbot replaces one file after the other."""
     old, new = trustme.CA(), trustme.CA()
     secrets.hold(auth__keys__prod=OLD.encode(), **pair(old))

@@ -19,7 +19,7 @@ from palaver.server import Admin, AdminError, BadSignature, make_token, read_tok
 from palaver.webhooks.signature import sign
 
 
-async def test_backend_issues_a_token_lists_rooms_and_kicks_a_participant() -> None:
+async def test_python_server_sdk_issues_a_token_lists_rooms_and_kicks_a_participant() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = Admin(node.http, ADMIN_TOKEN)
         token = make_token(KEY_ID, SECRET, "alice", "a room/?", name="Ada", video={"canPublish": False})
@@ -41,7 +41,7 @@ async def test_backend_issues_a_token_lists_rooms_and_kicks_a_participant() -> N
             await asyncio.to_thread(Admin(node.http, "wrong").rooms)
 
 
-async def test_backend_bans_an_identity_from_a_room_that_is_not_open_yet() -> None:
+async def test_python_server_sdk_bans_an_identity_from_a_room_that_is_not_open_yet() -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         admin = Admin(node.http, ADMIN_TOKEN)
         await asyncio.to_thread(admin.prepare, "later", opensAt=int(time.time()) + 3600)
@@ -77,7 +77,7 @@ def test_admin_client_reports_an_unreachable_address() -> None:
     assert isinstance(unreachable.value, OSError)
 
 
-def test_grants_are_given_by_name_and_misspelled_ones_refused() -> None:
+def test_make_token_accepts_grants_as_keyword_arguments_and_refuses_misspelled_ones() -> None:
     keys = {KEY_ID: SECRET}
     token = make_token(KEY_ID, SECRET, "app", recorder=True, can_publish=False, hidden=True, tenant=7)
     claims = read_token(token, keys)
@@ -98,7 +98,7 @@ def test_read_webhook_verifies_the_signature_of_a_node() -> None:
 
 
 @pytest.mark.parametrize("surplus", ["{}\n", "{}\r\n", ' "{}"'])
-def test_secret_may_have_a_trailing_newline_or_quotes(surplus: str) -> None:
+def test_python_server_sdk_accepts_a_signing_secret_with_a_trailing_newline_or_quotes(surplus: str) -> None:
     written = surplus.format(SECRET)
     assert read_token(make_token(KEY_ID, written, "x"), {KEY_ID: SECRET})["sub"] == "x"
     for signs in (SECRET, written):  # a node that has read the same file may sign with all of it
@@ -112,13 +112,13 @@ def test_short_secret_padded_with_whitespace_does_not_verify_a_token() -> None:
         read_token(make_token(KEY_ID, "x", "mallory"), {KEY_ID: padded})
 
 
-def test_expired_token_is_refused() -> None:
+def test_python_server_sdk_refuses_an_expired_token() -> None:
     for seconds in (-61, -3600):
         with pytest.raises(BadSignature, match="expired"):
             read_token(make_token(KEY_ID, SECRET, "alice", seconds=seconds - 1), {KEY_ID: SECRET})
 
 
-def test_server_module_imports_only_the_standard_library() -> None:
+def test_python_server_sdk_imports_only_the_standard_library() -> None:
     code = "import sys; import palaver.server; print(*{each.partition('.')[0] for each in sys.modules} - sys.stdlib_module_names)"
     said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert {each for each in said if not each.startswith("_")} == {"palaver"}

@@ -62,7 +62,7 @@ def pair() -> Iterator[Pair]:
         network.close()
 
 
-def test_shaped_link_applies_delay_rate_limit_and_loss(pair: Pair) -> None:
+def test_network_emulator_of_the_test_harness_applies_delay_rate_limit_and_packet_loss(pair: Pair) -> None:
     assert pair.exchange(100)[0] == 100
     pair.link.shape(round_trip_ms=300)
     arrived, seconds = pair.exchange(1)

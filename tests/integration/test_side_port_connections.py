@@ -51,7 +51,7 @@ class Silent(NamedTuple):
         self.writer.close()
 
 
-async def test_idle_sockets_block_neither_clients_nor_health_probes(tmp_path: Path) -> None:
+async def test_idle_sockets_on_the_admin_http_port_block_neither_clients_nor_health_probes(tmp_path: Path) -> None:
     with serving_process(tmp_path, "[gateway]\nhandshake_seconds = 2.0\n") as node:
         limit_files(node, 512)
         host, port = node.http.split("/")[2].rsplit(":", 1)
@@ -66,7 +66,9 @@ async def test_idle_sockets_block_neither_clients_nor_health_probes(tmp_path: Pa
 
 
 @pytest.mark.parametrize("words", [b"", b"GET /livez HTTP/1.1\r\n"])
-async def test_first_request_has_the_handshake_timeout_of_the_gateway(words: bytes) -> None:
+async def test_admin_http_port_closes_a_socket_without_a_first_request_after_the_handshake_timeout(
+    words: bytes,
+) -> None:
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}, demo=True) as node,
         event_stream(node) as events,
@@ -106,7 +108,9 @@ async def test_health_probe_is_answered_during_a_flood_of_idle_sockets(tmp_path:
             each.writer.close()
 
 
-async def test_websocket_at_the_side_port_cannot_use_reserved_descriptors(tmp_path: Path) -> None:
+async def test_websocket_on_the_admin_http_port_gets_503_if_only_reserved_file_descriptors_remain(
+    tmp_path: Path,
+) -> None:
     with serving_process(tmp_path, DEMO) as node:
         taken = len(os.listdir(f"/proc/{node.process.pid}/fd"))
         limit_files(node, taken + RESERVED_DESCRIPTORS)
@@ -115,7 +119,7 @@ async def test_websocket_at_the_side_port_cannot_use_reserved_descriptors(tmp_pa
         assert ask(node.http, "/readyz").status == 200
 
 
-async def test_client_that_reads_no_responses_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_admin_http_port_disconnects_a_client_that_reads_no_responses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "WRITE_TIMEOUT_SECONDS", 0.3)
     async with running_node(demo=True) as node:
         _, writer = await asyncio.open_connection(*node.node.http_address, limit=1024)

@@ -31,7 +31,7 @@ async def joins(node: RunningNode, gateway: str, trust: ssl.SSLContext | bool = 
         assert there.address == "127.0.0.1"
 
 
-async def test_page_served_over_tls_gets_a_gateway_url_on_the_side_port(tmp_path: Path) -> None:
+async def test_meeting_page_served_over_tls_gets_a_websocket_url_on_its_own_port(tmp_path: Path) -> None:
     authority = trustme.CA()
     trust = trusting(authority)
     async with running_node(
@@ -43,7 +43,7 @@ async def test_page_served_over_tls_gets_a_gateway_url_on_the_side_port(tmp_path
         await joins(node, gateway, trust)
 
 
-async def test_side_port_accepts_websockets_without_tls() -> None:
+async def test_http_port_of_the_meeting_page_accepts_websockets_without_tls() -> None:
     async with running_node(demo=True, gateway={"origins": ()}, media={"embedded": False}) as node:
         await joins(node, node.http.replace("http", "ws") + "/v1")
 
@@ -51,19 +51,23 @@ async def test_side_port_accepts_websockets_without_tls() -> None:
 @pytest.mark.parametrize(
     ("query", "status"), [("", 404), ("?origin=https://own", 426), ("?origin=https://evil.example", 403)]
 )
-async def test_side_port_passes_only_preflight_checks_of_pages_to_the_gateway(query: str, status: int) -> None:
+async def test_http_port_of_the_meeting_page_passes_only_browser_preflight_requests_to_the_gateway(
+    query: str, status: int
+) -> None:
     async with running_node(demo=True, gateway={"origins": ("https://own",)}, media={"embedded": False}) as node:
         assert (await node.ask(f"/v1{query}")).status == status
         assert (await node.ask("/livez")).status == 200
 
 
-async def test_side_port_without_the_meeting_page_refuses_websockets() -> None:
+async def test_admin_http_port_refuses_websockets_if_the_meeting_page_is_disabled() -> None:
     async with running_node(media={"embedded": False}) as node, aiohttp.ClientSession() as session:
         with pytest.raises(aiohttp.WSServerHandshakeError, match="404"):
             await session.ws_connect(f"{node.http}/v1")
 
 
-async def test_a_new_certificate_is_shown_after_a_reload_and_a_bad_one_is_not(tmp_path: Path) -> None:
+async def test_admin_http_port_serves_a_new_tls_certificate_after_a_reload_and_rejects_an_invalid_one(
+    tmp_path: Path,
+) -> None:
     old, new = trustme.CA(), trustme.CA()
 
     async def sees(authority: trustme.CA) -> None:
@@ -83,7 +87,7 @@ async def test_a_new_certificate_is_shown_after_a_reload_and_a_bad_one_is_not(tm
         await sees(new)
 
 
-async def test_local_commands_pin_the_certificate_of_the_node(tmp_path: Path) -> None:
+async def test_cli_pins_the_tls_certificate_of_the_local_node(tmp_path: Path) -> None:
     """Whoever issued it, and whatever name it has; any other node is refused."""
     files = certificate(tmp_path, trustme.CA(), "calls.example")
     (tmp_path / "other").mkdir()
@@ -104,7 +108,7 @@ async def config(node: RunningNode, host: str, **forwarded: str) -> str:
     return str((await node.ask("/config.json", headers=headers)).json["gateway"])
 
 
-async def test_gateway_url_uses_the_host_of_the_page_if_bound_to_all_interfaces() -> None:
+async def test_meeting_page_gets_a_gateway_url_with_its_own_host_if_the_gateway_binds_all_interfaces() -> None:
     async with running_node(gateway={"host": "0.0.0.0"}, media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example:7881") == f"ws://calls.example:{port}/v1"
@@ -112,13 +116,13 @@ async def test_gateway_url_uses_the_host_of_the_page_if_bound_to_all_interfaces(
         assert await config(node, "no host/") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_gateway_url_uses_the_bound_address_if_bound_to_one_interface() -> None:
+async def test_meeting_page_gets_a_gateway_url_with_the_bound_address_if_the_gateway_binds_one_interface() -> None:
     async with running_node(media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example:7881") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_gateway_url_uses_the_https_proxy_that_serves_the_page() -> None:
+async def test_meeting_page_behind_an_https_proxy_gets_a_gateway_url_on_that_proxy() -> None:
     async with running_node(media={"embedded": False}) as node:
         port = node.node.gateway_address[1]
         assert await config(node, "calls.example", Proto="https") == "wss://calls.example/v1"
@@ -128,7 +132,7 @@ async def test_gateway_url_uses_the_https_proxy_that_serves_the_page() -> None:
         assert await config(node, "no host/", Proto="https") == f"ws://127.0.0.1:{port}/v1"
 
 
-async def test_own_page_of_a_node_connects_without_configured_origins() -> None:
+async def test_meeting_page_served_by_the_node_connects_without_an_origin_allowlist_entry() -> None:
     async with running_node(gateway={"origins": ()}, http={"demo": True}, media={"embedded": False}) as node:
         page = node.http.replace("127.0.0.1", "localhost")
         async with connected_client(node.url, origin=page) as one:

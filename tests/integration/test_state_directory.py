@@ -22,7 +22,7 @@ gives_rights_away = pytest.mark.skipif(
 )
 
 
-def test_second_node_is_refused_and_the_first_keeps_its_connection_file(tmp_path: Path) -> None:
+def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first_undisturbed(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, *CLUSTER) as node:
         state, pid = tmp_path / "state", node.process.pid
         note = (state / "running.json").read_text()
@@ -41,7 +41,7 @@ def test_second_node_is_refused_and_the_first_keeps_its_connection_file(tmp_path
 
 @gives_rights_away
 @pytest.mark.parametrize("name", ["rulings.sqlite", "events.sqlite", "cluster/identity", "cluster/view/incarnation"])
-def test_state_file_of_another_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
+def test_state_file_owned_by_another_os_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
     """As after `sudo palaver serve`."""
     with serving_process(scene.directory, ADMIN_SETTINGS, *CLUSTER):
         pass
@@ -59,7 +59,7 @@ def test_state_file_of_another_user_is_reported_with_a_remedy(scene: DoctorSetup
 
 
 @gives_rights_away
-def test_command_reports_that_the_node_runs_as_another_user(tmp_path: Path) -> None:
+def test_cli_reports_that_the_node_runs_as_another_os_user(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS):
         os.chown(tmp_path / "state" / "running.json", 10001, -1)
         command = [*WITHOUT_RIGHTS, sys.executable, "-m", "palaver.cli", "rooms"]

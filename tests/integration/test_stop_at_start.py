@@ -29,7 +29,7 @@ def may(command: tuple[str, ...]) -> bool:
     [(CONTAINER, signal.SIGTERM, ()), ((), signal.SIGINT, ("--workers", "2"))],
     ids=["container", "workers"],
 )
-def test_stop_signal_during_startup_exits_with_code_0(
+def test_node_exits_with_code_0_on_a_stop_signal_during_startup(
     tmp_path: Path, before: tuple[str, ...], number: signal.Signals, more: tuple[str, ...]
 ) -> None:
     if not may(before):

@@ -53,18 +53,18 @@ def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
 
 
 @analyzes
-def test_service_has_a_security_exposure_score_below_2() -> None:
+def test_systemd_service_has_a_security_exposure_score_below_2() -> None:
     command = ["systemd-analyze", "security", "--offline=true", "--threshold=19", "--no-pager"]
     run = subprocess.run([*command, str(UNITS / "palaver.service")], capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
 
 
-def test_stop_timeout_exceeds_half_the_watchdog_interval() -> None:
+def test_systemd_stop_timeout_exceeds_half_the_watchdog_interval() -> None:
     unit = Unit("palaver.service")["Service"]
     assert int(unit["TimeoutStopSec"]) > int(unit["WatchdogSec"]) / 2, "the first request for more time comes before"
 
 
-def test_socket_activation_queues_clients_during_a_restart(service: ServiceManagerStub) -> None:
+def test_systemd_socket_activation_queues_clients_during_a_restart(service: ServiceManagerStub) -> None:
     """Its port is systemd's. Reloads and the end are told, too."""
     address = service.port.getsockname()
     with service.started() as process:
@@ -105,7 +105,7 @@ async def test_workers_share_the_socket_passed_by_systemd(service: ServiceManage
             assert len(bob.room.peers) == 1
 
 
-def test_hung_event_loop_misses_the_watchdog_and_dumps_a_traceback(service: ServiceManagerStub) -> None:
+def test_hung_event_loop_misses_the_systemd_watchdog_and_dumps_a_traceback(service: ServiceManagerStub) -> None:
     with service.started(watchdog_seconds=WATCHDOG_SECONDS) as process:
         assert service.wait_for_notification("STATUS") == "clients: 0, rooms: 0"
         process.send_signal(signal.SIGUSR1)

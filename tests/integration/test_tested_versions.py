@@ -23,12 +23,12 @@ ASKED = {
 }
 
 
-def test_table_of_tested_versions_lists_each_program() -> None:
+def test_deployment_guide_lists_a_tested_version_for_each_third_party_program() -> None:
     assert [name for name, *_ in ROWS] == [*ASKED]
 
 
 @pytest.mark.parametrize(("name", "installed", "newest"), ROWS, ids=[name for name, *_ in ROWS])
-def test_installed_program_is_not_older_than_its_documented_version(
+def test_installed_third_party_program_is_not_older_than_the_version_documented_as_tested(
     name: str, installed: str, newest: str, programs: str
 ) -> None:
     program, flag = ASKED[name]

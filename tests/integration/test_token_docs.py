@@ -48,7 +48,7 @@ def test_documented_example_creates_a_valid_token(language: str, program: str) -
     assert claims.issued_at == pytest.approx(claims.expires_at - 3600, abs=1)
 
 
-def test_the_tables_name_every_claim_and_grant() -> None:
+def test_token_docs_list_every_jwt_claim_and_grant() -> None:
     ours = {"orig_iat", "orig_exp", "jti", "job"}  # only nodes write them
     assert (
         CLAIMS.keys() | DEFAULT_GRANTS.keys()

@@ -53,7 +53,7 @@ async def collector(status: int = 200) -> AsyncIterator[Collector]:
         yield one
 
 
-async def test_spans_are_exported_while_the_node_runs_and_flushed_at_shutdown() -> None:
+async def test_tracing_spans_are_exported_while_the_node_runs_and_flushed_at_shutdown() -> None:
     async with collector() as one:
         async with (
             running_node(media=NO_MEDIA, tracing={"endpoint": one.url}) as node,
@@ -81,7 +81,7 @@ async def test_trace_of_the_python_client_continues_at_the_node() -> None:
         assert said["join"] < said["roomInfo"] < said["leave"]
 
 
-async def test_unreachable_collector_delays_neither_calls_nor_shutdown() -> None:
+async def test_unreachable_tracing_collector_delays_neither_calls_nor_shutdown() -> None:
     endpoint = f"http://{UNUSED_ADDRESS}/v1/traces"
     async with running_node(media=NO_MEDIA, tracing={"endpoint": endpoint}) as node, joined_client(node, "a") as one:
         for _ in range(20):
@@ -89,7 +89,7 @@ async def test_unreachable_collector_delays_neither_calls_nor_shutdown() -> None
     assert node.node.spans is not None
 
 
-async def test_abandoned_collector_gets_no_more_requests() -> None:
+async def test_failing_tracing_collector_gets_no_more_requests_after_node_shutdown() -> None:
     async with collector(status=503) as one:
         async with running_node(media=NO_MEDIA, tracing={"endpoint": one.url}) as node, joined_client(node, "a"):
             pass

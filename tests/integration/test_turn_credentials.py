@@ -83,7 +83,9 @@ async def test_coturn_refuses_expired_credentials_and_those_of_another_secret(
         assert code == 401
 
 
-async def test_a_connection_that_is_made_late_in_a_long_call_is_relayed(tmp_path: Path) -> None:
+async def test_peer_connection_created_after_the_first_turn_credentials_expired_still_gets_a_relay(
+    tmp_path: Path,
+) -> None:
     async with (
         coturn(tmp_path) as address,
         running_node(gateway={"ping_ms": 200}, media=relay_settings(address, 2.0)) as node,
@@ -102,7 +104,7 @@ async def test_a_connection_that_is_made_late_in_a_long_call_is_relayed(tmp_path
         await connection.close()
 
 
-async def test_clients_of_every_protocol_allocate_with_a_fixed_user(tmp_path: Path) -> None:
+async def test_clients_of_every_protocol_allocate_a_turn_relay_with_static_credentials(tmp_path: Path) -> None:
     async with coturn(tmp_path, *fixed_user_options()) as address:
         url = "turn:{}:{}?transport=udp".format(*address)
         media = {"turn_servers": (url,), "embedded": True, "engine": "native", "port": 0, "addresses": LOOPBACK}
@@ -126,7 +128,7 @@ async def test_clients_of_every_protocol_allocate_with_a_fixed_user(tmp_path: Pa
             assert await allocate(address, server)
 
 
-async def test_the_doctor_checks_a_fixed_user(tmp_path: Path) -> None:
+async def test_doctor_checks_static_turn_credentials_against_the_turn_server(tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.touch()
     async with coturn(tmp_path, *fixed_user_options()) as address:

@@ -36,7 +36,7 @@ async def is_told(node: RunningNode, away: dict[str, str]) -> None:
             pass
 
 
-async def test_events_of_a_call_are_delivered_in_order_and_signed() -> None:
+async def test_webhook_events_of_a_call_are_delivered_in_order_and_signed() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         await join_publish_and_leave(node)
         told = await to.wait_for_events(taken=6)
@@ -57,7 +57,7 @@ async def test_webhook_signed_with_a_secret_file_verifies_with_the_same_file(its
         assert deliverer.failed == 0
 
 
-async def test_failed_deliveries_are_retried_in_order() -> None:
+async def test_failed_webhook_deliveries_are_retried_in_order() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         to.status = 500
         await join_publish_and_leave(node)
@@ -72,7 +72,7 @@ async def test_failed_deliveries_are_retried_in_order() -> None:
         await is_told(node, {})
 
 
-async def test_retry_after_pauses_deliveries_for_all_rooms() -> None:
+async def test_retry_after_header_pauses_webhook_deliveries_to_that_receiver_for_all_rooms() -> None:
     async with webhook_receiver() as busy, webhook_receiver() as other:
         busy.status, busy.retry_after = 429, "3600"
         async with telling(busy, urls=(busy.url, other.url)) as node:
@@ -84,7 +84,7 @@ async def test_retry_after_pauses_deliveries_for_all_rooms() -> None:
         assert len(busy.refused) == 1
 
 
-async def test_delivery_is_retried_after_a_timeout() -> None:
+async def test_webhook_delivery_is_retried_after_a_timeout() -> None:
     async with webhook_receiver() as to, telling(to, timeout_seconds=0.1) as node:
         to.status = -1
         await join_publish_and_leave(node)
@@ -93,7 +93,7 @@ async def test_delivery_is_retried_after_a_timeout() -> None:
         assert [each["event"] for each in await to.wait_for_events(taken=6)] == CALL_EVENTS
 
 
-async def test_delivery_to_an_invalid_url_counts_as_a_retryable_failure() -> None:
+async def test_webhook_delivery_to_an_invalid_url_counts_as_a_retryable_failure() -> None:
     async with webhook_receiver() as to, telling(to, urls=("http://[::1/", to.url)) as node:
         await join_publish_and_leave(node)
         await to.wait_for_events(taken=6)
@@ -113,7 +113,7 @@ async def test_secrets_in_a_webhook_url_are_redacted(caplog: pytest.LogCaptureFi
     assert "hush" not in f"{report}{[vars(each) for each in caplog.records]}"
 
 
-async def test_deliveries_of_different_rooms_do_not_block_each_other() -> None:
+async def test_webhook_deliveries_of_different_rooms_do_not_block_each_other() -> None:
     async with webhook_receiver() as to, telling(to) as node:
         for room in ("a", "b", "c"):
             await join_publish_and_leave(node, room)
@@ -122,7 +122,7 @@ async def test_deliveries_of_different_rooms_do_not_block_each_other() -> None:
             assert [each["event"] for each in told if each["room"]["name"] == room] == CALL_EVENTS
 
 
-async def test_each_receiver_gets_all_events() -> None:
+async def test_each_webhook_receiver_gets_all_events_even_if_another_one_fails() -> None:
     async with webhook_receiver() as one, webhook_receiver() as two:
         two.status = 503
         async with telling(one, urls=(one.url, two.url)) as node:
@@ -158,7 +158,7 @@ async def test_webhook_queue_survives_a_restart(tmp_path: Path) -> None:
             assert sorted(each["number"] for each in told) == list(range(1, 16))
 
 
-async def test_queue_of_a_removed_worker_is_delivered_by_the_remaining_workers(tmp_path: Path) -> None:
+async def test_webhook_queue_of_a_removed_worker_is_delivered_by_the_remaining_workers(tmp_path: Path) -> None:
     """The third of three, of which the next start has none."""
     async with webhook_receiver() as to:
         to.status = 503
@@ -171,7 +171,7 @@ async def test_queue_of_a_removed_worker_is_delivered_by_the_remaining_workers(t
             assert "palaver_webhooks_sent_total 6.0" in (await node.ask("/metrics")).text
 
 
-async def test_delivered_events_can_be_read_from_the_admin_api(tmp_path: Path) -> None:
+async def test_delivered_webhook_events_can_be_read_from_the_admin_api(tmp_path: Path) -> None:
     async with webhook_receiver() as to, telling(to, tmp_path) as node:
         await join_publish_and_leave(node)
         told = await to.wait_for_events(taken=6)
@@ -182,14 +182,14 @@ async def test_delivered_events_can_be_read_from_the_admin_api(tmp_path: Path) -
         assert (await node.ask("/v1/events?after=6")).json == {"events": [], "after": 6, "oldest": 1}
 
 
-async def test_without_receivers_events_can_still_be_read(tmp_path: Path) -> None:
+async def test_room_events_can_be_read_from_the_admin_api_without_any_webhook_receiver(tmp_path: Path) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}, state_dir=str(tmp_path)) as node:
         await join_publish_and_leave(node)
     async with running_node(http={"admin_token": ADMIN_TOKEN}, state_dir=str(tmp_path)) as node:
         assert [each["event"] for each in (await node.ask("/v1/events")).json["events"]] == CALL_EVENTS
 
 
-async def test_full_disk_fails_readiness_and_stops_no_call(tmp_path: Path) -> None:
+async def test_full_disk_under_the_event_journal_fails_readiness_and_stops_no_call(tmp_path: Path) -> None:
     def fill_up(journal: Journal) -> None:
         pages = journal._database.execute("PRAGMA page_count").fetchone()[0]
         journal._database.execute(f"PRAGMA max_page_count={pages}")
@@ -218,7 +218,7 @@ async def test_full_disk_fails_readiness_and_stops_no_call(tmp_path: Path) -> No
         assert (await node.ask("/readyz")).status == 200
 
 
-async def test_events_that_cannot_be_read_are_unavailable_and_sent_later(
+async def test_unreadable_event_journal_gives_503_and_its_webhooks_are_sent_after_it_recovers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A table that is away stands for a disk that does not give it."""

@@ -32,7 +32,9 @@ def people(node: RunningNode, room: str = "studio") -> list[Participant]:
     return [] if known is None else [*known.participants.values()]
 
 
-async def test_an_open_player_sees_ffmpeg_when_it_starts_and_after_a_restart(tmp_path: Path) -> None:
+async def test_connected_whep_player_gets_the_whip_stream_when_ffmpeg_starts_and_after_it_restarts(
+    tmp_path: Path,
+) -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         viewing, publishing = node.token("viewer", "studio"), node.token("encoder", "studio", name="Stage")
         async with (
@@ -51,7 +53,7 @@ async def test_an_open_player_sees_ffmpeg_when_it_starts_and_after_a_restart(tmp
                 await watching.wait_for_playback()
 
 
-async def test_every_simulcast_layer_of_obs_is_accepted() -> None:
+async def test_whip_accepts_every_simulcast_layer_that_obs_offers() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         answer = await ask(endpoint_url(node, "/whip/studio"), body=OBS, token=node.token("obs"))
         assert answer.status == 201
@@ -62,7 +64,7 @@ async def test_every_simulcast_layer_of_obs_is_accepted() -> None:
         assert [producer.source for producer in people(node)[0].producers.values()] == ["microphone", "camera"]
 
 
-async def test_the_link_header_lists_stun_and_turn_servers() -> None:
+async def test_whip_link_header_lists_stun_and_turn_servers() -> None:
     secret = "a secret that the TURN server knows, too"
     servers = {"ice_servers": ("stun:127.0.0.1:3478",), "turn_servers": ("turn:127.0.0.1:3478?transport=tcp",)}
     async with running_node(doors=WHIP_ENABLED, media={**servers, "turn_secret": secret}) as node:
@@ -80,7 +82,7 @@ async def test_the_link_header_lists_stun_and_turn_servers() -> None:
             assert "link" in begun.headers["Access-Control-Expose-Headers"]
 
 
-async def test_candidates_are_accepted_and_new_credentials_restart_ice() -> None:
+async def test_whip_patch_accepts_trickled_candidates_and_restarts_ice_on_new_credentials() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         begun = await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
         session = urljoin(endpoint_url(node), begun.headers["Location"])
@@ -115,7 +117,7 @@ async def test_candidates_are_accepted_and_new_credentials_restart_ice() -> None
         assert (await ask(session, "PATCH", CREDENTIALS, content_type=FRAGMENT)).status == 404
 
 
-async def test_refusals_name_their_cause() -> None:
+async def test_whip_and_whep_error_responses_name_their_cause() -> None:
     async with running_node(doors=WHIP_ENABLED, limits={"room_participants": 1}) as node:
         token = node.token("encoder", "studio")
         deaf, mute = node.token("viewer", canSubscribe=False), node.token("viewer", canPublish=False)
@@ -155,7 +157,7 @@ async def test_refusals_name_their_cause() -> None:
         assert draining.headers["Retry-After"] == "5"
 
 
-async def test_a_peer_to_peer_call_has_no_encoders() -> None:
+async def test_whip_publisher_is_refused_with_409_in_a_peer_to_peer_room() -> None:
     async with running_node(doors=WHIP_ENABLED) as node, connect(node.url, node.token("anna", "studio")) as anna:
         await anna.call("join", room="studio", token=node.token("anna", "studio"), call="p2p")
         reply = await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
@@ -163,13 +165,13 @@ async def test_a_peer_to_peer_call_has_no_encoders() -> None:
         assert len(people(node)) == 1
 
 
-async def test_a_node_without_the_setting_names_it() -> None:
+async def test_node_with_whip_disabled_answers_404_and_names_the_setting() -> None:
     async with running_node() as node:
         reply = await ask(endpoint_url(node, "/whip/studio"), body=ENCODER)
         assert (reply.status, reply.text) == (404, "this node has no WHIP and WHEP: doors.whip is off\n")
 
 
-async def test_pages_of_other_origins_may_publish_and_watch() -> None:
+async def test_whip_endpoint_answers_cors_preflight_requests() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         for token in ("", node.token("encoder", "studio")):
             options = await ask(endpoint_url(node, "/whip/studio"), "OPTIONS", token=token)
@@ -178,7 +180,7 @@ async def test_pages_of_other_origins_may_publish_and_watch() -> None:
             assert "PATCH" in options.headers["Access-Control-Allow-Methods"]
 
 
-async def test_players_with_one_token_replace_neither_each_other_nor_the_encoder() -> None:
+async def test_whep_players_sharing_a_token_replace_neither_each_other_nor_the_whip_publisher() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         token = node.token("anna", "studio", role="owner")
         for path, body in (("/whip/", ENCODER), ("/whep", PLAYER), ("/whep/studio/", PLAYER)):
@@ -189,7 +191,7 @@ async def test_players_with_one_token_replace_neither_each_other_nor_the_encoder
         assert all(viewer.identity.startswith("anna~") for viewer in viewers)
 
 
-async def test_an_invitation_in_the_url_replaces_the_token() -> None:
+async def test_whip_and_whep_accept_an_invitation_code_in_the_url_instead_of_a_token() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         made = node.node.plane.administration
         code = made.invite("studio", CreateInvitation(), OPERATOR).code
@@ -199,7 +201,7 @@ async def test_an_invitation_in_the_url_replaces_the_token() -> None:
         assert [person.name for person in people(node)] == ["Encoder", "Player", "Player"]
 
 
-async def test_get_has_no_content_and_only_the_secret_url_ends_a_session() -> None:
+async def test_whip_and_whep_answer_get_with_204_and_end_a_session_only_at_its_secret_url() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         for path, body in (("/whip/studio", ENCODER), ("/whep/studio", PLAYER)):
             token = node.token("anna")
@@ -214,7 +216,7 @@ async def test_get_has_no_content_and_only_the_secret_url_ends_a_session() -> No
             assert not people(node)
 
 
-async def test_revoking_an_invitation_ends_its_encoder_and_players_and_no_others() -> None:
+async def test_revoking_an_invitation_ends_only_the_whip_and_whep_sessions_that_used_it() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         administration = node.node.plane.administration
         revoked, other = (administration.invite("studio", CreateInvitation(name=name), OPERATOR) for name in "ab")
@@ -237,7 +239,7 @@ async def test_revoking_an_invitation_ends_its_encoder_and_players_and_no_others
         ("anna:microphone anna:camera", "ben", ""),
     ],
 )
-def test_a_player_selects_a_named_publisher_or_the_first_with_video_and_audio(
+def test_whep_player_selects_a_named_publisher_or_the_first_with_video_and_audio(
     available: str, named: str, chosen: str
 ) -> None:
     producers = []
@@ -260,7 +262,7 @@ async def wait_until_players_show(node: RunningNode, *names: str) -> None:
     await eventually(lambda: shown() == [[name, name] if name else [] for name in names], f"players show {names}")
 
 
-async def test_early_and_late_players_show_the_same_participant() -> None:
+async def test_early_and_late_whep_players_show_the_same_participant() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         whip, whep = endpoint_url(node, "/whip/studio"), endpoint_url(node, "/whep/studio")
         await ask(whep, body=PLAYER, token=node.token("viewer"))
@@ -273,7 +275,7 @@ async def test_early_and_late_players_show_the_same_participant() -> None:
         await wait_until_players_show(node, "ben", "ben")
 
 
-async def test_players_show_only_the_named_publisher_or_its_backup() -> None:
+async def test_whep_players_show_only_the_named_publisher_or_its_backup() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         main = node.node.plane.administration.invite("studio", CreateInvitation(name="Main"), OPERATOR)
         whip, whep = (
@@ -295,14 +297,14 @@ async def test_players_show_only_the_named_publisher_or_its_backup() -> None:
         await wait_until_players_show(node, "", "")
 
 
-async def test_a_drain_of_the_only_node_ends_its_sessions() -> None:
+async def test_draining_the_only_node_ends_its_whip_sessions() -> None:
     async with running_node(doors=WHIP_ENABLED, rooms={"grace_ms": 1000}) as node:
         await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
         await node.node.drain(0)
         await eventually(lambda: not people(node), "the session ends")
 
 
-async def test_any_node_answers_requests_of_a_session_which_ends_when_its_media_node_stops(tmp_path: Path) -> None:
+async def test_any_node_serves_requests_for_a_whip_session_until_its_media_node_stops(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab", "--set", "doors.whip=true", *NATIVE) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         first, second = (node.running for node in cluster.nodes.values())
@@ -323,7 +325,7 @@ async def test_any_node_answers_requests_of_a_session_which_ends_when_its_media_
         assert (await ask(session, "DELETE")).status == 200
 
 
-async def test_workers_on_one_port_answer_requests_of_each_others_sessions(tmp_path: Path) -> None:
+async def test_worker_processes_on_one_port_serve_requests_for_each_others_whip_sessions(tmp_path: Path) -> None:
     flags = ("--workers", "2", "--set", "doors.whip=true", *NATIVE)
     with serving_process(tmp_path, "", *flags) as node:
         for _ in range(6):  # the system chooses a worker for each connection
@@ -333,7 +335,7 @@ async def test_workers_on_one_port_answer_requests_of_each_others_sessions(tmp_p
             assert (await ask(session, "DELETE")).status == 200
 
 
-async def test_a_player_shows_a_shared_screen_with_the_voice_of_its_participant() -> None:
+async def test_whep_player_gets_a_screen_share_with_the_microphone_of_the_same_participant() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         video = media("H264", H264, "a=sendonly")
         both = offer(media("opus", "a=sendonly"), video, video)

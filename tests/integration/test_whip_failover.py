@@ -46,7 +46,7 @@ def has_sessions(node: ClusterNode, room: str, *identities: str) -> bool:
 
 
 @pytest.mark.parametrize("signals", ["SIGKILL SIGTERM", "SIGTERM SIGKILL"])
-async def test_a_stream_outlives_every_node_but_its_media_node_whose_loss_ffmpeg_notices(
+async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_where_ffmpeg_exits_with_an_error(
     tmp_path: Path, signals: str
 ) -> None:
     first, second = (signal.Signals[name] for name in signals.split())
@@ -74,7 +74,7 @@ async def test_a_stream_outlives_every_node_but_its_media_node_whose_loss_ffmpeg
 
 
 @pytest.mark.parametrize("ending", ["DELETE", "DeleteIngress", "revoke", "ban", "media"])
-async def test_an_adopted_session_restarts_ice_at_any_node_and_still_ends(ending: str) -> None:
+async def test_whip_session_taken_over_by_another_node_can_restart_ice_at_any_node_and_be_ended(ending: str) -> None:
     async with two_nodes(doors={"livekit": True, "whip": True}, media={}, rooms={}) as nodes:
         plane = nodes[0].node.plane
         invitation = plane.administration.invite("studio", CreateInvitation(), OPERATOR)
@@ -111,7 +111,7 @@ async def test_an_adopted_session_restarts_ice_at_any_node_and_still_ends(ending
         assert (await patch(CREDENTIALS)).status == 404
 
 
-async def test_an_adopted_session_ends_with_its_token() -> None:
+async def test_whip_session_taken_over_after_a_node_shutdown_ends_when_its_token_expires() -> None:
     async with running_node(doors=WHIP_ENABLED) as node:
         plane = node.node.plane
         await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("stage"))

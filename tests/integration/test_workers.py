@@ -66,7 +66,7 @@ async def refusal(stack: AsyncExitStack, node: NodeProcess, room: str, identity:
     return getattr(refused.value, "reason", "")
 
 
-async def test_clients_of_a_room_meet_through_any_worker(tmp_path: Path) -> None:
+async def test_clients_join_the_same_room_through_any_worker_process(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             for room in ROOMS:
@@ -90,7 +90,7 @@ async def test_clients_of_a_room_meet_through_any_worker(tmp_path: Path) -> None
             assert sum(metrics(worker["http"])["palaver_rooms_decided"] for worker in workers) == len(ROOMS)
 
 
-async def test_clients_of_a_room_meet_through_any_worker_over_tls(tmp_path: Path) -> None:
+async def test_clients_join_the_same_room_through_any_worker_process_over_tls(tmp_path: Path) -> None:
     paths = certificate(tmp_path, trustme.CA())
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
@@ -142,7 +142,7 @@ async def test_global_ban_applies_at_all_workers_and_survives_a_restart(tmp_path
                 await joined(stack, node, room, "guest")
 
 
-async def test_room_moderation_applies_at_all_workers(tmp_path: Path) -> None:
+async def test_room_kicks_and_bans_apply_at_all_worker_processes(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:
             owner = await joined(stack, node, "a room", "owner", role="owner")
@@ -192,7 +192,7 @@ def are_copied(node: NodeProcess) -> bool:
     return len(rooms) == len(ROOMS) and all("successor" in room for room in rooms)
 
 
-async def test_rooms_outlive_their_worker(tmp_path: Path) -> None:
+async def test_rooms_and_sessions_survive_the_loss_of_their_worker_process(tmp_path: Path) -> None:
     """Killed or told to stop: clients resume at another one, nobody is seen to leave, and what they say goes on."""
     flags = ("--workers", "2", "--set", "gateway.drain_seconds=0.2")
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
@@ -223,7 +223,7 @@ async def test_rooms_outlive_their_worker(tmp_path: Path) -> None:
             assert seats == {room: [one.room.you.id for one in pair] for room, pair in pairs.items()}
 
 
-def test_signals_reach_all_workers_and_no_process_remains(tmp_path: Path) -> None:
+def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_after_shutdown(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "3") as node:
         workers = node.where["workers"]
         assert [worker["worker"] for worker in workers] == [1, 2, 3]
@@ -239,7 +239,7 @@ def test_signals_reach_all_workers_and_no_process_remains(tmp_path: Path) -> Non
         assert all(gone(worker["pid"]) for worker in workers)
 
 
-def test_a_second_signal_ends_a_long_drain(tmp_path: Path) -> None:
+def test_second_sigterm_ends_a_long_drain_of_all_worker_processes(tmp_path: Path) -> None:
     more = ("--workers", "2", "--set", "gateway.drain_seconds=3600")
     with serving_process(tmp_path, "", *more) as node:
         host, port = node.url.removeprefix("ws://").removesuffix("/v1").split(":")
@@ -284,12 +284,14 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
         (("--workers", "2", "--set", "cluster.invitation=x"), "only admits one node"),
     ],
 )
-def test_invalid_worker_configuration_is_reported(tmp_path: Path, flags: tuple[str, ...], sentence: str) -> None:
+def test_serve_command_reports_an_invalid_configuration_of_worker_processes(
+    tmp_path: Path, flags: tuple[str, ...], sentence: str
+) -> None:
     with pytest.raises(AssertionError, match=sentence), serving_process(tmp_path, "", *flags):
         pass
 
 
-def test_a_port_that_is_taken_is_refused_before_a_worker_starts(tmp_path: Path) -> None:
+def test_supervisor_reports_a_port_in_use_before_it_starts_a_worker(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         port = node.url.removesuffix("/v1").rpartition(":")[2]
         other = tmp_path / "other"

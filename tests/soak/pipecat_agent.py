@@ -45,7 +45,7 @@ async def wait_for_echo(caller: Client, previous: str = "") -> str:
 
 
 @pytest.mark.timeout(900)  # the first run installs Pipecat
-async def test_a_pipecat_agent_echoes_the_caller_and_survives_its_worker(tmp_path: Path) -> None:
+async def test_pipecat_agent_echoes_the_caller_and_survives_the_loss_of_its_worker(tmp_path: Path) -> None:
     python = python_with("pipecat")
     async with (
         running_node(doors={"livekit": True}, rooms={"agents": ("echo",)}) as node,

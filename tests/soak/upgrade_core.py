@@ -74,7 +74,9 @@ def earlier(tmp_path: Path) -> Iterator[StartEarlier]:
         yield start
 
 
-def test_broadcasts_arrive_once_in_both_directions(node: Make, earlier: StartEarlier) -> None:
+def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_releases(
+    node: Make, earlier: StartEarlier
+) -> None:
     origin, reader = cluster_of(node(), node())
     old = earlier(origin)
     old.await_agreement(origin, reader)
@@ -94,7 +96,9 @@ def test_broadcasts_arrive_once_in_both_directions(node: Make, earlier: StartEar
     assert sorted(event.payload for event in received if event.number is None) == theirs
 
 
-def test_a_broadcast_from_before_the_join_reaches_an_earlier_seed(node: Make, earlier: StartEarlier) -> None:
+def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_release(
+    node: Make, earlier: StartEarlier
+) -> None:
     old, origin = earlier(), node()
     origin.driver.start("127.0.0.1:0", seeds=[old.evaluate("driver.address")])
     origin.driver.broadcast(b"early")
@@ -102,7 +106,7 @@ def test_a_broadcast_from_before_the_join_reaches_an_earlier_seed(node: Make, ea
     origin.await_(lambda: old.evaluate("received") == [b"early"])
 
 
-def test_messages_and_long_broadcasts_are_refused_until_the_earlier_member_leaves(
+def test_direct_messages_and_large_broadcasts_are_refused_while_a_member_runs_an_earlier_release(
     node: Make, earlier: StartEarlier
 ) -> None:
     origin, reader = cluster_of(node(), node())
@@ -120,7 +124,7 @@ def test_messages_and_long_broadcasts_are_refused_until_the_earlier_member_leave
 
 
 @pytest.mark.parametrize("tags", TAGS, ids=["small", "large"])
-def test_tags_reach_a_member_that_joins_through_an_earlier_one(
+def test_gossip_tags_reach_a_member_that_joins_through_a_seed_of_an_earlier_release(
     node: Make, earlier: StartEarlier, tags: dict[str, str]
 ) -> None:
     owner, reader = node(tags=tags).start(), node()
@@ -136,7 +140,7 @@ def test_tags_reach_a_member_that_joins_through_an_earlier_one(
 
 
 @pytest.mark.parametrize("tags", TAGS, ids=["small", "large"])
-def test_a_state_directory_with_tags_opens_in_the_earlier_release_and_again_in_this_one(
+def test_state_directory_with_gossip_tags_opens_after_a_downgrade_and_again_after_an_upgrade(
     node: Make, earlier: StartEarlier, tmp_path: Path, tags: dict[str, str]
 ) -> None:
     other, first_run = cluster_of(node(tags=tags), node(tags=tags, state_dir=tmp_path))

@@ -123,7 +123,7 @@ def owner_names(cluster: ProcessCluster) -> dict[str, str]:
     return {room["id"]: room["node"]["name"] for room in rooms if room["id"] != "lobby"}
 
 
-async def test_240_rooms_survive_the_loss_of_one_of_two_zones(tmp_path: Path) -> None:
+async def test_240_rooms_survive_the_loss_of_one_of_two_zones_in_a_mixed_version_cluster(tmp_path: Path) -> None:
     """Release 0.2 ignores zones when it replicates its own rooms, so that node is in the zone that survives."""
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/west", "c": "eu/east", "d": "eu/east"}, earlier="d")
@@ -145,7 +145,9 @@ async def test_240_rooms_survive_the_loss_of_one_of_two_zones(tmp_path: Path) ->
             assert seats == {client.room.you.id for clients in calls.clients.values() for client in clients}
 
 
-async def test_80_calls_stay_in_their_region_unless_the_earlier_release_ranks_first(tmp_path: Path) -> None:
+async def test_rooms_stay_in_their_region_unless_placement_ranks_a_node_of_an_earlier_release_first(
+    tmp_path: Path,
+) -> None:
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/east", "c": "us/west", "d": "us/east"}, earlier="d")
         await wait_until_clients_know_all_nodes(cluster)
@@ -162,7 +164,7 @@ async def test_80_calls_stay_in_their_region_unless_the_earlier_release_ranks_fi
             await calls.check_received(1)
 
 
-async def test_600_joins_are_admitted_although_one_node_allows_only_20_sessions(tmp_path: Path) -> None:
+async def test_mixed_version_cluster_admits_600_joins_although_one_node_allows_only_20_sessions(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         new = cluster.start("a", more=SETTINGS)
         small = cluster.start("b", "--set", "limits.sessions=20", more=SETTINGS)
@@ -180,7 +182,9 @@ async def test_600_joins_are_admitted_although_one_node_allows_only_20_sessions(
 
 @without_ice_timeout
 @pytest.mark.parametrize("role", ["home", "successor", "media node"])
-async def test_a_call_across_nodes_continues_beside_an_earlier_node(tmp_path: Path, role: str) -> None:
+async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_version_cluster(
+    tmp_path: Path, role: str
+) -> None:
     """The node `a` owns the room and is killed. The clients are at `x`, `y` and the earlier node `c`, which are three regions."""
     with process_cluster(tmp_path, "", *NATIVE) as cluster:
         # The replica stays in the owner's region.
