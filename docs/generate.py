@@ -77,14 +77,15 @@ def node_messages() -> str:
 
 
 def livekit_features() -> str:
-    """Return a table of the features of LiveKit that tests try, with the SDKs."""
-    lines = ["| feature | SDKs |", "|---|---|"]
+    """Return a list of the tested features of LiveKit, grouped by SDK."""
+    lines = []
     for features, sdks in (
         (FEATURES, CLIENT_SDKS),
         (BROWSER_FEATURES, CLIENT_SDKS[:1]),
         (SERVER_FEATURES, SERVER_SDKS),
     ):
-        lines += [f"| {feature} | {', '.join(f'`{sdk}`' for sdk in sdks)} |" for feature in features]
+        lines.append(f"- With {' and '.join(f'`{sdk}`' for sdk in sdks)}:")
+        lines += [f"    - {feature}" for feature in features]
     return "\n".join(lines)
 
 

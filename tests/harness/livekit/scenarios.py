@@ -1,6 +1,6 @@
 """Features that applications with LiveKit's SDKs use, each as a scenario that every SDK runs against a node.
 
-`FEATURES` and `BROWSER_FEATURES` name the scenarios. The table in docs/coming-from-livekit.md is generated from these names.
+`FEATURES` and `BROWSER_FEATURES` name the scenarios. The list in docs/coming-from-livekit.md is generated from these names.
 """
 
 from __future__ import annotations

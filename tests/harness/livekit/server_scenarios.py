@@ -1,6 +1,6 @@
 """Features of LiveKit's server APIs, each as a scenario that every SDK runs against a node.
 
-`SERVER_FEATURES` has a name for each scenario, from which the table in docs/coming-from-livekit.md is made.
+`SERVER_FEATURES` has a name for each scenario, from which the list in docs/coming-from-livekit.md is made.
 """
 
 from __future__ import annotations

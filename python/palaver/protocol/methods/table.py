@@ -73,7 +73,7 @@ METHODS: dict[str, Method] = {
     ),
     "pauseProducer": Method(
         "ProducerHandler", producer.ProducerIdParams, producer.PauseProducerResult,
-        "Pause a producer. The owner and moderators pause it independently.",
+        "Pause a producer. Pauses by the publisher and by moderators are independent.",
     ),
     "resumeProducer": Method(
         "ProducerHandler", producer.ProducerIdParams, producer.PauseProducerResult,
@@ -150,15 +150,15 @@ METHODS: dict[str, Method] = {
     ),
     "audioLevel": Method(
         "MediaControlHandler", media_control.AudioLevel, session.Empty,
-        "Report that you are speaking, once a second.", "stats", copied="never",
+        "Report your audio level, once a second while you speak.", "stats", copied="never",
     ),
     "videoStats": Method(
         "MediaControlHandler", media_control.StatsParams, session.Empty | media_control.StatsResult,
-        "Store or return video statistics.", "stats", copied="never",
+        "Upload or fetch video statistics of a producer or consumer.", "stats", copied="never",
     ),
     "audioStats": Method(
         "MediaControlHandler", media_control.StatsParams, session.Empty | media_control.StatsResult,
-        "Store or return audio statistics.", "stats", copied="never",
+        "Upload or fetch audio statistics of a producer or consumer.", "stats", copied="never",
     ),
     "mediaError": Method(
         "MediaControlHandler", media_control.MediaErrorReport, media_control.MediaErrorResult,
@@ -178,11 +178,11 @@ METHODS: dict[str, Method] = {
     ),
     "claim": Method(
         "LeaseHandler", lease.ClaimLease, lease.ClaimResult,
-        "Acquire or extend a lease, which one participant has at a time.", copied="first",
+        "Acquire or extend an exclusive lease.", copied="first",
     ),
     "release": Method(
         "LeaseHandler", lease.Release, producer.ChangedFlagResult,
-        "Release a lease. Moderators can release those of others.", copied="first",
+        "Release a lease. Moderators can release any participant's lease.", copied="first",
     ),
     "reportAgent": Method(
         "AgentHandler", agent.AgentReportParams, session.Empty,
@@ -206,7 +206,7 @@ METHODS: dict[str, Method] = {
     ),
     "kickUser": Method(
         "RoomAdminHandler", room_admin.KickUser, room_admin.KickUserResult,
-        "Remove a participant; can ban them and revoke tokens.", copied="first",
+        "Remove a participant, optionally with a ban or token revocation.", copied="first",
     ),
     "setRole": Method(
         "RoomAdminHandler", room_admin.SetRole, room_admin.SetRoleResult,
@@ -234,7 +234,7 @@ METHODS: dict[str, Method] = {
     ),
     "traceEvent": Method(
         "DiagnosticsHandler", diagnostics.TraceEvent, session.Empty,
-        "Add a mark to the event timeline, or subscribe to marks.", "stats",
+        "Record a diagnostic trace event, or subscribe to trace events.", "stats",
     ),
     "chaosInject": Method(
         "DiagnosticsHandler", diagnostics.ChaosInject, diagnostics.ChaosInjectResult,
