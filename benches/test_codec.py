@@ -54,25 +54,25 @@ def envelope(codec: Codec, data: bytes) -> Envelope:
 
 
 @pytest.mark.parametrize("method", REQUESTS)
-def test_decode_request_envelope(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
+def test_decode_a_json_rpc_request_envelope(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
     data = message(codec, method)
     benchmark(lambda: codec.requests(data))
     assert envelope(codec, data).method == method
 
 
 @pytest.mark.parametrize("method", REQUESTS)
-def test_decode_request_params(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
+def test_decode_json_rpc_request_params(benchmark: BenchmarkFixture, codec: Codec, method: str) -> None:
     raw, kind = envelope(codec, message(codec, method)).params, METHODS[method].params
     assert isinstance(benchmark(lambda: codec.decode_params(raw, kind)), kind)
 
 
-def test_encode_reply(benchmark: BenchmarkFixture, codec: Codec) -> None:
+def test_encode_a_json_rpc_reply(benchmark: BenchmarkFixture, codec: Codec) -> None:
     result = Empty()
     assert benchmark(lambda: codec.reply(7, result))
 
 
 @pytest.mark.parametrize("event", EVENTS)
-def test_encode_event_body(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
+def test_encode_a_room_event_body(benchmark: BenchmarkFixture, codec: Codec, event: str) -> None:
     assert benchmark(lambda: codec.body(EVENTS[event]))
 
 

@@ -113,7 +113,7 @@ def caches(cache: NaiveCache | MessageCache) -> tuple[NaiveCache | MessageCache,
 
 @pytest.mark.benchmark(group="pick a peer of 10,000")
 @pytest.mark.parametrize("place", [None, NodeMetadata("eu", "zone-1")], ids=["without a zone", "with one"])
-def test_pick_a_peer(benchmark, place: NodeMetadata | None) -> None:
+def test_select_one_gossip_peer_among_10000(benchmark, place: NodeMetadata | None) -> None:
     nodes = [Node(f"n{n}", metadata=NodeMetadata("eu", f"zone-{n % 5}")) for n in range(10_000)]
     assert benchmark(GossipStrategy(place, seed=1).select_peer, nodes) in nodes
 
@@ -154,7 +154,7 @@ def test_select_targets(benchmark, kind: str) -> None:
 
 
 @pytest.mark.benchmark(group="1,000 new ids tracked at once")
-def test_track_many(benchmark) -> None:
+def test_track_1000_message_ids_at_once_in_the_deduplication_cache(benchmark) -> None:
     cache, _ = caches(MessageCache(65_536))
     batches = cycle([[f"{batch}-{n}".encode() for n in range(1000)] for batch in range(200)])
     benchmark(lambda: cache.track_many(next(batches)))
@@ -238,7 +238,7 @@ def test_append_96_bytes(benchmark, tmp_path: Path, policy: str) -> None:
 
 
 @pytest.mark.benchmark(group="log")
-def test_append_1000_at_once(benchmark, tmp_path: Path) -> None:
+def test_append_1000_wal_entries_at_once(benchmark, tmp_path: Path) -> None:
     with WriteAheadLog(tmp_path / "log", policy="interval") as log:
         benchmark(log.append_many, [bytes(96)] * 1000)
 

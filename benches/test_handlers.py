@@ -28,7 +28,7 @@ VERBS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("method", VERBS)
-def test_run_request_handler(benchmark: BenchmarkFixture, method: str) -> None:
+def test_run_a_signaling_request_handler(benchmark: BenchmarkFixture, method: str) -> None:
     room = BenchRoom(10)
     one, peer = room.sinks[0], room.peers[1]
     room.call(one, "createProducer", id="mic", transport="t", kind="audio", source="microphone")

@@ -16,7 +16,7 @@ def outboxes(count: int) -> list[Outbox]:
 
 
 @pytest.mark.parametrize("size", [200, 2048])
-def test_queue_and_take_one_frame(benchmark: BenchmarkFixture, size: int) -> None:
+def test_queue_and_dequeue_one_frame_in_a_websocket_send_queue(benchmark: BenchmarkFixture, size: int) -> None:
     [outbox] = outboxes(1)
     message = bytes(size)
 
@@ -27,7 +27,7 @@ def test_queue_and_take_one_frame(benchmark: BenchmarkFixture, size: int) -> Non
     assert len(benchmark(through)) == size + 4
 
 
-def test_queue_ten_candidates_and_take_them_together(benchmark: BenchmarkFixture) -> None:
+def test_queue_ten_ice_candidates_for_a_client_and_dequeue_them_together(benchmark: BenchmarkFixture) -> None:
     [outbox] = outboxes(1)
     messages = [bytes(200 + number) for number in range(10)]
 

@@ -18,13 +18,13 @@ def request(room: BenchRoom, method: str, params: bytes) -> Message:
     return Message(caller, JSON, method, 7, room.stage.now, len(params), raw=Raw(params))
 
 
-def test_admit_a_heartbeat(benchmark: BenchmarkFixture) -> None:
+def test_pass_a_heartbeat_through_request_admission_control(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1)
     message = request(room, "heartbeat", b'{"t":1}')
     benchmark(lambda: room.stage.plane.admission.validate(message))
 
 
-def test_admit_a_relayed_message(benchmark: BenchmarkFixture) -> None:
+def test_pass_a_relayed_message_through_request_admission_control(benchmark: BenchmarkFixture) -> None:
     """Measure the admission of a relayed message, with the rate limit for its bytes."""
     room = BenchRoom(1)
     message = request(room, "iceCandidate", b'{"transport":"p","generation":1}')
@@ -43,7 +43,7 @@ def test_route_a_request_to_an_empty_handler(benchmark: BenchmarkFixture) -> Non
     assert benchmark(route) is _Idle.NOTHING
 
 
-def test_refuse_an_unknown_method(benchmark: BenchmarkFixture) -> None:
+def test_reject_an_unknown_json_rpc_method(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1)
     message = request(room, "selfDestruct", b"{}")
 

@@ -19,7 +19,7 @@ def pair(request: pytest.FixtureRequest) -> BenchRoom:
     return BenchRoom(2, binary=request.param)
 
 
-def test_relay_a_candidate(benchmark: BenchmarkFixture, pair: BenchRoom) -> None:
+def test_relay_an_ice_candidate_between_peers(benchmark: BenchmarkFixture, pair: BenchRoom) -> None:
     two = pair.peers[1]
     pair.call(pair.sinks[0], "sdpOffer", transport="p", direction="p2p", to=two, sdp=SDP, generation=1)
     message = pair.message("iceCandidate", transport="p", to=two, generation=1, candidates=[CANDIDATE])
@@ -43,7 +43,7 @@ def test_relay_an_sdp_of_2_kb(benchmark: BenchmarkFixture, pair: BenchRoom) -> N
     assert pair.sinks[1].sent - before == generation
 
 
-def test_heartbeat(benchmark: BenchmarkFixture, pair: BenchRoom) -> None:
+def test_answer_a_client_heartbeat(benchmark: BenchmarkFixture, pair: BenchRoom) -> None:
     benchmark(pair.receiver(pair.sinks[0], pair.message("heartbeat", t=12.5, seqSeen=1)))
 
 

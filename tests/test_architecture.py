@@ -24,7 +24,7 @@ def test_package_init_files_only_reexport() -> None:
         assert not defining, f"{face} defines {defining}"
 
 
-def test_the_native_core_is_usable_alone() -> None:
+def test_importing_the_rust_core_module_imports_no_heavy_dependencies() -> None:
     """`import palaver.core` pulls in neither uvloop nor aiortc."""
     code = (
         "import sys, palaver.core\n"

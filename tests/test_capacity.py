@@ -28,7 +28,7 @@ def test_the_capacity_table_matches_the_current_benchmark_figures() -> None:
 
 
 @pytest.mark.parametrize(("name", "people"), [("people-1k", 1_000), ("people-15k", 15_000)])
-def test_load_presets_match_the_documented_user_behaviour(name: str, people: int) -> None:
+def test_load_test_presets_match_the_documented_user_behaviour(name: str, people: int) -> None:
     beats, joins, offers, candidates = load_preset(name).stage
     assert isinstance(beats, HeartbeatStage) and isinstance(joins, JoinsStage)
     assert isinstance(offers, RelayStage) and isinstance(candidates, TrickleStage)

@@ -77,7 +77,7 @@ def test_every_documented_command_and_flag_exists(page: Path, palaver: Any) -> N
     assert wrong == []
 
 
-def test_every_command_that_messages_and_comments_name_exists(palaver: Any) -> None:
+def test_every_cli_command_mentioned_in_messages_and_comments_exists(palaver: Any) -> None:
     files = [
         each
         for kind in ("*.py", "*.toml", "*.yaml")
@@ -90,7 +90,7 @@ def test_every_command_that_messages_and_comments_name_exists(palaver: Any) -> N
 
 
 @EVERY_PAGE
-def test_documented_programs_import_only_stable_names(page: Path) -> None:
+def test_example_programs_in_the_docs_import_only_stable_public_names(page: Path) -> None:
     """docs/building-on.md lists them."""
     imported = re.findall(r"^ *from palaver\.([\w.]+) import (.+)$", page.read_text("utf-8"), re.MULTILINE)
     others = [

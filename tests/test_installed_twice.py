@@ -38,7 +38,9 @@ def python(tmp_path: Path) -> Path:
     return tmp_path / "venv/bin/python"
 
 
-def test_an_upgrade_over_the_former_distribution_prints_repair_instructions(python: Path, tmp_path: Path) -> None:
+def test_installing_over_the_package_under_its_former_name_prints_repair_instructions(
+    python: Path, tmp_path: Path
+) -> None:
     def pip(*arguments: str | Path) -> None:
         command = [sys.executable, "-m", "pip", "--quiet", "--python", python, *arguments]
         subprocess.run(command, check=True)

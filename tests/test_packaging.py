@@ -105,7 +105,7 @@ def test_a_failed_install_step_shows_its_output_without_the_progress_bar(tmp_pat
     assert step.doing == "1 of 2 parts, ring"
 
 
-def test_the_first_core_build_removes_intermediate_files_and_later_builds_keep_them(
+def test_the_first_rust_core_build_removes_intermediate_files_and_later_builds_keep_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A script stands for cargo, whose build takes minutes."""
@@ -157,7 +157,7 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_background_engine_build_stops_with_its_node(clone: Path) -> None:
+def test_a_background_build_of_the_media_engine_stops_when_its_node_stops(clone: Path) -> None:
     command = [sys.executable, clone / "tools/install.py", clone / ".venv", "--core", "engine", "--behind"]
     path = f"{clone}:{os.environ['PATH']}"
     told = clone / "cargo.pid"

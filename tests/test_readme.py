@@ -26,13 +26,13 @@ def test_the_readme_starts_with_make_run_and_make_test() -> None:
     assert "make test" in head
 
 
-def test_the_native_core_example_prints_its_broadcast() -> None:
+def test_readme_example_of_the_gossip_core_prints_its_broadcast_message() -> None:
     (block,) = code_blocks("README.md", "python", "Import the native core")
     run = subprocess.run([sys.executable, "-c", block], capture_output=True, text=True, check=True)
     assert (run.stdout, run.stderr) == ("b'hello'\n", "")
 
 
-def test_each_code_block_has_a_test() -> None:
+def test_each_code_block_of_the_readme_has_a_test() -> None:
     """A new block needs a test in one of the three files, and then a row here."""
     blocks = [
         (section.partition("\n")[0], language)
@@ -50,7 +50,7 @@ def test_each_code_block_has_a_test() -> None:
     assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
 
 
-def test_the_headline_figures_match_the_benchmarks_page() -> None:
+def test_performance_figures_in_the_readme_match_the_benchmarks_page() -> None:
     measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
     rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
     sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
@@ -76,7 +76,7 @@ def anchors(page: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_link_to_a_file_or_heading_resolves(page: Path) -> None:
+def test_every_documentation_link_to_a_file_or_heading_resolves(page: Path) -> None:
     broken = []
     for link in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
         if re.match(r"[a-z]+:", link):

@@ -22,7 +22,7 @@ def tree(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_package_workspace_npm_chart_and_changelog_have_one_version() -> None:
+def test_python_package_cargo_workspace_npm_package_helm_chart_and_changelog_have_one_version() -> None:
     said = release.versions()
     assert set(said.values()) == {said["pyproject.toml"]}
 
@@ -37,7 +37,7 @@ def test_beginning_a_release_updates_the_version_in_all_files(tree: Path) -> Non
 
 
 @pytest.mark.parametrize("place", ["Cargo.lock", "clients/js/package.json", "CHANGELOG.md"])
-def test_a_file_with_a_different_version_is_identified(tree: Path, place: str) -> None:
+def test_release_script_identifies_a_file_with_a_mismatched_version_number(tree: Path, place: str) -> None:
     right = release.versions(tree)[place]
     (tree / place).write_text((tree / place).read_text().replace(right, "0.0.9"))
     assert [name for name, said in release.versions(tree).items() if said != right] == [place]

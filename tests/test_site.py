@@ -11,7 +11,7 @@ from pathlib import Path
 ROOT = Path(__file__).parent.parent
 
 
-def test_the_site_builds_with_all_pages_valid_links_and_a_search_index(tmp_path: Path) -> None:
+def test_documentation_site_builds_with_all_pages_valid_links_and_a_search_index(tmp_path: Path) -> None:
     build = [sys.executable, ROOT / "docs/site.py", tmp_path / "site"]
     done = subprocess.run(build, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr  # --strict: a link without a page is an error

@@ -44,7 +44,7 @@ def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) 
 
 
 @pytest.mark.parametrize("entry", QUICK)
-def test_each_entry_of_the_quick_suite_exists(entry: str) -> None:
+def test_each_test_listed_in_the_quick_test_suite_exists(entry: str) -> None:
     path, _, function = entry.partition("::")
     assert (ROOT / path).exists()
     assert not function or f"def {function}(" in (ROOT / path).read_text()
@@ -61,13 +61,15 @@ def test_each_entry_of_the_quick_suite_exists(entry: str) -> None:
     ],
     ids=["listed", "call", "marker", "xfail", "module"],
 )
-def test_strict_skips_fails_on_a_reason_that_is_not_listed(code: str, is_accepted: bool, tmp_path: Path) -> None:
+def test_strict_skip_mode_fails_a_test_that_is_skipped_for_an_unlisted_reason(
+    code: str, is_accepted: bool, tmp_path: Path
+) -> None:
     done = run_pytest(tmp_path, {"test_a.py": code, "test_b.py": "def test_b(): pass"}, "--strict-skips")
     assert (done.returncode == 0) == is_accepted, done.stdout
     assert ("does not list: no Helm" in done.stdout) != is_accepted
 
 
-def test_the_python_lock_fulfils_every_requirement_of_the_tools() -> None:
+def test_python_lock_file_satisfies_every_requirement_of_the_development_tools() -> None:
     """If this fails: `make lock`."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     locked = dict(re.findall(r"^([\w-]+)==(\S+)", (ROOT / "tests/locks/tools.txt").read_text(), re.MULTILINE))
@@ -76,14 +78,14 @@ def test_the_python_lock_fulfils_every_requirement_of_the_tools() -> None:
 
 
 @pytest.mark.parametrize("name", lock.PYTHON_LOCKS)
-def test_a_python_lock_has_exact_versions_and_no_registry(name: str) -> None:
+def test_python_lock_files_pin_exact_versions_and_name_no_registry(name: str) -> None:
     lines = [line for line in (ROOT / name).read_text().splitlines() if not line.startswith("#")]
     assert lines
     assert [line for line in lines if not re.fullmatch(r"[\w-]+==[\w.]+( ; [^/]+)?", line)] == []
 
 
 @pytest.mark.parametrize("project", lock.npm_projects(), ids=lambda project: project.name)
-def test_an_npm_lock_matches_its_manifest_and_has_no_registry(project: Path) -> None:
+def test_npm_lock_files_match_their_manifests_and_name_no_registry(project: Path) -> None:
     """If this fails: `make lock`."""
     manifest = json.loads((project / "package.json").read_text())
     packages = json.loads((project / "package-lock.json").read_text())["packages"]

@@ -7,7 +7,7 @@ from playwright.async_api import expect
 from harness.meeting_page import ROOM, Meeting
 
 
-async def test_the_page_and_the_element_show_the_size_of_the_audience(meeting: Meeting) -> None:
+async def test_meeting_page_and_call_element_show_the_audience_size_of_a_large_room(meeting: Meeting) -> None:
     node = await meeting.node(rooms={"listed_peers": 1})
     olga = await meeting.join("olga", role="owner")
     await olga.wait_until_connected(1)

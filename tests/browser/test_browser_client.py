@@ -24,7 +24,7 @@ from palaver.client.credentials import Credentials
 from palaver.node.wiring import SingleNodeRoomDirectory
 
 
-async def test_a_refused_request_is_a_typed_error_with_its_reason(meeting: Meeting) -> None:
+async def test_js_client_raises_a_typed_error_with_the_reason_for_a_rejected_request(meeting: Meeting) -> None:
     client = await meeting.client("anna")
     error = await client.call("closeProducer", {"id": "nothing"})
     assert (error["name"], error["reason"], error["retry"]) == ("RequestRefused", "not_found", "never")
@@ -52,7 +52,7 @@ TALK = """(async () => {
 """Sends audio to the media node, and waits for the data channel."""
 
 
-async def test_a_message_without_any_existing_recipient_is_rejected(meeting: Meeting) -> None:
+async def test_js_client_message_is_rejected_if_none_of_its_recipients_exists(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     ben = await meeting.bot("ben")
     anna = await meeting.client("anna")
@@ -66,7 +66,7 @@ async def test_a_message_without_any_existing_recipient_is_rejected(meeting: Mee
     await eventually(lambda: heard == ["hello"], "ben has it")
 
 
-async def test_a_refused_join_closes_the_client(meeting: Meeting) -> None:
+async def test_js_client_closes_after_a_rejected_join(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page()
     client = await BrowserClient.load(page, node.url)
@@ -76,7 +76,7 @@ async def test_a_refused_join_closes_the_client(meeting: Meeting) -> None:
     assert (await client.call("roomInfo", {}))["reason"] == "wrong_state"
 
 
-async def test_an_unreachable_gateway_raises_connection_lost(meeting: Meeting) -> None:
+async def test_js_client_raises_connection_lost_for_an_unreachable_server(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page()
     client = await BrowserClient.load(page, node.url.replace("/v1", "/v2"))
@@ -84,7 +84,7 @@ async def test_an_unreachable_gateway_raises_connection_lost(meeting: Meeting) -
     assert (error["name"], error["reason"], error["status"]) == ("ConnectionLost", "unreachable", 404)
 
 
-async def test_the_join_error_explains_that_the_server_is_not_a_gateway(meeting: Meeting) -> None:
+async def test_js_client_join_error_explains_that_the_url_is_not_a_signaling_server(meeting: Meeting) -> None:
     """Browsers let no page read the answer of a proxy on another site."""
 
     async def index(request: web.Request) -> web.Response:
@@ -103,7 +103,7 @@ async def test_the_join_error_explains_that_the_server_is_not_a_gateway(meeting:
         assert error["message"].startswith(message)
 
 
-async def test_the_client_state_mirrors_peers_and_producers_of_the_room(meeting: Meeting) -> None:
+async def test_js_client_state_mirrors_peers_and_producers_of_the_room(meeting: Meeting) -> None:
     anna, ben = await meeting.client("anna"), await meeting.client("ben", name="Ben")
     await anna.call("roomInfo", {})  # two sockets: only what came before its reply has been seen for sure
     assert await anna.evaluate("[...client.peers.values()].map((peer) => peer.name)") == ["Ben"]
@@ -119,13 +119,15 @@ async def test_the_client_state_mirrors_peers_and_producers_of_the_room(meeting:
     assert await anna.evaluate("[client.peers.size, client.producers.size]") == [0, 0]
 
 
-async def test_leave_closes_the_client_without_reconnecting(meeting: Meeting) -> None:
+async def test_js_client_leave_closes_it_without_reconnecting(meeting: Meeting) -> None:
     client = await meeting.client("anna")
     await client.call_method("leave")
     assert await client.evaluate("client.log") == ["connecting", "joined", "closed closed"]
 
 
-async def test_a_request_made_while_disconnected_is_answered_after_the_resume(meeting: Meeting) -> None:
+async def test_js_client_request_made_while_disconnected_is_answered_after_the_session_resumes(
+    meeting: Meeting,
+) -> None:
     wire = WebSocketProxy()
     client = await meeting.client("anna", wire=wire)
     peer = await client.evaluate("client.you.peer")
@@ -136,7 +138,7 @@ async def test_a_request_made_while_disconnected_is_answered_after_the_resume(me
     assert await client.evaluate("client.you.peer") == peer
 
 
-async def test_a_request_that_is_never_answered_times_out(meeting: Meeting) -> None:
+async def test_js_client_request_that_is_never_answered_times_out(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     client = await meeting.client("anna", wire=wire)
     wire.silent = True
@@ -144,7 +146,9 @@ async def test_a_request_that_is_never_answered_times_out(meeting: Meeting) -> N
     assert (error["name"], error["reason"]) == ("PalaverError", "timeout")
 
 
-async def test_resume_with_a_snapshot_reports_producers_closed_by_a_moderator(meeting: Meeting) -> None:
+async def test_js_client_resuming_from_a_room_snapshot_reports_producers_closed_by_a_moderator(
+    meeting: Meeting,
+) -> None:
     wire = WebSocketProxy()
     node = await meeting.node(limits={"log_events": 1})
     ben = await meeting.bot("ben", role="moderator")
@@ -175,7 +179,7 @@ async def test_a_tab_with_throttled_timers_keeps_its_session(meeting: Meeting) -
     assert await client.evaluate("client.log") == ["connecting", "joined"]
 
 
-async def test_a_deadline_whose_timer_fires_late_gets_a_grace_period(meeting: Meeting) -> None:
+async def test_js_client_timeout_gets_a_grace_period_if_its_timer_fires_late(meeting: Meeting) -> None:
     page = await meeting.page()
     await page.clock.install()
     started = """async () => {
@@ -279,7 +283,7 @@ async def test_the_client_fails_over_to_another_node_and_skips_an_unresponsive_o
 
 
 @pytest.mark.parametrize("shown", ["browser-client.md", "coming-from-peerjs.md"])
-async def test_the_example_of_the_docs_works_as_printed(meeting: Meeting, shown: str) -> None:
+async def test_js_client_example_in_the_docs_runs_unchanged(meeting: Meeting, shown: str) -> None:
     example = code_blocks(f"docs/{shown}", "html")[0]
     node = await meeting.node()
     example = example.replace(GATEWAY, node.url)
@@ -299,7 +303,7 @@ async def test_the_example_of_the_docs_works_as_printed(meeting: Meeting, shown:
     await page.wait_for_function(showing, timeout=DEADLINE * 1000)
 
 
-async def test_chromium_rejects_the_same_ice_server_urls_as_the_settings(meeting: Meeting) -> None:
+async def test_chromium_rejects_the_same_ice_server_urls_as_the_server_configuration(meeting: Meeting) -> None:
     page = (await meeting.open("about:blank")).page
     refused = await page.evaluate(
         """(urls) => urls.filter((url) => {

@@ -102,7 +102,7 @@ def build(calls: Calls, code: str) -> None:
     run("bash", "-ec", vite, cwd=calls.folder / "app")
 
 
-async def test_the_app_without_a_framework_carries_video_and_chat(meeting: Meeting, calls: Calls) -> None:
+async def test_plain_javascript_tutorial_app_carries_video_and_chat(meeting: Meeting, calls: Calls) -> None:
     run("bash", "-ec", *shown("Without a framework", "sh"), cwd=calls.folder)
     calls.write("page/index.html", *shown("Without a framework", "html"))
     calls.write("page/app.js", *shown("Without a framework", "js"))

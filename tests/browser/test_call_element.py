@@ -69,7 +69,7 @@ async def test_device_permission_is_requested_only_after_a_click_or_for_a_previe
     await expect(page.locator("[part=mirror] video")).to_be_visible()
 
 
-async def test_the_call_starts_with_the_devices_of_the_preview(meeting: Meeting) -> None:
+async def test_call_element_starts_the_call_with_the_devices_chosen_in_its_preview(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element([COUNTED], token=node.token("anna", room=ROOM), preview="")
     microphones = page.get_by_role("combobox", name="Microphone")
@@ -94,7 +94,9 @@ async def test_the_call_starts_with_the_devices_of_the_preview(meeting: Meeting)
     await expect(page.get_by_role("button", name="Microphone")).to_have_attribute("aria-pressed", "true")
 
 
-async def test_a_microphone_that_is_chosen_while_the_preview_opens_is_used(meeting: Meeting) -> None:
+async def test_call_element_uses_a_microphone_chosen_while_its_device_preview_is_still_opening(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element([SLOW_DEVICES], token=node.token("anna", room=ROOM), preview="")
     microphones = page.get_by_role("combobox", name="Microphone")
@@ -164,7 +166,7 @@ async def test_the_call_element_is_operable_by_keyboard(meeting: Meeting) -> Non
     await expect(page.get_by_role("button", name="Join")).to_be_focused()
 
 
-async def test_publish_buttons_disappear_when_the_grant_is_revoked(meeting: Meeting) -> None:
+async def test_call_element_hides_publish_buttons_when_the_permission_to_publish_is_revoked(meeting: Meeting) -> None:
     node = await meeting.node(http={"admin_token": ADMIN_TOKEN})
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM), auto="", **OFF)
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
@@ -175,7 +177,7 @@ async def test_publish_buttons_disappear_when_the_grant_is_revoked(meeting: Meet
     await expect(page.get_by_role("button", name="Microphone")).to_be_hidden()
 
 
-async def test_the_chat_has_its_history_and_counts_unread_messages(meeting: Meeting) -> None:
+async def test_call_element_chat_shows_earlier_messages_and_counts_unread_ones(meeting: Meeting) -> None:
     node = await meeting.node()
     olga = await meeting.bot("olga", name="Olga")
     await olga.say("<i>Before</i> you came: https://example.org/plan.", keep=True)
@@ -203,7 +205,9 @@ async def test_the_chat_has_its_history_and_counts_unread_messages(meeting: Meet
     await expect(quiet.get_by_role("button", name="Chat")).to_be_hidden()
 
 
-async def test_a_moderator_sees_pending_knocks_and_admits_a_guest_with_a_renewed_token(meeting: Meeting) -> None:
+async def test_a_moderator_sees_waiting_room_requests_and_admits_a_guest_whose_token_was_renewed(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     moderator = node.token("maud", room=ROOM, role="moderator")
     maud = await meeting.page()
@@ -232,7 +236,9 @@ async def test_a_moderator_sees_pending_knocks_and_admits_a_guest_with_a_renewed
     assert await ben.locator("palaver-call").evaluate("(call) => call.client.you.role") == "presenter"
 
 
-async def test_an_early_guest_sees_the_opening_time_and_joins_automatically(meeting: Meeting) -> None:
+async def test_a_guest_who_arrives_before_the_room_opens_sees_the_opening_time_and_joins_automatically(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
@@ -242,7 +248,7 @@ async def test_an_early_guest_sees_the_opening_time_and_joins_automatically(meet
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
 
 
-async def test_an_invitation_for_one_guest_survives_a_reload(meeting: Meeting) -> None:
+async def test_a_single_use_invitation_still_works_after_its_guest_reloads_the_page(meeting: Meeting) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", uses=1)
     url = (await meeting.node()).url
@@ -265,7 +271,7 @@ async def refuse(request: web.Request) -> web.Response:
     raise web.HTTPForbidden
 
 
-async def test_a_failing_token_url_is_reported_with_its_cause(meeting: Meeting) -> None:
+async def test_call_element_reports_a_failed_fetch_of_its_token_url_with_the_cause(meeting: Meeting) -> None:
     node = await meeting.node()
 
     async def old(request: web.Request) -> web.Response:
@@ -305,7 +311,7 @@ async def fits(page: Page) -> bool:
 
 
 @pytest.mark.parametrize("width", [300, 390])
-async def test_all_controls_fit_into_a_narrow_viewport(meeting: Meeting, width: int) -> None:
+async def test_all_controls_of_the_call_element_fit_into_a_narrow_viewport(meeting: Meeting, width: int) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM, role="moderator"), **OFF)
     await page.set_viewport_size({"width": width, "height": 640})

@@ -27,7 +27,7 @@ from palaver.rooms.observer import RoomChangeEvent
 # --- the stream
 
 
-async def test_the_event_stream_delivers_events_and_replays_missed_ones_after_reconnect() -> None:
+async def test_admin_event_stream_delivers_events_and_replays_missed_ones_after_reconnect() -> None:
     async with node_of_an_operator() as node:
         async with event_stream(node) as reader:
             await reader.wait_until_started()
@@ -43,7 +43,7 @@ async def test_the_event_stream_delivers_events_and_replays_missed_ones_after_re
             assert {each.data["room"]["name"] for each in await choosy.read_events(6)} == {"attic"}
 
 
-async def test_the_event_stream_reports_missed_events_that_are_no_longer_buffered() -> None:
+async def test_admin_event_stream_reports_missed_events_that_are_no_longer_buffered() -> None:
     async with node_of_an_operator(webhooks={"queue_events": 10}) as node:
         async with event_stream(node) as reader:
             await reader.wait_until_started()
@@ -61,7 +61,7 @@ async def test_the_event_stream_reports_missed_events_that_are_no_longer_buffere
             assert (await other.read_events())[0].event == "missed"
 
 
-async def test_an_idle_event_stream_sends_heartbeats_and_ends_cleanly_on_shutdown(
+async def test_idle_admin_event_stream_sends_heartbeats_and_ends_cleanly_on_shutdown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(event_feed, "HEARTBEAT_SECONDS", 0.0)
@@ -76,7 +76,7 @@ async def test_an_idle_event_stream_sends_heartbeats_and_ends_cleanly_on_shutdow
         await closing
 
 
-async def test_the_event_stream_rejects_unauthorized_malformed_and_excess_requests(
+async def test_admin_event_stream_rejects_unauthorized_malformed_and_excess_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(web, "MAX_READERS", 1)
@@ -91,7 +91,7 @@ async def test_the_event_stream_rejects_unauthorized_malformed_and_excess_reques
             assert (await node.ask(f"/v1/events/stream{query}", headers=headers)).status == status
 
 
-async def test_a_stalled_event_stream_reader_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stalled_reader_of_the_admin_event_stream_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(web, "WRITE_TIMEOUT_SECONDS", 0.2)
     async with node_of_an_operator() as node:
         reader, writer = await asyncio.open_connection(*node.node.http_address, limit=1024)
@@ -211,7 +211,7 @@ async def test_an_operator_starts_and_stops_a_recording(browser: Browser, tmp_pa
         await expect(page.locator("#room-facts")).not_to_contain_text("recorded")
 
 
-async def test_an_operator_sees_agents_and_their_workers(browser: Browser) -> None:
+async def test_admin_console_shows_agents_and_their_worker_processes(browser: Browser) -> None:
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}) as node,
         console(browser, node) as page,
@@ -226,7 +226,7 @@ async def test_an_operator_sees_agents_and_their_workers(browser: Browser) -> No
             await expect(page.locator("#people-rows")).to_contain_text("runs 1 agent, 49 more possible")
 
 
-async def test_an_empty_prepared_room_can_be_viewed_locked_and_closed(browser: Browser) -> None:
+async def test_admin_console_can_view_lock_and_close_an_empty_preconfigured_room(browser: Browser) -> None:
     async with node_of_an_operator() as node:
         node.node.plane.administration.prepared.prepare(PrepareRoom("plenum", ends_at=2e9))
         async with console(browser, node) as page:
@@ -240,7 +240,7 @@ async def test_an_empty_prepared_room_can_be_viewed_locked_and_closed(browser: B
             await expect(row).to_have_count(0)
 
 
-async def test_the_console_shows_health_issues_and_rejected_joins(browser: Browser) -> None:
+async def test_admin_console_shows_health_issues_and_rejected_room_joins(browser: Browser) -> None:
     async with three_nodes() as nodes:
         here, there = nodes.running["a"], nodes.running["c"]
         for _ in range(2):
@@ -259,7 +259,7 @@ async def test_the_console_shows_health_issues_and_rejected_joins(browser: Brows
             await expect(page.locator("#attention")).to_be_hidden()
 
 
-async def test_the_same_health_issue_at_several_nodes_is_listed_once(browser: Browser) -> None:
+async def test_admin_console_lists_the_same_health_issue_of_several_nodes_once(browser: Browser) -> None:
     script = """async (status) => {
       const { showHealthIssues } = await import("./console-nodes.js");
       const full = { kind: "disk", message: "the disk is full: make room" };
@@ -276,7 +276,9 @@ async def test_the_same_health_issue_at_several_nodes_is_listed_once(browser: Br
         assert [cut, same, silent[:2]] == [["c cannot be reached", "a", "Look"], full, ["does not answer", "c"]]
 
 
-async def test_the_timeline_has_no_duplicate_events_after_a_room_moves_to_another_node(browser: Browser) -> None:
+async def test_admin_console_timeline_has_no_duplicate_events_after_a_room_moves_to_another_node(
+    browser: Browser,
+) -> None:
     """Each node numbers its events by itself."""
     script = """async () => {
       const { Timeline } = await import("./console-timeline.js");
@@ -310,7 +312,7 @@ async def test_a_wrong_admin_token_is_rejected_and_not_stored(browser: Browser) 
         await page.close()
 
 
-async def test_html_in_participant_names_is_shown_as_text(browser: Browser) -> None:
+async def test_admin_console_shows_html_in_participant_names_as_text(browser: Browser) -> None:
     """On a small screen, where long words must not push anything out."""
     trick = "<img src=x onerror=alert(1)>" + "w" * 100
     async with (

@@ -67,7 +67,7 @@ async def test_closing_the_window_during_a_join_leaves_no_session(meeting: Meeti
     await anna.wait_until_connected(1)
 
 
-async def test_one_click_joins_when_the_link_has_a_token(meeting: Meeting) -> None:
+async def test_meeting_page_joins_with_one_click_if_its_link_has_a_token(meeting: Meeting) -> None:
     anna = await meeting.join("anna", auto=False, name="Anna L")
     await expect(anna.page.locator("#summary")).to_have_text("Join garden as Anna L.")
     await anna.click("join")
@@ -82,7 +82,7 @@ async def test_a_pasted_join_link_is_accepted_in_the_token_field(meeting: Meetin
     await anna.wait_until_connected(1)
 
 
-async def test_a_name_with_html_is_shown_as_text(meeting: Meeting) -> None:
+async def test_meeting_page_shows_html_in_a_participant_name_as_text(meeting: Meeting) -> None:
     name = "<img src=x onerror=alert(1)><b>Eve</b>"
     anna = await meeting.join("anna")
     eve = await meeting.join("eve", name=name)
@@ -134,7 +134,7 @@ async def test_a_view_only_participant_is_not_asked_for_a_camera(meeting: Meetin
 
 
 @MODES
-async def test_only_sources_that_the_token_allows_are_published(meeting: Meeting, mode: str) -> None:
+async def test_meeting_page_publishes_only_the_media_sources_that_the_token_allows(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, canPublishSources=["camera"])
     ben = await meeting.join("ben", mode)
     await anna.wait_until_connected(2)
@@ -168,7 +168,7 @@ async def test_a_second_join_link_works_in_the_same_browser(meeting: Meeting) ->
     assert ben.problems == []
 
 
-async def test_the_address_bar_keeps_room_and_mode_but_not_the_token(meeting: Meeting) -> None:
+async def test_meeting_page_url_keeps_room_and_call_mode_but_not_the_token(meeting: Meeting) -> None:
     way = f"#room={ROOM}"
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p", auto=False)
@@ -199,7 +199,7 @@ async def test_the_token_stays_in_the_url_if_session_storage_is_unavailable(meet
         await anna.page.reload()
 
 
-async def test_a_page_at_an_ipv6_address_joins(meeting: Meeting) -> None:
+async def test_meeting_page_served_from_an_ipv6_address_joins_a_room(meeting: Meeting) -> None:
     """No policy can name such an address."""
     here = {"host": "::1"}
     await meeting.node(gateway=here, http=here)
@@ -219,7 +219,7 @@ async def pair(request: pytest.FixtureRequest, browser: Browser) -> AsyncIterato
         yield meeting, *await meeting.two_participants(request.param)
 
 
-async def test_two_pages_see_and_hear_each_other(pair: Pair) -> None:
+async def test_two_browsers_on_the_meeting_page_see_and_hear_each_other(pair: Pair) -> None:
     _, anna, ben = pair
     await anna.wait_for_tile("ben", microphone="on", camera="on")
     await anna.wait_for_audio("ben")
@@ -249,7 +249,7 @@ async def test_a_muted_microphone_is_shown_as_off_to_others(pair: Pair) -> None:
     await expect(ben.tile("anna").locator(".badge")).to_be_hidden()
 
 
-async def test_leaving_removes_the_tile_and_allows_rejoining(pair: Pair) -> None:
+async def test_leaving_the_meeting_page_removes_the_video_tile_and_allows_rejoining(pair: Pair) -> None:
     _, anna, ben = pair
     await ben.click("leave")
     await expect(ben.page.locator("#problem")).to_have_text("You left the room.")

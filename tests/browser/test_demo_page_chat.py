@@ -40,7 +40,7 @@ async def test_the_tile_of_an_active_speaker_is_highlighted(meeting: Meeting) ->
     await ben.wait_for_tile("ben", speaks="")
 
 
-async def test_the_audio_level_watcher_detects_short_beeps(meeting: Meeting) -> None:
+async def test_meeting_page_audio_level_detection_notices_short_beeps(meeting: Meeting) -> None:
     """Made-up microphones beep for 20 ms, twice a second: a multiple of the time between two looks at the level."""
     script = """async () => {
         const { watchLevel } = await import("/palaver-audio-level.js");

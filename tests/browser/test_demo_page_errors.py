@@ -45,7 +45,7 @@ async def test_a_full_room_shows_an_error_message(meeting: Meeting) -> None:
     await problem(await meeting.join("ben"), "The room is full.")
 
 
-async def test_an_early_participant_waits_until_the_room_opens(meeting: Meeting) -> None:
+async def test_meeting_page_lets_an_early_participant_wait_until_the_room_opens(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
@@ -78,7 +78,7 @@ async def test_joining_from_a_second_window_disconnects_the_first(meeting: Meeti
         (4506, "The room was closed."),
     ],
 )
-async def test_a_final_close_code_shows_an_error_message_and_is_not_retried(
+async def test_meeting_page_shows_an_error_and_does_not_reconnect_after_a_fatal_websocket_close_code(
     meeting: Meeting, code: int, text: str
 ) -> None:
     wire = WebSocketProxy()
@@ -98,14 +98,14 @@ def asking(url: str) -> str:
     }}"""
 
 
-async def test_a_rejected_origin_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_if_the_server_rejects_its_http_origin(meeting: Meeting) -> None:
     other = await meeting.enter_context(running_node(gateway={"origins": ()}))
     await meeting.node(gateway={"alternatives": (other.url,)})  # so that the page may ask it
     anna = await meeting.join("anna", scripts=[asking(other.url)])
     await problem(anna, "The server is running, but does not let this page in.")
 
 
-async def test_an_unreachable_server_is_retried_until_it_returns(meeting: Meeting) -> None:
+async def test_meeting_page_retries_an_unreachable_server_until_it_is_back(meeting: Meeting) -> None:
     async with running_node() as other:
         again = other.settings
     await meeting.node(gateway={"alternatives": (other.url,)})

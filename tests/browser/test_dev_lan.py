@@ -22,7 +22,7 @@ def welcome(tmp_path: Path) -> Iterator[dict[str, Any]]:
         yield said
 
 
-async def test_lan_participants_join_by_the_full_link_and_by_the_short_link(
+async def test_dev_server_participants_on_the_lan_join_by_the_full_and_the_short_url(
     meeting: Meeting, welcome: dict[str, Any]
 ) -> None:
     alice, bob = welcome["participants"]

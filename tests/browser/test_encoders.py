@@ -120,7 +120,7 @@ async def watch_twice(meeting: Meeting, command: list[str], folder: Path) -> Non
 
 
 @pytest.mark.parametrize("more_options", ["", "-g 9999 -sc_threshold 0"], ids=["as shown", "with a single key frame"])
-async def test_a_late_viewer_sees_and_hears_ffmpeg(
+async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
     ffmpeg: Path, folder: Path, isolated_meeting: Meeting, more_options: str
 ) -> None:
     node = await isolated_meeting.node(doors=WHIP_ENABLED)
@@ -129,7 +129,9 @@ async def test_a_late_viewer_sees_and_hears_ffmpeg(
     await watch_twice(isolated_meeting, [str(ffmpeg.with_name(program)), *options, *more_options.split(), url], folder)
 
 
-async def test_a_late_viewer_sees_and_hears_gstreamer(isolated_meeting: Meeting, tmp_path: Path) -> None:
+async def test_a_late_joining_browser_plays_audio_and_video_published_by_gstreamer(
+    isolated_meeting: Meeting, tmp_path: Path
+) -> None:
     if subprocess.run([SYSTEM_PYTHON, "-c", "import gi; gi.require_version('GstWebRTC', '1.0')"]).returncode:
         pytest.skip(f"GStreamer is not installed (Debian: see {MANUAL})")
     node = await isolated_meeting.node(doors=WHIP_ENABLED)

@@ -44,7 +44,9 @@ SEES = """async (other) => {
 }"""
 
 
-async def test_the_blocked_ports_of_the_settings_match_those_of_firefox(browser: Firefox) -> None:
+async def test_ports_that_the_configuration_treats_as_blocked_by_browsers_match_those_of_firefox(
+    browser: Firefox,
+) -> None:
     urls = {port: f"stun:a.example:{port}" for port in range(1, 11_000)}
     blocked = [urls.pop(port) for port in BLOCKED_PORTS]
     page = await browser.open("about:blank")

@@ -41,7 +41,7 @@ async def comes_with_it(meeting: Meeting, identity: str, role: Role = "participa
     return await meeting.open(join_link(earlier, node.token(identity, role=role), ROOM, "p2p"), identity)
 
 
-async def test_a_screen_share_replaces_the_camera_on_a_page_of_the_first_release(meeting: Meeting) -> None:
+async def test_a_screen_share_replaces_the_camera_on_the_meeting_page_of_the_oldest_release(meeting: Meeting) -> None:
     ben = await comes_with_it(meeting, "ben")
     await ben.wait_until_connected(1)
     # The room does not know of which kind the call is; today's page does as the earlier one.
@@ -57,7 +57,7 @@ async def test_a_screen_share_replaces_the_camera_on_a_page_of_the_first_release
     assert (anna.problems, ben.problems) == ([], [])
 
 
-async def test_pages_of_the_first_release_show_an_observer_promoted_to_participant(meeting: Meeting) -> None:
+async def test_meeting_page_of_the_oldest_release_shows_an_observer_promoted_to_participant(meeting: Meeting) -> None:
     """None of them offers again by itself."""
     anna = await comes_with_it(meeting, "anna")
     ben = await comes_with_it(meeting, "ben", "observer")

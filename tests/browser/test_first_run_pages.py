@@ -15,7 +15,9 @@ from harness.meeting_page import wait_for_mutual_video
 from harness.operator import metrics
 
 
-async def test_a_call_on_the_meeting_page_continues_after_the_switch(browser: Browser, tmp_path: Path) -> None:
+async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_built_native_media_engine(
+    browser: Browser, tmp_path: Path
+) -> None:
     clone = FreshClone(tmp_path)
     with clone.node() as node:
         links = [join_link(node.http, person["token"], "demo") for person in node.where["participants"]]
@@ -33,7 +35,9 @@ async def test_a_call_on_the_meeting_page_continues_after_the_switch(browser: Br
             await alice.wait_for_audio("bob")
 
 
-async def test_the_javascript_sdk_of_livekit_shows_the_time_to_wait(browser: Browser, tmp_path: Path) -> None:
+async def test_livekit_js_sdk_join_error_states_the_remaining_build_time_of_the_media_engine(
+    browser: Browser, tmp_path: Path
+) -> None:
     with FreshClone(tmp_path).node() as node:
         async with javascript_client(browser) as anna:
             with pytest.raises(Error, match=r"need the native media engine, .* ready in about 4 minutes"):

@@ -41,7 +41,9 @@ async def invited(host: Participant, knocking: bool = False) -> str:
     return await field.input_value()
 
 
-async def test_two_phones_with_one_link_are_two_guests_at_two_nodes(meeting: Meeting, tmp_path: Path) -> None:
+async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_two_nodes(
+    meeting: Meeting, tmp_path: Path
+) -> None:
     with process_cluster(tmp_path, "ab", *FLAGS) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         first, second = cluster.nodes["a"], cluster.nodes["b"]
@@ -67,7 +69,7 @@ async def test_two_phones_with_one_link_are_two_guests_at_two_nodes(meeting: Mee
         assert anna.problems == ben.problems == olga.problems == []
 
 
-async def test_a_knocking_guest_waits_and_a_revoked_invitation_shows_an_error_message(meeting: Meeting) -> None:
+async def test_a_guest_waits_for_admission_and_sees_an_error_when_the_invitation_is_revoked(meeting: Meeting) -> None:
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
     address = await invited(olga, knocking=True)
@@ -118,7 +120,7 @@ async def test_a_guest_keeps_the_identity_after_a_reload_and_another_tab_is_a_ne
     assert await app.evaluate("client.you.identity") == identity
 
 
-async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admits(meeting: Meeting) -> None:
+async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admits_it(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600, lock=LockRoom("knock")))
@@ -135,7 +137,7 @@ async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admit
     assert [peer.identity for peer in olga.room.peers.values()] == ["anna"]
 
 
-async def test_an_invited_guest_enters_a_name_knocks_and_is_admitted(meeting: Meeting) -> None:
+async def test_an_invited_guest_enters_a_name_requests_admission_and_is_admitted(meeting: Meeting) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", knock=True)
     page = await meeting.page_with_element(token=invitation["code"], microphone="off", camera="off")

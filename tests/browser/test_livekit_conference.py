@@ -75,7 +75,7 @@ async def camera_of(page: Page, identity: str, **minimum: int) -> dict[str, Any]
     return camera
 
 
-async def test_two_pages_see_each_other_in_vp9_and_h264_and_a_client_without_vp9_gets_the_backup(
+async def test_livekit_browsers_exchange_vp9_and_h264_and_a_client_without_vp9_gets_the_backup_codec(
     conference: Conference,
 ) -> None:
     anna, ben = await conference.join("anna", codec="vp9"), await conference.join("ben", codec="h264")
@@ -92,7 +92,7 @@ async def test_two_pages_see_each_other_in_vp9_and_h264_and_a_client_without_vp9
         assert (await camera_of(ben, "anna", decoded=decoded + 5))["codec"] == "video/VP9"
 
 
-async def test_encrypted_video_is_decoded_only_with_the_key(conference: Conference) -> None:
+async def test_end_to_end_encrypted_livekit_video_is_decoded_only_with_the_key(conference: Conference) -> None:
     anna = await conference.join("anna", key="a secret")
     ben = await conference.join("ben", key="a secret", codec="h264")
     assert (await camera_of(ben, "anna", decoded=10, width=1))["codec"] == "video/VP8"

@@ -25,7 +25,7 @@ async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 
 
-async def test_a_call_continues_when_a_node_is_killed(
+async def test_a_call_with_the_livekit_js_sdk_continues_when_a_node_is_killed(
     browser: Browser, tmp_path: Path, has_two_connections: bool
 ) -> None:
     await survive_the_loss_of_a_node(tmp_path, lambda: javascript_client(browser, has_two_connections))

@@ -51,7 +51,9 @@ async def test_a_denied_camera_shows_instructions_and_allows_joining_without_vid
     await expect(anna.page.locator("#alone")).to_contain_text("You are the only one here.")
 
 
-async def test_join_uses_the_connection_of_the_lobby_and_asks_for_video_and_sections_at_once(meeting: Meeting) -> None:
+async def test_joining_from_the_lobby_reuses_its_websocket_and_pipelines_subscription_and_sdp_offer(
+    meeting: Meeting,
+) -> None:
     anna = await meeting.join("anna", scripts=[SILENT])
     await anna.wait_until_connected(1)
     wire = WebSocketProxy()
@@ -62,7 +64,9 @@ async def test_join_uses_the_connection_of_the_lobby_and_asks_for_video_and_sect
     assert wire.opened == 1
 
 
-async def test_a_knocking_guest_joins_when_a_moderator_admits_or_unlocks(meeting: Meeting) -> None:
+async def test_a_guest_in_the_waiting_room_joins_when_a_moderator_admits_them_or_unlocks_the_room(
+    meeting: Meeting,
+) -> None:
     maud = await meeting.join("maud", "p2p", role="moderator")
     await maud.wait_until_connected(1)
     await maud.click("people-button")

@@ -14,7 +14,7 @@ BENCHMARK = Path(__file__).parents[2] / "benches" / "compare_media.py"
 
 
 @pytest.mark.skipif(chromium_path() is None, reason="Chromium is not installed")
-def test_ten_receivers_in_chromium_decode_both_layers() -> None:
+def test_ten_chromium_subscribers_decode_both_video_layers_of_one_publisher() -> None:
     """The benchmark prints its row only after each receiver has shown a frame of the requested layer five times."""
     command = (sys.executable, BENCHMARK, "--only", "switches", "--quick", "--alone")
     done = subprocess.run(command, capture_output=True, text=True)

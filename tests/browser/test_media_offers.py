@@ -104,7 +104,7 @@ async def send_three_sizes(sender: BrowserClient, receiver: BrowserClient) -> No
     await receiver.evaluate(WATCH.replace("PRODUCER", "camera"))
 
 
-async def test_usable_sections_of_an_offer_carry_media_and_stopped_sections_are_reused(meeting: Meeting) -> None:
+async def test_usable_media_sections_of_an_sdp_offer_carry_media_and_stopped_ones_are_reused(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "aiortc")
     # One codec and no retransmission: Chromium then pads the stream itself.
     await anna.evaluate("""{
@@ -272,7 +272,9 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
     await bytes_per_frame(carl, 272)
 
 
-async def test_vp9_with_spatial_layers_is_recorded_and_mixed(meeting: Meeting, tmp_path: Path) -> None:
+async def test_vp9_video_with_spatial_layers_is_recorded_and_mixed_into_a_composite(
+    meeting: Meeting, tmp_path: Path
+) -> None:
     anna, ben = await two_connections(meeting, "native")
     await anna.evaluate(PUBLISH_SVC.replace("CODEC", "VP9").replace("MODE", "L3T3_KEY"))
     await ben.evaluate(WATCH.replace("PRODUCER", "camera"))

@@ -13,7 +13,7 @@ LIVENESS = {"gateway": {"ping_ms": 2000}, "rooms": {"grace_ms": 15_000}}
 """Who is away for 20 s has lost the seat: the node waits for 2.5 pings, and then for the grace period."""
 
 
-async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one(meeting: Meeting) -> None:
+async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one_participant(meeting: Meeting) -> None:
     await meeting.node(**LIVENESS)
     maud = await meeting.join("maud", "p2p", role="moderator")
     anna = await meeting.join("anna", "p2p")
@@ -55,7 +55,9 @@ async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one(
     assert (maud.problems, anna.problems) == ([], [])
 
 
-async def test_the_first_participant_determines_the_call_mode(meeting: Meeting) -> None:
+async def test_the_first_participant_determines_whether_a_call_is_peer_to_peer_or_uses_the_sfu(
+    meeting: Meeting,
+) -> None:
     """Also where the links say something else, and where the room is lost and made anew."""
     wire = WebSocketProxy()
     async with running_node(demo=True) as node:

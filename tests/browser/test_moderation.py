@@ -12,7 +12,9 @@ def row(person: Participant, identity: str) -> Locator:
     return person.page.locator(f'#roll li[data-identity="{identity}"]')
 
 
-async def test_a_moderator_mutes_asks_promotes_and_removes(meeting: Meeting) -> None:
+async def test_a_moderator_can_mute_ask_to_unmute_promote_and_remove_a_participant_on_the_meeting_page(
+    meeting: Meeting,
+) -> None:
     olga = await meeting.join("olga", role="owner")
     ben = await meeting.join("ben")
     await wait_for_mutual_video(olga, ben)
@@ -52,7 +54,7 @@ async def test_a_moderator_mutes_asks_promotes_and_removes(meeting: Meeting) -> 
     assert (olga.problems, ben.problems) == ([], [])
 
 
-async def test_a_link_without_a_token_asks_for_one_and_validates_the_input(meeting: Meeting) -> None:
+async def test_meeting_page_opened_without_a_token_asks_for_one_and_validates_the_input(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p")
     await anna.wait_until_connected(1)

@@ -30,7 +30,7 @@ async def test_a_call_works_over_tcp_when_udp_is_blocked(meeting: Meeting) -> No
     await anna.wait_for_audio("ben")
 
 
-async def test_reactions_go_through_data_channels(meeting: Meeting) -> None:
+async def test_emoji_reactions_are_sent_over_data_channels_of_the_sfu(meeting: Meeting) -> None:
     wire, far_wire = WebSocketProxy(), WebSocketProxy()
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", "node", wire=wire)
@@ -109,7 +109,9 @@ async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Mee
         await small.evaluate(_GOES_ON, ["ben", 40])  # longer than a picture that nobody sees is sent
 
 
-async def test_a_late_joiner_sees_a_still_screen_sharply(browser: Browser, meeting: Meeting) -> None:
+async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
+    browser: Browser, meeting: Meeting
+) -> None:
     """`make bench-networks` measures how soon, and rust/sfu/tests/lines.rs checks the time on a simulated clock."""
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT, STILL_SCREEN])
@@ -137,13 +139,13 @@ async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(me
 
 
 @MODES
-async def test_audio_is_sent_with_redundancy(meeting: Meeting, mode: str) -> None:
+async def test_browser_audio_is_sent_with_red_redundancy(meeting: Meeting, mode: str) -> None:
     anna, ben = await meeting.two_participants(mode, scripts=[KEPT])
     for each in (anna, ben):
         assert await each.page.evaluate(_AUDIO_CODECS) == ["audio/red"]
 
 
-async def test_audio_is_restored_at_5_percent_loss(meeting: Meeting) -> None:
+async def test_lost_audio_packets_are_recovered_at_5_percent_packet_loss(meeting: Meeting) -> None:
     """`make bench-networks` measures how much audio is missing."""
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node)))

@@ -24,7 +24,9 @@ FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/dem
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")
 @pytest.mark.parametrize("language", ["en", "de"])
-async def test_the_name_field_is_editable_after_only_the_first_files_have_loaded(language: str, tmp_path: Path) -> None:
+async def test_meeting_page_name_field_is_editable_before_all_scripts_have_loaded(
+    language: str, tmp_path: Path
+) -> None:
     """`make bench-networks` measures how long the guest waits."""
     needed = FIRST_FILES | {f"/demo-words-{language}.js"}  # a translation takes one more request
     with distant_browser(tmp_path) as distant:
@@ -48,7 +50,7 @@ async def invited(meeting: Meeting) -> tuple[str, Page]:
 
 
 @pytest.mark.parametrize("lost", ["demo-bundle.js", "demo-bundle.css", "config.json"])
-async def test_a_file_that_fails_to_load_once_is_retried(meeting: Meeting, lost: str) -> None:
+async def test_meeting_page_retries_an_asset_that_fails_to_load_once(meeting: Meeting, lost: str) -> None:
     address, page = await invited(meeting)
     await page.route(f"**/{lost}*", lose, times=1)
     await page.goto(address)
@@ -59,7 +61,9 @@ async def test_a_file_that_fails_to_load_once_is_retried(meeting: Meeting, lost:
 
 
 @pytest.mark.parametrize("lost", ["demo-bundle.js*", "*.js*"])
-async def test_a_missing_script_shows_an_error_and_reload_keeps_the_invitation(meeting: Meeting, lost: str) -> None:
+async def test_meeting_page_shows_an_error_for_a_missing_script_and_keeps_the_invitation_on_reload(
+    meeting: Meeting, lost: str
+) -> None:
     address, page = await invited(meeting)
     await page.route(f"**/{lost}", lose)
     await page.goto(address)

@@ -30,7 +30,7 @@ async def played(browser: Browser, file: Path) -> list[int]:
     return size
 
 
-async def test_an_owner_records_the_call_and_all_participants_see_the_indicator(
+async def test_a_meeting_host_records_the_call_and_all_participants_see_the_recording_indicator(
     browser: Browser, tmp_path: Path
 ) -> None:
     media = {"engine": "native", "port": 0}

@@ -10,7 +10,9 @@ from harness.cheating_client import CheatingClient, cheating_client
 from harness.meeting_page import ROOM, Meeting
 
 
-async def test_a_modified_client_cannot_send_or_receive_beyond_its_grants(browser: Browser, meeting: Meeting) -> None:
+async def test_a_modified_peer_to_peer_client_cannot_send_or_receive_beyond_its_permissions(
+    browser: Browser, meeting: Meeting
+) -> None:
     """Pat may do everything, eve nothing, and vic may watch. All three send, and take what comes."""
     node = await meeting.node()
 

@@ -44,7 +44,7 @@ async def shows_everything(page: Page, *sizes: ViewportSize) -> None:
         assert await page.evaluate(CUT_OFF) == [], size
 
 
-async def test_a_guest_sees_name_and_join_without_scrolling(meeting: Meeting) -> None:
+async def test_meeting_page_on_a_phone_shows_name_field_and_join_button_without_scrolling(meeting: Meeting) -> None:
     anna = await guest(meeting)
     page = anna.page
     await expect(page.locator("#lobby-devices select").first).to_be_visible()
@@ -55,7 +55,7 @@ async def test_a_guest_sees_name_and_join_without_scrolling(meeting: Meeting) ->
 
 
 @pytest.mark.parametrize("language", ["en", "de", "es"])
-async def test_no_button_of_a_call_is_cut_off(meeting: Meeting, language: str) -> None:
+async def test_no_call_button_is_cut_off_on_a_phone_screen(meeting: Meeting, language: str) -> None:
     anna = await guest(meeting, language)
     page = anna.page
     await page.fill("#guest-name", "Anna")

@@ -49,7 +49,9 @@ async def app(meeting: Meeting, bundle: str, path: str, wire: WebSocketProxy | N
     return (await meeting.open(f"{server}/{path}?{query}", wire=wire)).page
 
 
-async def test_preview_devices_carry_over_into_a_call_built_with_hooks(meeting: Meeting, bundle: str) -> None:
+async def test_devices_chosen_in_the_preview_carry_over_into_a_call_built_with_react_hooks(
+    meeting: Meeting, bundle: str
+) -> None:
     node = await meeting.node()
     page = await app(meeting, bundle, "own", token=node.token("anna", room=ROOM))
     await expect(page.locator("palaver-preview video")).to_be_visible()
@@ -62,7 +64,9 @@ async def test_preview_devices_carry_over_into_a_call_built_with_hooks(meeting: 
     await expect(page.locator("palaver-tile[part~=camera]")).to_have_count(0)
 
 
-async def test_a_guest_with_a_single_use_invitation_knocks_joins_and_can_reload(meeting: Meeting, bundle: str) -> None:
+async def test_react_guest_with_a_single_use_invitation_requests_admission_joins_and_can_reload(
+    meeting: Meeting, bundle: str
+) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", uses=1, knock=True)
     page = await app(meeting, bundle, "own", token=invitation["code"])
@@ -76,7 +80,7 @@ async def test_a_guest_with_a_single_use_invitation_knocks_joins_and_can_reload(
     await expect(page.locator("palaver-tile")).to_have_count(2)
 
 
-async def test_a_knocking_guest_joins_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
+async def test_react_guest_in_the_waiting_room_joins_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
     olga = await meeting.bot("olga", role="owner")
     await olga.call("lockRoom", mode="knock")
     node = await meeting.node()
@@ -105,7 +109,9 @@ async def test_the_conference_component_keeps_its_session_with_a_renewed_token(m
     await expect(log).to_have_text(f"joined {ROOM}\nleft")
 
 
-async def test_the_hook_receives_all_cameras_except_those_of_hidden_tiles(meeting: Meeting, bundle: str) -> None:
+async def test_react_call_hook_subscribes_to_all_cameras_except_those_of_hidden_tiles(
+    meeting: Meeting, bundle: str
+) -> None:
     node = await meeting.node(media={"engine": "native"})
     for number in range(12):
         await join_with_camera(meeting, number, sends_frames=False)

@@ -12,7 +12,9 @@ from harness.operator import ADMIN_TOKEN
 from palaver.server import Admin
 
 
-async def test_two_pages_see_each_other_after_a_move_and_obey_subscriptions(meeting: Meeting) -> None:
+async def test_participants_moved_to_another_room_see_each_other_and_obey_admin_subscription_changes(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node(http={"admin_token": ADMIN_TOKEN})
     admin, rooms = Admin(node.http, ADMIN_TOKEN), node.node.plane.sessions.rooms
     anna, ben = await meeting.two_participants()

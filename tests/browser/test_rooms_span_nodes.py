@@ -74,7 +74,9 @@ def successor(cluster: ProcessCluster) -> str | None:
     return owner.get(f"/v1/rooms/{ROOM}").get("successor")
 
 
-async def test_a_page_joins_rooms_of_every_worker_through_the_one_port(meeting: Meeting, tmp_path: Path) -> None:
+async def test_a_browser_joins_rooms_of_every_worker_process_through_their_shared_port(
+    meeting: Meeting, tmp_path: Path
+) -> None:
     more = ("--workers", "2", "--set", "http.demo=true", "--set", "gateway.origins=*")
     with serving_process(tmp_path, "", *more) as node:
         page = (await meeting.open(node.http)).page

@@ -82,7 +82,7 @@ _RATE_LIMITS = """() => kept.flatMap((pc) => pc.getSenders())
     .flatMap((sender) => sender.getParameters().encodings.map(({ maxFramerate }) => maxFramerate ?? null))"""
 
 
-async def test_a_screen_is_seen_and_heard_beside_the_camera(meeting: Meeting) -> None:
+async def test_a_screen_share_with_audio_is_received_alongside_the_camera(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants()
     await anna.click("screen")
     await ben.wait_for_screen("anna")
@@ -98,7 +98,7 @@ async def test_a_screen_is_seen_and_heard_beside_the_camera(meeting: Meeting) ->
     assert (anna.problems, ben.problems) == ([], [])
 
 
-async def test_the_remote_tile_is_large_until_the_video_of_a_screen_share_arrives(meeting: Meeting) -> None:
+async def test_meeting_page_enlarges_the_remote_camera_tile_until_screen_share_video_arrives(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p")
     ben = await meeting.enter_context(joined_client(node, "ben", ROOM))

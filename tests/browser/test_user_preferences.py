@@ -72,7 +72,7 @@ async def test_keyboard_shortcuts_toggle_devices_and_notification_sounds_can_be_
 AUSTRIAN = 'Object.defineProperty(navigator, "languages", { get: () => ["eo", "de-AT", "en"] });'
 
 
-async def test_the_language_follows_the_browser_and_can_be_changed_in_the_settings(meeting: Meeting) -> None:
+async def test_meeting_page_language_follows_the_browser_and_can_be_changed_in_the_settings(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p", scripts=[AUSTRIAN], auto=False)
     html, join, choice = (anna.page.locator(each) for each in ("html", "#join", ".way-in [name=language]"))
     await expect(html).to_have_attribute("lang", "de")
@@ -92,7 +92,7 @@ async def test_the_language_follows_the_browser_and_can_be_changed_in_the_settin
     assert anna.problems == []
 
 
-async def test_tiles_move_to_a_picture_in_picture_window_and_back(meeting: Meeting) -> None:
+async def test_video_tiles_move_to_a_picture_in_picture_window_and_back(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")
     async with anna.page.context.expect_page() as opened:
         await anna.click("apart")

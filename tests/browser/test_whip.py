@@ -96,7 +96,7 @@ def statuses_of(*pages: Page) -> list[tuple[str, int]]:
     return statuses
 
 
-async def test_whip_whep_publishes_watches_and_restarts_ice(meeting: Meeting, bundle: str) -> None:
+async def test_third_party_whip_whep_library_publishes_plays_and_restarts_ice(meeting: Meeting, bundle: str) -> None:
     node = await meeting.node(doors=WHIP_ENABLED)
     sending, watching = await open_page(meeting, bundle), await open_page(meeting, bundle)
     statuses = statuses_of(sending, watching)
@@ -118,7 +118,9 @@ async def test_whip_whep_publishes_watches_and_restarts_ice(meeting: Meeting, bu
     assert {status for _, status in statuses} <= {200, 201, 204}
 
 
-async def test_the_meeting_and_eyevinns_player_see_eyevinns_client(meeting: Meeting, bundle: str) -> None:
+async def test_meeting_page_and_eyevinn_whep_player_play_video_from_the_eyevinn_whip_client(
+    meeting: Meeting, bundle: str
+) -> None:
     node = await meeting.node(doors=WHIP_ENABLED)
     anna = await meeting.join("anna")
     sending, watching = await open_page(meeting, bundle), await open_page(meeting, bundle)
@@ -137,7 +139,7 @@ async def test_the_meeting_and_eyevinns_player_see_eyevinns_client(meeting: Meet
     assert ROOM not in node.node.plane.sessions.rooms
 
 
-async def test_the_page_of_the_manual_plays_ffmpeg_in_stereo_and_connects_again(
+async def test_documented_whep_player_page_plays_an_ffmpeg_stream_in_stereo_and_reconnects(
     meeting: Meeting, tmp_path: Path
 ) -> None:
     node = await meeting.node(doors=WHIP_ENABLED)

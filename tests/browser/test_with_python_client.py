@@ -45,7 +45,7 @@ def width(frame: object) -> int:
     return frame.width
 
 
-async def test_the_page_plays_audio_and_video_of_the_python_client(meeting: Meeting) -> None:
+async def test_meeting_page_plays_audio_and_video_of_the_python_client(meeting: Meeting) -> None:
     bot = await meeting.bot("bot")
     await bot.publish(TestPicture())
     await bot.publish(TestTone())
@@ -56,7 +56,9 @@ async def test_the_page_plays_audio_and_video_of_the_python_client(meeting: Meet
 
 
 @pytest.mark.parametrize("place", TILES)
-async def test_two_microphones_are_heard_and_each_camera_has_a_tile(meeting: Meeting, place: str) -> None:
+async def test_meeting_page_plays_two_microphones_of_a_python_client_and_shows_a_tile_per_camera(
+    meeting: Meeting, place: str
+) -> None:
     node = await meeting.node()
     video, without_camera = TILES[place]
     if place == "<palaver-call>":
@@ -82,7 +84,7 @@ async def test_two_microphones_are_heard_and_each_camera_has_a_tile(meeting: Mee
     await expect(page.locator(without_camera)).to_have_count(1)
 
 
-async def test_the_python_client_gets_the_frames_of_the_page(meeting: Meeting) -> None:
+async def test_python_client_receives_the_media_frames_of_the_meeting_page(meeting: Meeting) -> None:
     bot = await meeting.bot("bot")
     anna = await meeting.join("anna")
     await anna.wait_until_connected(2)
@@ -95,7 +97,7 @@ async def test_the_python_client_gets_the_frames_of_the_page(meeting: Meeting) -
         assert width(await subscription.track.recv()) == 320
 
 
-async def test_the_page_calls_a_python_client_that_joined_first(meeting: Meeting) -> None:
+async def test_meeting_page_starts_a_peer_to_peer_call_with_a_python_client_that_joined_first(meeting: Meeting) -> None:
     calls: list[PeerCall] = []
 
     def answer(call: PeerCall) -> list[TestPicture | TestTone]:
@@ -114,7 +116,9 @@ async def test_the_page_calls_a_python_client_that_joined_first(meeting: Meeting
         assert width(await video.recv()) == 320
 
 
-async def test_a_python_client_that_joins_later_calls_the_page(meeting: Meeting) -> None:
+async def test_python_client_that_joins_later_starts_a_peer_to_peer_call_with_the_meeting_page(
+    meeting: Meeting,
+) -> None:
     anna = await meeting.join("anna", "p2p")
     await anna.wait_until_connected(1)
     bot = await meeting.bot("bot")

@@ -104,7 +104,9 @@ def numbered_messages(count: int, size: int = 8) -> list[bytes]:
 class LinkContractTests:
     """Base class for tests of an implementation. The test module must define a fixture `world`."""
 
-    async def test_all_arrives_once_and_in_order_in_both_directions(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_delivers_all_messages_once_and_in_order_in_both_directions(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         there, back = numbered_messages(3_000, 100), numbered_messages(2_000, 700)
         for batch in range(0, 3_000, 100):
@@ -117,7 +119,7 @@ class LinkContractTests:
         assert b.heard == {a.links.me: there}
         assert a.heard == {b.links.me: back}
 
-    async def test_messages_of_every_size_arrive_whole(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_delivers_messages_of_every_size_intact(self, world: LinkTestbed) -> None:
         a, b = await linked_pair(world)
         sizes = [0, 1, MAX_MESSAGE_BYTES, 5, (1 << 20) - 1, 1 << 20, (1 << 20) + 1, 3, 0]
         messages = [bytes([number]) * size for number, size in enumerate(sizes)]
@@ -126,7 +128,7 @@ class LinkContractTests:
         await world.until(lambda: len(b.heard.get(a.links.me, ())) == len(sizes))
         assert b.heard[a.links.me] == messages
 
-    async def test_a_message_that_is_too_long_is_refused_and_the_link_stays(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_rejects_an_oversized_message_and_stays_connected(self, world: LinkTestbed) -> None:
         a, b = await linked_pair(world)
         try:
             a.links.send(b.links.me, bytes(MAX_MESSAGE_BYTES + 1))
@@ -138,14 +140,18 @@ class LinkContractTests:
         await world.until(lambda: b.heard)
         assert b.heard == {a.links.me: [b"short"]}
 
-    async def test_an_answer_may_be_sent_from_within_a_call(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_allows_sending_a_reply_from_within_the_receive_callback(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         b.answers = lambda member, message: b.links.send(member, message + b"!") and b.links.flush(member)
         a.links.send(b.links.me, b"hello")
         await world.until(lambda: a.heard)
         assert a.heard == {b.links.me: [b"hello!"]}
 
-    async def test_a_killed_process_is_read_to_its_end_before_it_is_unlinked(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_delivers_all_messages_of_a_killed_process_before_reporting_the_disconnect(
+        self, world: LinkTestbed
+    ) -> None:
         witness = await world.start("a")
         talker = await world.talker()
         await world.until(lambda: len(witness.heard.get(talker.member, ())) > 500)
@@ -156,7 +162,9 @@ class LinkContractTests:
         assert heard == numbered_messages(len(heard), len(heard[0]))
         assert len(heard) > last
 
-    async def test_flush_tells_the_truth_of_a_member_that_does_not_read(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_flush_reports_backpressure_until_the_receiver_has_read_the_backlog(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         to = b.links.me
         assert a.links.flush(to)
@@ -172,7 +180,9 @@ class LinkContractTests:
         assert b.heard[a.links.me] == sent
         assert a.drained_by == [to]
 
-    async def test_a_member_that_reads_too_little_is_unlinked(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_to_a_receiver_that_reads_too_slowly_is_closed_and_reconnected(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         to = b.links.me
         for _ in range(100):
@@ -181,7 +191,9 @@ class LinkContractTests:
         await world.until(lambda: a.unlinked_from)
         await world.until(lambda: b.unlinked_from and a.linked_with and b.linked_with)
 
-    async def test_who_closes_hears_it_too_and_there_is_another_link(self, world: LinkTestbed) -> None:
+    async def test_closing_an_inter_node_link_notifies_both_ends_and_a_new_link_is_established(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         a.links.send(b.links.me, b"goodbye")
         a.links.close(b.links.me, "a test")
@@ -191,7 +203,9 @@ class LinkContractTests:
         await world.until(lambda: a.linked_with and b.linked_with)
         assert a.links_seen == [b.links.me] * 2
 
-    async def test_who_is_linked_may_speak_and_end_it_at_once(self, world: LinkTestbed) -> None:
+    async def test_inter_node_link_allows_sending_and_closing_from_within_the_connect_callback(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await world.start("a"), await world.start("b")
 
         def greet(member: NodeIncarnation) -> None:
@@ -205,7 +219,9 @@ class LinkContractTests:
         assert [message[10_000:] for message in b.heard[a.links.me]] == [b"1", b"2", b"3"]
         assert (len(a.unlinked_from), len(b.unlinked_from)) == (2, 2)
 
-    async def test_a_restart_is_another_life(self, world: LinkTestbed) -> None:
+    async def test_restarted_node_reconnects_its_inter_node_link_with_a_higher_incarnation(
+        self, world: LinkTestbed
+    ) -> None:
         a, b = await linked_pair(world)
         before = a.links.me
         a = await world.start("a")
@@ -216,7 +232,7 @@ class LinkContractTests:
         assert b.unlinked_from == [before]
         assert not b.links.send(before, b"to nobody")
 
-    async def test_each_has_a_link_with_each(self, world: LinkTestbed) -> None:
+    async def test_inter_node_links_form_a_full_mesh(self, world: LinkTestbed) -> None:
         witnesses = [await world.start(name) for name in "abcd"]
         members = {witness.links.me for witness in witnesses}
         await world.until(lambda: all(len(witness.linked_with) == 3 for witness in witnesses))

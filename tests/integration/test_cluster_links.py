@@ -79,9 +79,9 @@ def test_inter_node_links_pass_the_delivery_flush_and_close_contract_tests_on_uv
 
     async def hold() -> None:
         for law in (
-            laws.test_all_arrives_once_and_in_order_in_both_directions,
-            laws.test_flush_tells_the_truth_of_a_member_that_does_not_read,
-            laws.test_who_closes_hears_it_too_and_there_is_another_link,
+            laws.test_inter_node_link_delivers_all_messages_once_and_in_order_in_both_directions,
+            laws.test_inter_node_link_flush_reports_backpressure_until_the_receiver_has_read_the_backlog,
+            laws.test_closing_an_inter_node_link_notifies_both_ends_and_a_new_link_is_established,
         ):
             world = SocketWorld(tmp_path, "::1" if has_ipv6() else "127.0.0.1")
             await law(world)

@@ -28,7 +28,7 @@ def office() -> Office:
     return office
 
 
-def test_a_job_moves_from_a_killed_worker_within_a_second_and_from_a_frozen_one_within_two(office: Office) -> None:
+def test_agent_job_is_reassigned_within_a_second_of_a_worker_kill_and_within_two_of_a_freeze(office: Office) -> None:
     job = office.request("room")
     pause_after(office, job, 0.5)
     office.run(1.0)
@@ -45,7 +45,7 @@ def test_a_job_moves_from_a_killed_worker_within_a_second_and_from_a_frozen_one_
     assert worker not in office.active(job)
 
 
-def test_an_agent_survives_the_loss_of_the_rooms_owner(office: Office) -> None:
+def test_an_agent_participant_survives_the_loss_of_the_node_that_owns_its_room(office: Office) -> None:
     job = office.request("room")
     office.run(2.0)
     office.kill(office.owner())
@@ -74,7 +74,7 @@ def test_an_agent_that_is_slow_to_reconnect_after_the_loss_of_a_node_keeps_its_j
     assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs[job].attempts == 1
 
 
-def test_a_job_continues_after_the_loss_of_owner_and_worker_together(office: Office) -> None:
+def test_agent_job_continues_after_losing_the_room_owner_node_and_its_worker_together(office: Office) -> None:
     job = office.request("room", metadata="{}")
     office.run(2.0)
     (worker,) = office.active(job)
@@ -83,7 +83,7 @@ def test_a_job_continues_after_the_loss_of_owner_and_worker_together(office: Off
     pause_after(office, job, 3.0)
 
 
-def test_the_conversation_survives_the_loss_of_owner_and_worker_together(office: Office) -> None:
+def test_agent_chat_history_survives_losing_the_room_owner_node_and_the_agent_worker_together(office: Office) -> None:
     job = office.request("room")
     office.run(2.0)
     (worker,) = office.active(job)
@@ -101,7 +101,7 @@ def test_the_conversation_survives_the_loss_of_owner_and_worker_together(office:
     assert [message["data"] for message in office.last_offer["messages"]] == ["acknowledged", "unacknowledged"]
 
 
-def test_a_job_survives_its_worker_the_rooms_owner_and_the_home_node_of_the_agent() -> None:
+def test_agent_job_survives_the_loss_of_its_worker_the_room_owner_node_and_the_agents_gateway_node() -> None:
     office = Office("a", "b", "c", "d", "e")
     for caller in ("ann", "ben"):
         office.call("room", caller)
@@ -118,7 +118,7 @@ def test_a_job_survives_its_worker_the_rooms_owner_and_the_home_node_of_the_agen
     assert office.nodes[office.owner()].plane.sessions.rooms["room"].peer_of[job] == agent.peer
 
 
-def test_after_a_partition_a_job_has_one_agent_again() -> None:
+def test_agent_job_is_run_by_exactly_one_agent_after_a_partition_heals() -> None:
     office = Office("a", "b", "c", "d", workers=8)
     for caller in ("ann", "ben", "cem", "dan"):
         office.call("room", caller)
@@ -139,7 +139,7 @@ def test_after_a_partition_a_job_has_one_agent_again() -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(40, quick=4))
-def test_random_histories_end_with_one_agent_for_each_job(seed: int) -> None:
+def test_each_agent_job_has_exactly_one_agent_after_random_fault_sequences(seed: int) -> None:
     office = Office(
         "a", "b", "c", "d", workers=4, seed=seed, agents=AgentSettings(healthy_seconds=0.1, max_attempts=100)
     )

@@ -47,7 +47,9 @@ def held(rulings: BanStore) -> Any:
 
 
 @given(told=st.lists(records(), max_size=12), cut=st.integers(0, 12), data=st.data())
-def test_merging_is_commutative_associative_and_idempotent(told: list[BanRecord], cut: int, data: Any) -> None:
+def test_merging_ban_records_is_commutative_associative_and_idempotent(
+    told: list[BanRecord], cut: int, data: Any
+) -> None:
     whole = held(node(told))
     assert held(node(data.draw(st.permutations(told)))) == whole
     assert held(node(told[cut:], told, told[:cut])) == whole
@@ -72,7 +74,9 @@ hours = st.floats(-1e5, 1e5)
 
 
 @given(until=st.floats(NOW, 2e9), clocks=st.lists(hours, max_size=5))
-def test_the_version_of_a_ban_is_independent_of_clock_shifts(until: float, clocks: list[float]) -> None:
+def test_a_ban_record_keeps_its_version_when_its_times_are_adjusted_for_clock_skew(
+    until: float, clocks: list[float]
+) -> None:
     told = ruling = BanRecord("b", "ban", "bob", NOW, "operator", until=until)
     for ahead in clocks:
         told = told.shift_clock(ahead)

@@ -158,12 +158,14 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
 
 
 @pytest.mark.parametrize("scenario", dict.fromkeys(scenario for _, scenario in MISTAKES.values()))
-def test_scenarios_pass_without_an_injected_bug(scenario: Callable[[], None]) -> None:
+def test_cluster_fault_scenarios_pass_when_no_bug_is_injected(scenario: Callable[[], None]) -> None:
     scenario()
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_each_injected_bug_is_detected(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_fault_scenarios_detect_each_deliberately_injected_bug(
+    mistake: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     patches, scenario = MISTAKES[mistake]
     for place, instead in patches.items():
         monkeypatch.setattr(*place, instead)

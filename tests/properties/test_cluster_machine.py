@@ -348,7 +348,7 @@ def history(seed: int, steps: int = STEPS) -> Counter[str]:
 
 
 @pytest.mark.parametrize("part", seeds(5, quick=1))
-def test_clients_resume_without_event_loss_in_random_cluster_histories(part: int) -> None:
+def test_clients_resume_without_event_loss_under_random_cluster_faults(part: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(part, SEEDS, 5):
         try:
@@ -362,6 +362,8 @@ def test_clients_resume_without_event_loss_in_random_cluster_histories(part: int
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_cluster_invariants_hold_with_sliced_replication(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_invariants_hold_when_room_state_is_replicated_in_chunks(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     slice_every_room(monkeypatch)
     assert history(seed)["resumed"] > 0

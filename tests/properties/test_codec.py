@@ -30,7 +30,7 @@ values = st.recursive(
 
 @CODECS
 @given(message=st.binary(max_size=200))
-def test_arbitrary_bytes_decode_to_requests_or_documented_errors(codec: Codec, message: bytes) -> None:
+def test_json_rpc_codec_decodes_arbitrary_bytes_to_requests_or_documented_errors(codec: Codec, message: bytes) -> None:
     requests, _ = codec.requests(message)
     assert requests
     for request in requests:
@@ -42,7 +42,7 @@ def test_arbitrary_bytes_decode_to_requests_or_documented_errors(codec: Codec, m
 
 @CODECS
 @given(message=values)
-def test_arbitrary_values_decode_to_requests_or_encodable_errors(codec: Codec, message: Any) -> None:
+def test_json_rpc_codec_decodes_arbitrary_values_to_requests_or_encodable_errors(codec: Codec, message: Any) -> None:
     encoded = MODULES[codec.name].encode(message)
     requests, is_batch = codec.requests(encoded)
     assert is_batch == (isinstance(message, list) and 1 <= len(message) <= 32)
@@ -53,7 +53,9 @@ def test_arbitrary_values_decode_to_requests_or_encodable_errors(codec: Codec, m
 
 @CODECS
 @given(method=st.sampled_from(sorted(METHODS)), params=values)
-def test_arbitrary_params_decode_or_are_rejected_with_a_path(codec: Codec, method: str, params: Any) -> None:
+def test_json_rpc_codec_decodes_arbitrary_params_or_rejects_them_with_the_field_path(
+    codec: Codec, method: str, params: Any
+) -> None:
     kind = METHODS[method].params
     try:
         decoded = codec.decode_params(msgspec.Raw(MODULES[codec.name].encode(params)), kind)
@@ -71,7 +73,7 @@ def test_arbitrary_params_decode_or_are_rejected_with_a_path(codec: Codec, metho
     generation=st.integers(0, 2**31 - 1),
     end=st.booleans(),
 )
-def test_params_survive_a_round_trip(
+def test_json_rpc_params_survive_an_encode_and_decode_round_trip(
     codec: Codec, candidate: str, index: int | None, generation: int, end: bool
 ) -> None:
     params = IceCandidate("t", generation, [Candidate(candidate, sdpMLineIndex=index), candidate], end=end)
@@ -104,7 +106,7 @@ def nested(kind: str, depth: int) -> Any:
     kind=st.sampled_from(["list", "dict"]),
     where=st.sampled_from(["params", "envelope", "id", "batch"]),
 )
-def test_message_nesting_is_limited_to_32_levels(codec: Codec, depth: int, kind: str, where: str) -> None:
+def test_json_rpc_message_nesting_is_limited_to_32_levels(codec: Codec, depth: int, kind: str, where: str) -> None:
     request: dict[str, Any] = {"jsonrpc": "2.0", "id": 7, "method": "heartbeat", "params": {"t": 1}}
     match where:
         case "params":
@@ -132,7 +134,7 @@ def test_message_nesting_is_limited_to_32_levels(codec: Codec, depth: int, kind:
 
 @CODECS
 @given(value=values)
-def test_the_nesting_check_matches_the_depth_of_the_decoded_value(codec: Codec, value: Any) -> None:
+def test_json_rpc_nesting_depth_check_matches_the_depth_of_the_decoded_value(codec: Codec, value: Any) -> None:
     def depth(value: Any) -> int:
         inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else None
         return 0 if inner is None else 1 + max(map(depth, inner), default=0)
@@ -144,7 +146,7 @@ def test_the_nesting_check_matches_the_depth_of_the_decoded_value(codec: Codec, 
             assert depth(value) <= levels
 
 
-def test_brackets_in_strings_do_not_count_as_nesting() -> None:
+def test_brackets_in_json_strings_do_not_count_towards_the_nesting_limit() -> None:
     for text in ('[{"' * 100, "[\\" * 100, '\\"[' * 100):
         request = {"jsonrpc": "2.0", "id": 1, "method": "heartbeat", "params": {"more": [text, text]}}
         [read], _ = JSON.requests(json.dumps(request).encode())
@@ -158,7 +160,7 @@ def test_deep_nesting_in_a_messagepack_map_key_is_rejected() -> None:
     assert isinstance(read, UndecodableRequest)
 
 
-def test_an_event_body_is_encoded_once_and_reused_in_the_frame() -> None:
+def test_a_room_event_body_is_serialized_once_and_reused_in_the_websocket_frame() -> None:
     body = JSON.body(PeerSuspended("p"))
     assert JSON.event("peerSuspended", 1, 2, 1, body).endswith(body[1:] + b"}")
     assert JSON.body(TransportIce("a", "t", 1, ["c"])).startswith(b'{"from":"a"')

@@ -97,7 +97,7 @@ lives = st.lists(st.tuples(st.floats(0, 1e4), st.lists(st.integers(0, 2**45)), s
 
 @settings(max_examples=50)
 @given(lives)
-def test_incarnations_are_never_reused_across_accusations_crashes_and_clock_changes(
+def test_node_incarnations_are_never_reused_across_suspicions_crashes_and_clock_changes(
     script: list[tuple[float, list[int], bool]],
 ) -> None:
     """What a node says of itself, over its lives: each accusation is answered, durably covered before it is said."""

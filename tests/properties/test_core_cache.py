@@ -22,6 +22,6 @@ def test_message_cache_remembers_recent_ids_without_false_positives(capacity: in
 
 
 @given(st.lists(st.binary(max_size=2)))
-def test_track_many_equals_tracking_each_id(script: list[bytes]) -> None:
+def test_deduplication_cache_tracks_a_batch_of_message_ids_like_each_id_in_turn(script: list[bytes]) -> None:
     one, other = MessageCache(5), MessageCache(5)
     assert one.track_many(script) == [other.track(msg_id) for msg_id in script]

@@ -22,7 +22,7 @@ record = st.tuples(st.sampled_from([1, 2, 3, 0x81]), st.binary(max_size=130)).ma
 
 
 @given(st.binary() | st.lists(record).map(b"".join))
-def test_a_failed_merge_of_arbitrary_bytes_leaves_the_table_unchanged(data: bytes) -> None:
+def test_a_failed_merge_of_arbitrary_bytes_leaves_the_membership_table_unchanged(data: bytes) -> None:
     table = MembershipTable("self")
     root = table.root
     try:

@@ -17,7 +17,7 @@ def greeted() -> tuple[PairwiseLinks, PairwiseLinks]:
 
 
 @given(st.binary(max_size=2000), st.integers(0, 255))
-def test_encrypted_packets_round_trip(payload: bytes, kind: int) -> None:
+def test_encrypted_gossip_packets_round_trip(payload: bytes, kind: int) -> None:
     ada, ben = greeted()
     opened = ben.open(ada.seal(BEN.node_id, payload, type=kind))
     assert opened is not None
@@ -25,7 +25,7 @@ def test_encrypted_packets_round_trip(payload: bytes, kind: int) -> None:
 
 
 @given(st.binary(max_size=50), st.data())
-def test_a_packet_with_a_flipped_bit_is_rejected(payload: bytes, data: st.DataObject) -> None:
+def test_an_encrypted_gossip_packet_with_a_flipped_bit_is_rejected(payload: bytes, data: st.DataObject) -> None:
     ada, ben = greeted()
     packet = ada.seal(BEN.node_id, payload)
     bit = data.draw(st.integers(0, 8 * len(packet) - 1))
@@ -37,7 +37,7 @@ def test_a_packet_with_a_flipped_bit_is_rejected(payload: bytes, data: st.DataOb
 
 
 @given(st.lists(st.integers(0, 1500), min_size=1, max_size=60))
-def test_each_packet_is_accepted_once_within_the_replay_window(order: list[int]) -> None:
+def test_each_gossip_packet_is_accepted_once_within_the_replay_window(order: list[int]) -> None:
     ada, ben = greeted()
     packets = [ada.seal(BEN.node_id, b"") for _ in range(1501)]
     taken: set[int] = set()
@@ -50,7 +50,7 @@ def test_each_packet_is_accepted_once_within_the_replay_window(order: list[int])
 
 
 @given(st.binary(max_size=300))
-def test_arbitrary_bytes_are_rejected_as_packet_and_as_hello(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_as_an_encrypted_gossip_packet_and_as_a_handshake(data: bytes) -> None:
     _, ben = greeted()
     for take in (ben.open, ben.establish):
         with pytest.raises(CoreError):

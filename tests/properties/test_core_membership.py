@@ -85,7 +85,7 @@ def test_membership_table_matches_a_naive_model(script: list[tuple[tuple, float]
 
 
 @given(st.lists(views), st.randoms(use_true_random=False))
-def test_order_and_repetition_of_gossip_do_not_matter(gossip: list[Members], random) -> None:
+def test_membership_table_is_independent_of_the_order_and_repetition_of_gossip(gossip: list[Members], random) -> None:
     one, other = MembershipTable("self"), MembershipTable("self")
     shuffled = gossip + random.choices(gossip, k=len(gossip)) if gossip else []
     random.shuffle(shuffled)
@@ -98,7 +98,7 @@ def test_order_and_repetition_of_gossip_do_not_matter(gossip: list[Members], ran
 
 
 @given(views, views)
-def test_two_views_converge_by_exchanging_snapshots(left: Members, right: Members) -> None:
+def test_two_membership_views_converge_by_exchanging_snapshots(left: Members, right: Members) -> None:
     one, other = MembershipTable("a"), MembershipTable("b")
     one.merge(left, now=NOW)
     other.merge(right, now=NOW)
@@ -110,7 +110,7 @@ def test_two_views_converge_by_exchanging_snapshots(left: Members, right: Member
 
 
 @given(st.dictionaries(st.text(max_size=34) | st.binary(max_size=17), st.tuples(st.integers(), st.text(), st.floats())))
-def test_a_failed_merge_leaves_the_table_unchanged(incoming: dict) -> None:
+def test_a_failed_merge_leaves_the_membership_table_unchanged(incoming: dict) -> None:
     table = MembershipTable("self")
     try:
         table.merge(incoming, now=NOW)

@@ -64,13 +64,13 @@ def test_invalid_node_ids_are_rejected(name: str) -> None:
         Node(name)
 
 
-def test_a_long_name_is_never_the_id_of_a_key() -> None:
+def test_a_long_node_name_never_maps_to_the_node_id_of_a_public_key() -> None:
     text = "a text of 32 bytes, like any key"
     table = MembershipTable(node_id_of(text.encode()))
     assert text not in table
 
 
-def test_another_process_sees_the_hash_of_a_long_node_id_even_after_a_lookup() -> None:
+def test_looking_up_a_long_node_name_does_not_replace_the_hashed_id_received_from_another_process() -> None:
     name = "signaling-node-eu-west-1"
     table = MembershipTable("me")
     table.merge({name: (3, "alive", 0.0)}, now=1.0)

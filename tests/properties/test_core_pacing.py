@@ -138,7 +138,7 @@ def test_gossip_backoff_matches_a_naive_model(
 
 
 @given(st.integers(0, 12), st.integers(0, 12), st.integers(2, 8), st.integers(0, 2**64 - 1))
-def test_gossip_strategy_selects_one_remote_peer_if_both_groups_are_large_enough(
+def test_zone_aware_gossip_selects_one_remote_peer_if_there_are_enough_local_and_remote_peers(
     near: int, far: int, k: int, seed: int
 ) -> None:
     here = NodeMetadata(region="eu", zone="eu-1")
@@ -158,7 +158,7 @@ accounts = st.tuples(st.sampled_from([1, 4, 64]), st.integers(1, 6))
     st.lists(accounts, min_size=1, max_size=3),
     st.lists(st.tuples(ticks, st.integers(1, 7), st.integers(1, 3)), max_size=40),
 )
-def test_rate_limit_charges_all_accounts_or_none_like_token_buckets(
+def test_rate_limiter_charges_all_buckets_or_none_like_a_token_bucket_model(
     rates: list[tuple[int, int]], steps: list[tuple[int, int, int]]
 ) -> None:
     limit, naive = RateLimit(*rates), [NaiveBucket(*rate) for rate in rates]

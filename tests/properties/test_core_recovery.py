@@ -66,7 +66,7 @@ def test_the_membership_view_survives_any_sequence_of_crashes(script: list[Membe
 
 @settings(max_examples=30)
 @given(st.lists(views, min_size=1, max_size=6), st.data())
-def test_a_truncated_log_restores_an_earlier_membership_view(script: list[Members], data: st.DataObject) -> None:
+def test_a_truncated_wal_restores_an_earlier_membership_view(script: list[Members], data: st.DataObject) -> None:
     with TemporaryDirectory() as name:
         directory = Path(name)
         life = Life(directory)

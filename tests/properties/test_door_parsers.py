@@ -36,7 +36,7 @@ def fields_of(message: Message) -> int:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_no_message_has_more_fields_than_were_counted(kind: type[Message]) -> None:
+def test_livekit_message_parser_never_undercounts_the_fields_of_a_message(kind: type[Message]) -> None:
     rng = random.Random(kind.__name__)
     for _ in range(40 * ROUNDS):
         message = random_message(rng, kind())
@@ -50,7 +50,7 @@ def test_no_message_has_more_fields_than_were_counted(kind: type[Message]) -> No
                 assert count >= fields_of(parsed)
 
 
-def test_the_limits_of_fields_and_nesting_are_exact() -> None:
+def test_livekit_message_parser_enforces_its_field_count_and_nesting_limits_exactly() -> None:
     def names(count: int) -> ListRoomsRequest:
         return ListRoomsRequest(names=['{"a": [1, 2]}\\'] * count)
 
@@ -74,7 +74,7 @@ def test_the_limits_of_fields_and_nesting_are_exact() -> None:
             parse(kind, data)
 
 
-def test_a_damaged_join_request_is_parsed_or_refused() -> None:
+def test_a_corrupted_livekit_join_request_is_parsed_or_rejected() -> None:
     rng, refused = random.Random(1), 0
     for _ in range(100 * ROUNDS):
         packed = random_message(rng, JoinRequest()).SerializeToString()
@@ -92,7 +92,7 @@ def test_a_damaged_join_request_is_parsed_or_refused() -> None:
     assert 30 * ROUNDS < refused < 100 * ROUNDS
 
 
-def test_a_damaged_resume_state_leaves_the_token_intact() -> None:
+def test_corrupted_resume_state_appended_to_a_livekit_token_leaves_the_token_intact() -> None:
     rng, state = random.Random(1), ResumeState("ticket", 1, 2, 3, 4, 5, ("ann",), (("id", b"track"),))
     encoded = append_resume_state("a.b.c", state).rpartition(".")[2]
     assert split_resume_state(f"a.b.c.{encoded}") == ("a.b.c", state)
@@ -103,7 +103,7 @@ def test_a_damaged_resume_state_leaves_the_token_intact() -> None:
     assert split_resume_state(f"a.b.c.{nested}")[0] == "a.b.c"
 
 
-def test_damaged_gzip_is_refused_or_gives_the_original_bytes() -> None:
+def test_decompressing_a_corrupted_gzip_request_fails_or_gives_the_original_bytes() -> None:
     rng, original = random.Random(1), b"v=0\r\n" * 200
     for _ in range(300 * ROUNDS):
         with contextlib.suppress(ProtocolError):

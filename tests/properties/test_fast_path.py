@@ -46,7 +46,9 @@ async def next_event(client: RawWebSocket, method: str) -> dict[str, Any]:
 )
 @example(manners=["parts", "plain"], positions=[])
 @on_uvloop
-async def test_candidates_arrive_once_and_in_order(manners: list[str], positions: list[int]) -> None:
+async def test_ice_candidates_relayed_on_the_fast_path_arrive_once_and_in_order(
+    manners: list[str], positions: list[int]
+) -> None:
     stage = Stage(node_settings(limits=LIMITS))
     async with (
         serving(stage.plane.messages) as gateway,

@@ -158,7 +158,7 @@ class Node:
 @settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 @on_uvloop
-async def test_arbitrary_bytes_after_the_upgrade_close_with_a_documented_code_and_spare_the_node(
+async def test_arbitrary_bytes_close_a_websocket_with_a_documented_code_and_the_node_keeps_serving(
     data: st.DataObject,
 ) -> None:
     trusting = data.draw(st.booleans())
@@ -173,7 +173,9 @@ async def test_arbitrary_bytes_after_the_upgrade_close_with_a_documented_code_an
 @given(stream=talk, positions=cuts)
 @example(stream=frame(TEXT, b"close") + frame(TEXT, b"behind"), positions=[len(frame(TEXT, b"close"))])
 @on_uvloop
-async def test_a_stream_yields_the_same_messages_in_any_chunking(stream: bytes, positions: list[int]) -> None:
+async def test_a_websocket_byte_stream_yields_the_same_messages_in_any_chunking(
+    stream: bytes, positions: list[int]
+) -> None:
     async with Node.serving() as node:
         in_pieces = await node.heard(stream, positions)
     async with Node.serving() as node:
@@ -248,7 +250,7 @@ heads = st.builds(
         ),
     )
 )
-def test_arbitrary_http_requests_are_upgraded_or_rejected_alike_by_both_paths(raw: bytes) -> None:
+def test_fast_and_slow_websocket_handshake_paths_accept_and_reject_the_same_http_requests(raw: bytes) -> None:
     asked = raw.partition(b"\r\n\r\n")[0], "192.0.2.1", POLICY
     outcome = answer_request(*asked)
     assert outcome == answer_request_slow_path(*asked), "what the core reads is what a closer look finds"
@@ -277,7 +279,7 @@ async def test_a_truncated_upgrade_request_is_closed_and_the_node_keeps_serving(
 
 
 @given(st.integers(0, 0xFFFF), st.text(max_size=200))
-def test_valid_close_frames_round_trip(code: int, reason: str) -> None:
+def test_valid_websocket_close_frames_round_trip(code: int, reason: str) -> None:
     try:
         payload = close_payload(code, reason)
     except ValueError:
@@ -290,5 +292,5 @@ def test_valid_close_frames_round_trip(code: int, reason: str) -> None:
 
 
 @given(st.binary(max_size=130))
-def test_any_close_payload_parses_to_a_code_in_the_valid_range(payload: bytes) -> None:
+def test_any_websocket_close_payload_parses_to_a_code_in_the_valid_range(payload: bytes) -> None:
     assert parse_close(payload).code in range(1000, 5000)

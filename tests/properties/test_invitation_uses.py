@@ -15,7 +15,7 @@ STEPS = 40
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_an_invitation_admits_exactly_its_number_of_uses_in_random_histories(seed: int) -> None:
+def test_an_invitation_admits_exactly_its_allowed_number_of_guests_in_random_scenarios(seed: int) -> None:
     chance, cluster = random.Random(seed), Cluster(*NODES, seed=seed)
     host = cluster.enter_at("a", "olga", role="owner")
     uses = chance.randrange(1, GUESTS)

@@ -42,5 +42,5 @@ def by_the_library(token: bytes) -> TokenParts:
 @example(b"e30.e30.AB")
 @example(b"e30.e30.")
 @example(b"e30..AA")
-def test_token_splitting_matches_the_jwt_library(token: bytes) -> None:
+def test_splitting_a_jwt_into_its_parts_matches_the_reference_jwt_library(token: bytes) -> None:
     assert outcome(parts_of, token) == outcome(by_the_library, token)

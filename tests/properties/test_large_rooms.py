@@ -198,7 +198,9 @@ class History:
 
 
 @pytest.mark.parametrize("seed", seeds(8, quick=2))
-def test_an_audience_misses_no_message_while_nodes_fail(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_audience_of_a_large_room_misses_no_message_while_nodes_fail(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(turns, "ITEMS_PER_STEP", 4)
     history = History(seed)
     for _ in range(STEPS):
@@ -206,7 +208,7 @@ def test_an_audience_misses_no_message_while_nodes_fail(seed: int, monkeypatch: 
     history.check()
 
 
-def test_the_successor_delivers_the_pending_batch_of_a_killed_owner() -> None:
+def test_successor_node_delivers_the_pending_message_batch_of_a_killed_room_owner() -> None:
     history = History(0)
     for _ in range(4):
         history.chat()
@@ -220,7 +222,7 @@ def test_the_successor_delivers_the_pending_batch_of_a_killed_owner() -> None:
 
 
 @pytest.mark.parametrize("role", ["participant", "moderator"])
-def test_a_message_crosses_each_link_a_few_times_whatever_the_number_of_its_recipients(role: str) -> None:
+def test_a_room_message_crosses_each_inter_node_link_a_few_times_regardless_of_the_recipient_count(role: str) -> None:
     cluster = HallCluster()
     for node in cluster.nodes.values():
         node.plane.sessions.delivery.slice_size = 2000
@@ -233,7 +235,7 @@ def test_a_message_crosses_each_link_a_few_times_whatever_the_number_of_its_reci
     assert 3 <= sum(b"a message for everybody" in message for message in sent) <= 5
 
 
-def test_a_room_lists_all_participants_while_its_successor_runs_an_earlier_release() -> None:
+def test_a_large_room_lists_its_audience_individually_while_its_replica_node_runs_an_older_release() -> None:
     cluster = HallCluster()
     clients = [cluster.enter_at("a", f"person-{number}") for number in range(3)]
     owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]

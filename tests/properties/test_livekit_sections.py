@@ -47,7 +47,7 @@ class BrowserModel:
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_the_client_shows_exactly_the_tracks_of_the_room(seed: int) -> None:
+def test_livekit_client_ends_up_with_exactly_the_tracks_of_the_room_after_random_renegotiations(seed: int) -> None:
     rng = random.Random(seed)
     node, browser, door = MediaNodeModel(), BrowserModel(), SubscriberSectionMap()
     kinds: dict[str, str] = {}

@@ -43,7 +43,7 @@ def test_event_log_tail_matches_a_deque_bounded_by_count_and_bytes(
         assert tail.newest(count) == [kept for kept, _ in naive][max(len(naive) - count, 0) :]
 
 
-def test_an_overflowing_entry_size_is_rejected() -> None:
+def test_event_log_rejects_an_entry_size_that_overflows_its_byte_counter() -> None:
     tail = EventLogTail(1, 2, 10)
     tail.keep("kept", 5)
     with pytest.raises(OverflowError):

@@ -32,7 +32,9 @@ def mutes(draw: st.DrawFn) -> ModeratorMutes:
 
 
 @given(mutes(), mutes())
-def test_merged_mutes_are_the_union_of_both_partitions(ours: ModeratorMutes, theirs: ModeratorMutes) -> None:
+def test_moderator_mutes_after_a_partition_heals_are_the_union_of_both_sides(
+    ours: ModeratorMutes, theirs: ModeratorMutes
+) -> None:
     before = msgspec.msgpack.decode(msgspec.msgpack.encode(ours), type=ModeratorMutes)
     ours.merge(theirs)
     for who in (*PEOPLE, "somebody who comes later"):
@@ -45,7 +47,7 @@ def admits(lock: RoomLock | None, who: str) -> bool:
 
 
 @given(locks, locks)
-def test_a_merged_lock_admits_only_identities_that_both_locks_admit(
+def test_room_lock_merged_after_a_partition_admits_only_identities_that_both_sides_admit(
     ours: RoomLock | None, theirs: RoomLock | None
 ) -> None:
     lock = merge_locks(ours, theirs)
@@ -56,7 +58,7 @@ def test_a_merged_lock_admits_only_identities_that_both_locks_admit(
 
 
 @given(*[st.dictionaries(st.just("bob"), st.tuples(st.sampled_from(get_args(Role)), st.floats(1, 9)))] * 2)
-def test_merged_demotions_keep_the_lower_role(
+def test_participant_demotions_merged_after_a_partition_keep_the_lower_role(
     ours: dict[str, tuple[Role, float]], theirs: dict[str, tuple[Role, float]]
 ) -> None:
     claims = Claims("bob", 100.0, "key", Grants(), "owner", decided_at=0.0)

@@ -77,7 +77,7 @@ def answered(engine: Engine, text: str) -> bool:
         engine.end(number)
 
 
-def test_the_unmutated_base_offer_is_answered(engine: Engine) -> None:
+def test_the_unmodified_sdp_offer_that_seeds_the_fuzzer_is_answered(engine: Engine) -> None:
     good = Offer.parse("\r\n".join([*WHOLE, ""]), CODECS, data=True)
     assert len(good.accepted) == 3
     assert answered(engine, NegotiatedSections().extend(good).description(good).text)
@@ -85,7 +85,9 @@ def test_the_unmutated_base_offer_is_answered(engine: Engine) -> None:
 
 @given(changes)
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
-def test_a_mutated_offer_is_answered_or_rejected(engine: Engine, faults: list[tuple[str, int, int, str]]) -> None:
+def test_a_randomly_mutated_sdp_offer_is_answered_or_rejected(
+    engine: Engine, faults: list[tuple[str, int, int, str]]
+) -> None:
     lines = WHOLE
     for fault in faults:
         lines = changed(lines, *fault) or ["v=0"]

@@ -132,12 +132,12 @@ def whoever_is_at_home_keeps_the_socket(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_clients_of_a_stalled_home_node_keep_their_sockets(seed: int) -> None:
+def test_clients_connected_to_a_stalled_node_keep_their_websockets(seed: int) -> None:
     whoever_is_at_home_keeps_the_socket(seed)
 
 
 @pytest.mark.parametrize(("seconds", "seed"), [(5.0, 1), (60.0, 0), (60.0, 1)])
-def test_an_owner_that_recovers_from_a_stall_duplicates_no_message(seconds: float, seed: int) -> None:
+def test_a_room_owner_node_that_recovers_from_a_stall_duplicates_no_message(seconds: float, seed: int) -> None:
     """Clients and other nodes sent their requests again to the next owner. The first ones still wait in its sockets."""
     world = NumberedSenders(seed, "abc")
     world.run(1.0)
@@ -150,7 +150,7 @@ def test_an_owner_that_recovers_from_a_stall_duplicates_no_message(seconds: floa
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_heartbeat_during_a_takeover_acknowledges_no_missed_message(seed: int) -> None:
+def test_a_client_heartbeat_during_a_room_failover_does_not_acknowledge_undelivered_messages(seed: int) -> None:
     world = NumberedSenders(seed, sends_heartbeats=True)
     for _ in range(3):
         world.run(1.0)
@@ -178,6 +178,6 @@ def test_a_zone_failure_loses_no_message_or_session(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [20232, 20244])
-def test_two_nodes_that_yield_a_room_to_each_other_lose_no_message(seed: int) -> None:
+def test_no_message_is_lost_when_two_nodes_yield_ownership_of_a_room_to_each_other(seed: int) -> None:
     """A fault that is just as long as a link may be silent: owner and successor both have the room, and hear it together."""
     history(seed)

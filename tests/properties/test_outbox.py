@@ -74,7 +74,7 @@ steps = st.one_of(
 
 
 @given(st.lists(steps, max_size=60))
-def test_queued_frames_are_received_once_and_in_order(script: list[tuple[str, int, int]]) -> None:
+def test_websocket_send_queue_delivers_frames_once_and_in_order(script: list[tuple[str, int, int]]) -> None:
     wakes: list[int] = []
     shared = outboxes(lambda: wakes.append(len(wakes)))
     with ExitStack() as stack:
@@ -121,7 +121,7 @@ def test_queued_frames_are_received_once_and_in_order(script: list[tuple[str, in
 
 
 @given(st.lists(st.binary(max_size=90), max_size=30))
-def test_a_transport_takes_whole_frames_in_bounded_pieces(frames: list[bytes]) -> None:
+def test_websocket_send_queue_hands_out_whole_frames_in_chunks_of_bounded_size(frames: list[bytes]) -> None:
     shared = outboxes()
     outbox = Picky(shared)
     for frame in frames:
@@ -135,7 +135,7 @@ def test_a_transport_takes_whole_frames_in_bounded_pieces(frames: list[bytes]) -
     assert shared.bytes_out == sum(map(len, frames))
 
 
-def test_bytes_that_a_full_socket_rejects_are_left_to_the_transport() -> None:
+def test_websocket_send_queue_hands_bytes_that_a_full_socket_rejects_to_the_asyncio_transport() -> None:
     shared: Outboxes[Picky] = Outboxes(nothing, 1 << 24, 1 << 24)
     piece = bytes(range(256)) * (1 << 14)
     with connected(shared) as (full, reader), connected(shared) as (gone, other):
@@ -156,7 +156,7 @@ def test_bytes_that_a_full_socket_rejects_are_left_to_the_transport() -> None:
 
 
 @pytest.mark.parametrize("ring", [True, False], ids=["with io_uring", "without"])
-def test_a_flush_serves_all_sockets_although_some_are_closed_or_full(ring: bool) -> None:
+def test_flushing_websocket_send_queues_serves_all_sockets_although_some_are_closed_or_full(ring: bool) -> None:
     """More than one system call serves. Every third reader has gone, every fifth has no room."""
     gc.collect()  # nodes of other tests have rings, too
     before = open_rings()
@@ -193,7 +193,7 @@ def test_a_flush_serves_all_sockets_although_some_are_closed_or_full(ring: bool)
     assert rings == ring
 
 
-def test_a_full_outbox_rejects_frames_by_default() -> None:
+def test_a_full_websocket_send_queue_rejects_frames_by_default() -> None:
     shared: Outboxes[Outbox] = Outboxes(nothing, 3, PIECE)
     outbox = Outbox(shared)
     assert outbox.send_frame(b"abc")
@@ -201,7 +201,7 @@ def test_a_full_outbox_rejects_frames_by_default() -> None:
     assert outbox.take_frames() == b"abc"
 
 
-def test_an_exception_in_admit_frame_queues_nothing() -> None:
+def test_websocket_send_queue_queues_nothing_if_its_admission_hook_raises() -> None:
     class Raising(Picky):
         def admit_frame(self, size: int, droppable: bool) -> bool:
             raise RuntimeError("no")
@@ -214,7 +214,7 @@ def test_an_exception_in_admit_frame_queues_nothing() -> None:
     assert (outbox.waiting_bytes, shared.messages_out, shared.flush()) == (0, 0, [])
 
 
-def test_the_next_frame_calls_wake_again_after_wake_raised() -> None:
+def test_websocket_send_queue_calls_its_wake_callback_again_after_the_callback_raised() -> None:
     def wake() -> None:
         woken.append(None)
         if len(woken) == 1:
@@ -231,7 +231,7 @@ def test_the_next_frame_calls_wake_again_after_wake_raised() -> None:
         assert (read(reader), read(other)) == (b"13", b"2")
 
 
-def test_admit_frame_may_reenter_the_outbox_to_write_and_close() -> None:
+def test_websocket_send_queue_may_be_reentered_from_its_admission_hook_to_write_and_close() -> None:
     class Closing(Picky):
         def admit_frame(self, size: int, droppable: bool) -> bool:
             self.drop_frames()
@@ -247,7 +247,7 @@ def test_admit_frame_may_reenter_the_outbox_to_write_and_close() -> None:
     assert shared.flush() == [(outbox, b"")]
 
 
-def test_a_reference_cycle_through_the_wake_callback_is_garbage_collected() -> None:
+def test_websocket_send_queue_in_a_reference_cycle_with_its_wake_callback_is_garbage_collected() -> None:
     class Loop:
         def __init__(self) -> None:
             self.shared = outboxes(self.wake)

@@ -90,7 +90,7 @@ def description(wish: tuple[str | None, list[tuple[str, str | None]]], data: boo
     (True, True),
     (False, False),
 )
-def test_relayed_sdp_never_exceeds_the_grants_of_both_peers(
+def test_relayed_sdp_never_exceeds_the_media_permissions_of_either_peer(
     hers: dict[str, Any], his: dict[str, Any], wished: Any, answered: Any, data: Any, binary: Any
 ) -> None:
     stage, given = Stage(), {"alice": hers, "bob": his}

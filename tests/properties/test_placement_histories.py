@@ -81,5 +81,5 @@ def history(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(40, quick=8))
-def test_racing_claims_leave_each_room_with_one_owner_and_its_state(seed: int) -> None:
+def test_racing_ownership_claims_leave_each_room_with_one_owner_node_and_its_state(seed: int) -> None:
     history(seed)

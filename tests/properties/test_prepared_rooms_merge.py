@@ -42,7 +42,9 @@ def known(register: ReplicatedEntryStore) -> Any:
 
 
 @given(told=st.lists(entries, max_size=12), cut=st.integers(0, 12), data=st.data())
-def test_merging_is_commutative_associative_and_idempotent(told: list[VersionedEntry], cut: int, data: Any) -> None:
+def test_merging_preconfigured_room_records_is_commutative_associative_and_idempotent(
+    told: list[VersionedEntry], cut: int, data: Any
+) -> None:
     whole = known(node(told))
     assert known(node(data.draw(st.permutations(told)))) == whole
     assert known(node(told[cut:], told, told[:cut])) == whole

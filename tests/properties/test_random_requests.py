@@ -157,7 +157,9 @@ def in_order(client: ClusterClient) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_random_requests_are_all_answered_and_leak_no_state(seed: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_random_signaling_requests_are_all_answered_and_leak_no_state(
+    seed: int, caplog: pytest.LogCaptureFixture
+) -> None:
     history = History(seed)
     with no_reference_cycles():
         for _ in range(STEPS):

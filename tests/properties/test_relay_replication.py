@@ -49,7 +49,7 @@ steps = st.tuples(st.sampled_from(["frame", "frame", "frame", "entry", "turn"]),
 
 
 @given(st.lists(steps, max_size=50))
-def test_the_replica_log_matches_the_owner_log(script: list[tuple[str, bool]]) -> None:
+def test_event_log_of_a_room_replica_matches_that_of_the_room_owner(script: list[tuple[str, bool]]) -> None:
     pieces: list[bytes] = []
     copies: dict[str, Copy] = {}
     link = ClientTrafficLink("a", pieces.append, None, copies)
@@ -73,7 +73,7 @@ def test_the_replica_log_matches_the_owner_log(script: list[tuple[str, bool]]) -
                 assert each.copy.log.newest(99) == each.log.newest(99)
 
 
-def test_a_relay_marks_the_room_changed_only_if_it_is_not_replicated_immediately() -> None:
+def test_a_relayed_signaling_message_marks_the_room_dirty_only_if_it_is_not_replicated_immediately() -> None:
     room = Copied("room", RelayReplicationQueue(ClientTrafficLink("a", print, None, {})))
     room.log.keep_frame(b"relay", "bob")
     assert room.changed == []
@@ -84,7 +84,7 @@ def test_a_relay_marks_the_room_changed_only_if_it_is_not_replicated_immediately
     assert room.log.copied is None
 
 
-def test_replicas_accept_relays_only_from_their_owner_and_detect_gaps() -> None:
+def test_room_replicas_accept_relayed_messages_only_from_the_room_owner_and_detect_gaps() -> None:
     pieces: list[bytes] = []
     relays = RelayReplicationQueue(ClientTrafficLink("b", pieces.append, None, {}))
     room = Copied("room", relays)

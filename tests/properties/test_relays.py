@@ -127,7 +127,7 @@ AGAIN: Final = [("plain", 0, 1, "sdpOffer", 1, None, "")]
 @given(st.lists(steps, min_size=5, max_size=60), st.tuples(*[st.booleans()] * 3))
 @example(EARLY, (False, False, False))
 @example(AGAIN * 25 + [("wait", 0.5)] + AGAIN, (False, False, False))
-def test_fast_path_and_slow_path_produce_the_same_state(
+def test_signaling_relay_fast_path_and_slow_path_produce_the_same_state(
     script: list[tuple[Any, ...]], binary: tuple[bool, ...]
 ) -> None:
     short, long = RelayScenario(binary=binary), RelayScenario(fast=False, binary=binary)
@@ -139,7 +139,7 @@ def test_fast_path_and_slow_path_produce_the_same_state(
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_plain_relays_take_the_fast_path(binary: bool) -> None:
+def test_ordinary_peer_to_peer_signaling_messages_take_the_relay_fast_path(binary: bool) -> None:
     world = RelayScenario(binary=(binary,) * 3)
     params = {"transport": "p", "generation": 1, "sdp": SDP}
     assert world.room is not None

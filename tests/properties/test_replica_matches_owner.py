@@ -130,7 +130,7 @@ def replicated_state(snapshot: Snapshot, now: float) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("seed", [0, 3])
-def test_replica_equals_the_snapshot_of_the_owner_after_every_change(seed: int) -> None:
+def test_room_replica_equals_the_snapshot_of_the_room_owner_after_every_change(seed: int) -> None:
     history = History(seed)
     cluster = history.cluster
     for _ in range(STEPS):

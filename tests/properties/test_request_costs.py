@@ -30,7 +30,7 @@ def test_request_cost_grows_at_most_linearly_and_is_charged_to_the_rate_limit(re
     assert many - few <= SMALL + STEPS_PER_REQUEST * (paid_for_many - paid_for_few), "it is not charged"
 
 
-def test_cost_cases_cover_every_method_and_every_list_at_its_maximum_length() -> None:
+def test_request_cost_test_cases_cover_every_rpc_method_and_every_list_at_its_maximum_length() -> None:
     crowd = CrowdedRoom(1)
     crowd.people *= MANY
     crowd.size = MANY

@@ -64,7 +64,7 @@ def offer(**changes: Any) -> dict[str, Any]:
 @example(request=offer())
 @example(request=offer(sdp="v=0\r\n\r\n"))
 @example(request=offer(to="e\u0301"))
-def test_single_pass_decoding_matches_the_slow_path(
+def test_single_pass_json_rpc_request_decoding_matches_the_slow_path(
     codec: Codec, encode: Callable[[Any], bytes], request: dict[str, Any]
 ) -> None:
     message = encode(request)
@@ -81,7 +81,7 @@ def test_single_pass_decoding_matches_the_slow_path(
 
 
 @ENCODINGS
-def test_a_valid_request_is_decoded_in_one_pass(codec: Codec, encode: Callable[[Any], bytes]) -> None:
+def test_a_valid_json_rpc_request_is_decoded_in_one_pass(codec: Codec, encode: Callable[[Any], bytes]) -> None:
     whole = codec.request(encode(offer()))
     assert whole is not None
     assert whole.params.sdp == GOOD_SDP
@@ -95,7 +95,9 @@ def test_a_valid_request_is_decoded_in_one_pass(codec: Codec, encode: Callable[[
 
 
 @ENCODINGS
-def test_invalid_and_batched_requests_are_left_to_the_slow_path(codec: Codec, encode: Callable[[Any], bytes]) -> None:
+def test_invalid_and_batched_json_rpc_requests_are_left_to_the_slow_path_decoder(
+    codec: Codec, encode: Callable[[Any], bytes]
+) -> None:
     deep: list[Any] = []
     for _ in range(32):
         deep = [deep]

@@ -108,7 +108,7 @@ def test_replayed_events_reproduce_the_room_after_node_kills_and_drains(seed: in
     ReplayedRoom(life).check(room, *PEOPLE)
 
 
-def test_random_histories_cover_handovers_and_owners_killed_with_pending_events() -> None:
+def test_random_failover_scenarios_cover_room_handoffs_and_room_owners_killed_with_pending_events() -> None:
     seen: Counter[str] = Counter()
     for seed in range(10):
         moving = Moving(seed)

@@ -94,7 +94,7 @@ def test_replaying_the_events_of_a_room_reproduces_its_state(seed: int) -> None:
             assert known[each["by"]["sid"]] == each["by"]["identity"]
 
 
-def test_random_histories_cover_at_least_15_event_types() -> None:
+def test_random_room_scenarios_cover_at_least_15_event_types() -> None:
     seen: Counter[str] = Counter()
     for seed in range(60):
         history = History(seed)
@@ -103,7 +103,7 @@ def test_random_histories_cover_at_least_15_event_types() -> None:
     assert len(seen) >= 15, seen
 
 
-def test_events_of_a_prepared_room_reproduce_its_settings() -> None:
+def test_replaying_the_events_of_a_preconfigured_room_reproduces_its_settings() -> None:
     history = History(0)
     lock = LockRoom(mode="knock", admit=["ben"])
     asked = PrepareRoom(id="hall", attributes={"topic": "a hearing"}, max_peers=9, lock=lock)

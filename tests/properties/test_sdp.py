@@ -36,7 +36,7 @@ def first_bad_line(sdp: str) -> int | None:
 @example("v=0\r\n\r")
 @example("v=0")
 @example("v=0\r\na=1\r\r\nb=1\n")
-def test_the_sdp_check_matches_a_line_by_line_reference(sdp: str) -> None:
+def test_sdp_validator_matches_a_line_by_line_reference_implementation(sdp: str) -> None:
     try:
         check_sdp(sdp, 1000)
         found = None
@@ -59,7 +59,9 @@ values = st.text(st.characters(exclude_characters="\r\n\0", exclude_categories=[
 
 @given(st.lists(st.tuples(values, st.sampled_from(["\r\n", "\n"])), max_size=8), st.integers(0, 7))
 @example([("\v\x85\u2028", "\r\n")] * 3, 3)
-def test_the_sdp_check_and_the_parser_report_the_same_line_number(lines: list[tuple[str, str]], place: int) -> None:
+def test_sdp_validator_and_sdp_parser_report_the_same_invalid_line_number(
+    lines: list[tuple[str, str]], place: int
+) -> None:
     """rust/signaling/src/sdp.rs says what a line is, and rtc/sdp_text.py for what is applied here."""
     whole = [f"a={value}{end}" for value, end in lines]
     place = min(place, len(whole))

@@ -8,13 +8,13 @@ function Page() {
   return createElement("main", null, `${state}, ${participants.length} here`);
 }
 
-test("a server renders a page with a call, and a tile for whoever it knows of", () => {
+test("server-side rendering outputs a page that uses the React call hook, and a participant tile", () => {
   expect(renderToString(createElement(Page))).toBe("<main>idle, 0 here</main>");
   const tile = createElement(Tile, { who: { peer: "ann" }, className: "large", screen: true });
   expect(renderToString(tile)).toBe('<palaver-tile class="large" screen=""></palaver-tile>');
 });
 
-test("a server renders a conference, which begins in the browser, and leaves the preview to the browser", () => {
+test("server-side rendering outputs the React conference without its token and omits the device preview", () => {
   const conference = createElement(Conference, { url: "ws://localhost/v1", token: "a secret", camera: false, auto: true, onLeft() {} });
   expect(renderToString(conference)).toBe('<palaver-call url="ws://localhost/v1" camera="off"></palaver-call>');
   const Door = () => {
