@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from harness.offers import data_channel, media, offer
-from palaver.media._engine import Engine
+from palaver.media._engine import Engine, EngineRestarted, RequestCompleted, RequestRefused
 from palaver.media.native import CODECS
 from palaver.sdp import NegotiatedSections, Offer, SdpError
 
@@ -69,10 +69,13 @@ def answered(engine: Engine, text: str) -> bool:
         while True:
             assert select([engine], [], [], 30)[0], "it answers"
             for event in engine.events():
-                assert event[0] != "fault", event
-                if event[0] in ("done", "refused") and event[1] == number:
-                    assert event[2], "with a description, or a reason"
-                    return event[0] == "done"
+                assert not isinstance(event, EngineRestarted), event.reason
+                if isinstance(event, RequestCompleted) and event.request == number:
+                    assert event.description
+                    return True
+                if isinstance(event, RequestRefused) and event.request == number:
+                    assert event.reason
+                    return False
     finally:
         engine.end(number)
 

@@ -6,34 +6,164 @@ The caller chooses the ids of requests and peers, and must not reuse a peer's id
 
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address
-from typing import Literal, final
+from typing import Final, Literal, final
 
-__all__ = ["Engine"]
+__all__ = [
+    "ChannelBroken",
+    "ChannelChanged",
+    "Engine",
+    "EngineRestarted",
+    "InvalidInput",
+    "LayersChanged",
+    "MessageReceived",
+    "MessageTooLarge",
+    "PipeClosed",
+    "PipeSilent",
+    "QualityChanged",
+    "RemoteBackpressure",
+    "RequestCompleted",
+    "RequestRefused",
+    "SpeakersChanged",
+    "StateChanged",
+]
 
+@final
+class RequestCompleted:
+    """Reply to a successful request."""
+
+    request: Final[int]
+    description: Final[str]
+    """Resulting offer or answer. Empty in the reply to `accept`."""
+
+@final
+class RequestRefused:
+    """Reply to a failed request."""
+
+    request: Final[int]
+    reason: Final[str | None]
+    """Error in the description, or None if there is nothing to negotiate."""
+
+@final
+class EngineRestarted:
+    """Restart of the engine after a panic. All peers have failed."""
+
+    reason: Final[str]
+
+@final
+class SpeakersChanged:
+    """Active speakers of a room. The event is repeated while somebody speaks."""
+
+    room: Final[str]
+    speakers: Final[list[tuple[str, int]]]
+    """Name and audio level in dBov of each speaker, loudest first."""
+
+@final
+class PipeSilent:
+    """Pipe whose receiving end has heard nothing from the sending end for some seconds."""
+
+    pipe: Final[int]
+
+@final
+class PipeClosed:
+    """Pipe that a newer one has replaced, or whose other end is gone."""
+
+    pipe: Final[int]
+
+@final
+class RemoteBackpressure:
+    """Request to throttle the sender of data channel messages, who uses another node."""
+
+    remote_sender: Final[bytes]
+    """Argument of the same name that `send` was called with."""
+    penalty: Final[int]
+    """Argument for `throttle` at the node of the sender."""
+
+@final
+class StateChanged:
+    """New state of the connection with a peer. The states "failed" and "closed" remove the peer."""
+
+    peer: Final[int]
+    state: Final[Literal["connecting", "connected", "failed", "closed"]]
+
+@final
+class LayersChanged:
+    """Layers that a section of a subscriber receives from now on."""
+
+    peer: Final[int]
+    mid: Final[str]
+    spatial: Final[int]
+    """Simulcast or spatial layer, or -1 for no video."""
+    temporal: Final[int]
+    reason: Final[Literal["asked", "publisher", "line", "codec"]]
+
+@final
+class QualityChanged:
+    """Packet loss and round-trip time of the connection with a peer."""
+
+    peer: Final[int]
+    loss_percent: Final[int]
+    rtt_ms: Final[int]
+
+@final
+class InvalidInput:
+    """Error in the packets of a peer. The state "failed" follows."""
+
+    peer: Final[int]
+    reason: Final[str]
+
+@final
+class ChannelChanged:
+    """Data channel of a peer that has been opened or closed."""
+
+    peer: Final[int]
+    label: Final[str]
+    is_open: Final[bool]
+
+@final
+class ChannelBroken:
+    """Reliable data channel that the engine closes, because it cannot deliver all messages."""
+
+    peer: Final[int]
+    label: Final[str]
+    reason: Final[str]
+
+@final
+class MessageTooLarge:
+    """Message that was dropped, because it exceeds the `max-message-size` of `peer`, its receiver."""
+
+    peer: Final[int]
+    label: Final[str]
+    size: Final[int]
+    """Size of the message, in bytes."""
+
+@final
+class MessageReceived:
+    """Message that a peer has sent on a data channel."""
+
+    peer: Final[int]
+    label: Final[str]
+    data: Final[bytes]
+    is_text: Final[bool]
+
+_PeerEvent = (
+    StateChanged
+    | LayersChanged
+    | QualityChanged
+    | InvalidInput
+    | ChannelChanged
+    | ChannelBroken
+    | MessageTooLarge
+    | MessageReceived
+)
 _Event = (
-    tuple[Literal["done"], int, str]  # request id, and the resulting description
-    | tuple[Literal["refused"], int, str]  # request id, and the error, or "" if there is nothing to offer
-    | tuple[
-        Literal["state"], int, Literal["connecting", "connected", "failed", "closed"]
-    ]  # peer, and the state of its connection; the last two remove the peer
-    | tuple[Literal["share"], int, tuple[str, int, int, Literal["asked", "publisher", "line", "codec"]]]
-    # subscriber, and (mid, spatial layer, temporal layer, reason) of what it now receives; layer -1 is no video
-    | tuple[Literal["quality"], int, int, int]  # peer, packet loss in percent, and round-trip time in ms
-    | tuple[Literal["broken"], int, str]  # peer, and the error in what it has sent; "failed" follows
-    | tuple[Literal["fault"], str]  # message of a panic; all peers have failed, and the engine has restarted
-    | tuple[Literal["speakers"], str, list[str], list[int]]
-    # room, its active speakers, loudest first, and their audio levels in dBov; repeated while somebody speaks
-    | tuple[
-        Literal["pipe_silent"], int
-    ]  # pipe whose receiving end has heard nothing from the sending end for some seconds
-    | tuple[Literal["pipe_closed"], int]  # pipe that a newer one has replaced, or whose other end is gone
-    | tuple[Literal["channel"], int, str, bool]  # peer, label of its data channel, and whether that is open
-    | tuple[Literal["channel_broken"], int, str, str]
-    # peer, label of a reliable data channel that the engine closes, and why it cannot deliver all messages
-    | tuple[Literal["too_large"], int, str, int]
-    # receiver, label, and size in bytes of a message that was dropped because it exceeds the receiver's max-message-size
-    | tuple[Literal["backpressure"], bytes, int]  # `remote_sender` of a message, and the penalty for `throttle`
-    | tuple[Literal["data"], int, str, bytes, bool]  # peer, label, message, and whether the message is text
+    _PeerEvent
+    | RequestCompleted
+    | RequestRefused
+    | EngineRestarted
+    | SpeakersChanged
+    | PipeSilent
+    | PipeClosed
+    | RemoteBackpressure
 )
 
 @final
@@ -96,7 +226,7 @@ class Engine:
     def answer(self, request: int, peer: int, offer: str) -> None:
         """Apply a peer's SDP offer, and create the peer if it is new. A refused offer changes nothing.
 
-        The SDP answer arrives in `events` as "done" with the id `request`, or the error as "refused".
+        The SDP answer arrives in `events` as `RequestCompleted` with the id `request`, or the error as `RequestRefused`.
         """
 
     def offer(self, request: int, peer: int, kinds: Sequence[str], restarts_ice: bool = False) -> None:
@@ -162,7 +292,7 @@ class Engine:
         """Send a message to each of these peers that has an open data channel with this label.
 
         The peer that the message comes from (`sender`) is slowed down while others read too slowly. For a client of another
-        node, the event "backpressure" returns `remote_sender` instead.
+        node, the event `RemoteBackpressure` returns `remote_sender` instead.
         """
 
     def throttle(self, peer: int, penalty: int) -> None:

@@ -12,12 +12,29 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, assert_never, cast
 
 import msgspec
 from msgspec import Struct
 
-from palaver.media._engine import Engine
+from palaver.media._engine import (
+    ChannelBroken,
+    ChannelChanged,
+    Engine,
+    EngineRestarted,
+    InvalidInput,
+    LayersChanged,
+    MessageReceived,
+    MessageTooLarge,
+    PipeClosed,
+    PipeSilent,
+    QualityChanged,
+    RemoteBackpressure,
+    RequestCompleted,
+    RequestRefused,
+    SpeakersChanged,
+    StateChanged,
+)
 from palaver.media.addresses import engine_addresses, pipe_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
@@ -37,14 +54,21 @@ from palaver.signaling.ports import (
 )
 
 if TYPE_CHECKING:
-    from palaver.media._engine import _Event
+    from palaver.media._engine import _Event, _PeerEvent
 
 log = logging.getLogger(__name__)
 
+_H264: Final = "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id="
 CODECS: Final = (
     Codec("audio", "opus", 48000, 2, "minptime=10;useinbandfec=1", accepts_redundancy=True),
     Codec("video", "VP8", 90000),
-    Codec("video", "H264", 90000, 1, "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id=42e01f"),
+    Codec(
+        "video",
+        "H264",
+        90000,
+        parameters=f"{_H264}42e01f",
+        profile_parameters=(("4200", f"{_H264}42001f"), ("4d", f"{_H264}4d001f"), ("64", f"{_H264}64001f")),
+    ),
     Codec("video", "VP9", 90000, parameters="profile-id=0"),
     Codec("video", "AV1", 90000, parameters="level-idx=5;profile=0;tier=0"),
     Codec("video", "H265", 90000, parameters="level-id=180;profile-id=1;tier-flag=0;tx-mode=SRST"),
@@ -291,57 +315,68 @@ class AsyncEngineWrapper:
 
     def _dispatch(self, event: _Event) -> None:
         match event:
-            case "state", peer, state if peer in self._peers:
-                self._peers[peer].report_state(state)
-            case "share", peer, layers if peer in self._peers:
-                self._peers[peer].on_layers(self._peers[peer], *layers)
-            case "quality", peer, loss, rtt_ms if peer in self._peers:
-                self._events.connection_quality(self._peers[peer].handle, loss / 100, rtt_ms)
-            case "broken", peer, reason if peer in self._peers:
+            case RequestCompleted():
+                self._complete_request(event.request, event.description)
+            case RequestRefused(reason=None):
+                self._complete_request(event.request, MediaUnavailable("this transport has nothing to offer"))
+            case RequestRefused():
+                self._complete_request(event.request, BadSdp(f"the description cannot be applied: {event.reason}"))
+            case EngineRestarted():
+                self._fail_all(event.reason)
+            case SpeakersChanged(speakers=speakers):
+                levels = [10 ** (dbov / 20) for _, dbov in speakers]
+                self._events.speakers(event.room, [name for name, _ in speakers], levels)
+            case PipeSilent():
+                if (room := self.pipes.room_of(event.pipe)) is not None:
+                    self._events.pipe_silent(room, event.pipe)
+            case PipeClosed():
+                if (room := self.pipes.room_of(event.pipe)) is not None:
+                    self.pipes.close(event.pipe)
+                    self._events.pipe_lost(room, event.pipe)
+            case RemoteBackpressure():
+                sender = msgspec.msgpack.decode(event.remote_sender, type=SfuTransportId)
+                self._events.data_backpressure(sender.room, sender, event.penalty)
+            case _:
+                if (connection := self._peers.get(event.peer)) is not None:  # otherwise it was closed meanwhile
+                    self._dispatch_peer_event(connection, event)
+
+    def _dispatch_peer_event(self, connection: NativeConnection, event: _PeerEvent) -> None:
+        handle = connection.handle
+        match event:
+            case MessageReceived():
+                self._events.data(handle, event.label, event.data, event.is_text)
+            case StateChanged():
+                connection.report_state(event.state)
+            case LayersChanged():
+                connection.on_layers(connection, event.mid, event.spatial, event.temporal, event.reason)
+            case QualityChanged():
+                self._events.connection_quality(handle, event.loss_percent / 100, event.rtt_ms)
+            case InvalidInput():
                 log.info(
                     "closed a media connection because of invalid data from its client: %s",
-                    reason,
-                    extra=_log_fields(self._peers[peer].handle),
+                    event.reason,
+                    extra=_log_fields(handle),
                 )
-            case "fault", reason:
-                self._fail_all(reason)
-            case "speakers", room, speakers, levels:
-                self._events.speakers(room, speakers, [10 ** (dbov / 20) for dbov in levels])
-            case "pipe_silent", pipe if (pipe_room := self.pipes.room_of(pipe)) is not None:
-                self._events.pipe_silent(pipe_room, pipe)
-            case "pipe_closed", pipe if (pipe_room := self.pipes.room_of(pipe)) is not None:
-                self.pipes.close(pipe)
-                self._events.pipe_lost(pipe_room, pipe)
-            case "channel", peer, label, is_open if peer in self._peers:
-                self._peers[peer].report_data_channel(label, is_open)
-                self._events.data_channel(self._peers[peer].handle, label, is_open)
-            case "channel_broken", peer, label, reason if peer in self._peers:
-                connection = self._peers[peer]
+            case ChannelChanged():
+                connection.report_data_channel(event.label, event.is_open)
+                self._events.data_channel(handle, event.label, event.is_open)
+            case ChannelBroken():
                 log.info(
                     "closed a media connection, because a reliable data channel cannot deliver all messages: %s",
-                    reason,
-                    extra=_log_fields(connection.handle) | {"label": label},
+                    event.reason,
+                    extra=_log_fields(handle) | {"label": event.label},
                 )
                 # Clients do not reopen a channel, but they replace a failed connection.
-                self.close_peer(peer)
+                self.close_peer(event.peer)
                 connection.report_state("failed")
-            case "too_large", peer, label, size if peer in self._peers:
+            case MessageTooLarge():
                 log.warning(
                     "dropped a data channel message of %d bytes, which exceeds the max-message-size of its receiver",
-                    size,
-                    extra=_log_fields(self._peers[peer].handle) | {"label": label},
+                    event.size,
+                    extra=_log_fields(handle) | {"label": event.label},
                 )
-            case "backpressure", encoded, penalty:
-                sender = msgspec.msgpack.decode(encoded, type=SfuTransportId)
-                self._events.data_backpressure(sender.room, sender, penalty)
-            case "data", peer, label, data, is_text if peer in self._peers:
-                self._events.data(self._peers[peer].handle, label, data, is_text)
-            case "done", request, text:
-                self._complete_request(request, text)
-            case "refused", request, "":
-                self._complete_request(request, MediaUnavailable("this transport has nothing to offer"))
-            case "refused", request, reason:
-                self._complete_request(request, BadSdp(f"the description cannot be applied: {reason}"))
+            case _:
+                assert_never(event)
 
     def _fail_all(self, reason: str) -> None:
         """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""

@@ -10,22 +10,20 @@ use std::time::Instant;
 
 use mio::{Poll, Waker};
 use palaver_sfu::{
-    DataMessage, Event, LayerPreference, LayerSelectionReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId,
-    PipeEnd, PipeId, Section, Sfu, State,
+    DataMessage, LayerPreference, MediaKind, Mid, NegotiationError, PeerId, PipeEnd, PipeId, Section, Sfu,
 };
-use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
 
 use crate::events::{EngineEvent, EventQueue};
 use crate::reactor::{Job, Reactor, ReactorCounters, WAKER};
-use crate::sockets;
+use crate::{event_classes, sockets};
 
 /// Initialize the Python module.
 #[pymodule]
 pub fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    module.add_class::<Engine>()
+    module.add_class::<Engine>()?;
+    event_classes::add_classes(module)
 }
 
 /// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
@@ -228,7 +226,7 @@ impl Engine {
     }
 
     fn events(&self, py: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
-        self.event_queue.take().into_iter().map(|event| event_to_python(py, event)).collect()
+        self.event_queue.take().into_iter().map(|event| event_classes::to_python(py, event)).collect()
     }
 
     fn acknowledge(&self) -> PyResult<()> {
@@ -268,8 +266,8 @@ impl Engine {
         self.submit(move |reactor| {
             let event = match work(&mut reactor.sfu, Instant::now()) {
                 Ok(text) => EngineEvent::Done(request, text),
-                Err(NegotiationError::Description(reason)) => EngineEvent::Refused(request, reason),
-                Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, String::new()),
+                Err(NegotiationError::Description(reason)) => EngineEvent::Refused(request, Some(reason)),
+                Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, None),
             };
             reactor.event_queue.push(event);
         })
@@ -278,57 +276,6 @@ impl Engine {
 
 fn to_section((peer, mid): (PeerId, String)) -> Section {
     Section { peer, mid: Mid::from(mid.as_str()) }
-}
-
-fn event_to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny>> {
-    match event {
-        EngineEvent::Done(request, text) => ("done", request, text).into_py_any(py),
-        EngineEvent::Refused(request, reason) => ("refused", request, reason).into_py_any(py),
-        EngineEvent::Fault(reason) => ("fault", reason).into_py_any(py),
-        EngineEvent::Backpressure(sender, penalty) => {
-            ("backpressure", PyBytes::new(py, &sender), penalty).into_py_any(py)
-        }
-        EngineEvent::Sfu(event) => sfu_event_to_python(py, event),
-    }
-}
-
-fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
-    match event {
-        Event::State(peer, state) => {
-            let name = match state {
-                State::Connecting => "connecting",
-                State::Connected => "connected",
-                State::Failed => "failed",
-                State::Closed => "closed",
-            };
-            ("state", peer, name).into_py_any(py)
-        }
-        Event::Quality(peer, quality) => {
-            ("quality", peer, quality.loss, quality.round_trip.as_millis()).into_py_any(py)
-        }
-        Event::Layer(Section { peer, mid }, LayerStatus { spatial, temporal, reason }) => {
-            let reason = match reason {
-                LayerSelectionReason::Requested => "asked",
-                LayerSelectionReason::Publisher => "publisher",
-                LayerSelectionReason::Bandwidth => "line",
-                LayerSelectionReason::Codec => "codec",
-            };
-            ("share", peer, (mid.to_string(), spatial, temporal, reason)).into_py_any(py)
-        }
-        Event::Broken(peer, reason) => ("broken", peer, reason).into_py_any(py),
-        Event::Speakers(room, speakers) => {
-            let (names, levels): (Vec<String>, Vec<i8>) = speakers.into_iter().unzip();
-            ("speakers", room, names, levels).into_py_any(py)
-        }
-        Event::PipeSilent(pipe) => ("pipe_silent", pipe).into_py_any(py),
-        Event::PipeClosed(pipe) => ("pipe_closed", pipe).into_py_any(py),
-        Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(py),
-        Event::ChannelBroken(peer, label, reason) => ("channel_broken", peer, label, reason).into_py_any(py),
-        Event::MessageTooLarge(peer, label, size) => ("too_large", peer, label, size).into_py_any(py),
-        Event::Data(peer, label, DataMessage { is_text, bytes }) => {
-            ("data", peer, label, PyBytes::new(py, &bytes), is_text).into_py_any(py)
-        }
-    }
 }
 
 /// Convert an error so that Python can derive the subclass of OSError from its errno.

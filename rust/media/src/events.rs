@@ -10,7 +10,8 @@ use rustix::event::{EventfdFlags, eventfd};
 /// Reply to a request from Python, by request id, or an event of the SFU.
 pub(crate) enum EngineEvent {
     Done(u64, String),
-    Refused(u64, String),
+    /// Request that has failed, and the error in its description. None means that there is nothing to negotiate.
+    Refused(u64, Option<String>),
     Sfu(Event),
     Fault(String),
     /// Sender at another node, as Python has encoded it, and the bytes by which that node is to throttle the sender.

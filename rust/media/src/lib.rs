@@ -6,6 +6,8 @@ mod busy_time;
 mod data_window;
 #[cfg(not(test))]
 mod engine;
+#[cfg(not(test))]
+mod event_classes;
 mod events;
 mod framing;
 #[cfg(test)]
