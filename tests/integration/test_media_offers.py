@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
+from aiortc import RTCRtpSender, RTCRtpTransceiver
 
 from harness.media import (
     LOOPBACK,
@@ -69,6 +70,49 @@ async def test_h264_is_negotiated_in_a_profile_that_every_decoder_has(
     listed = re.findall(r"^m=video \S+ \S+ ([\d ]+)", answer, re.M)[0].split()
     assert re.findall(r"a=rtpmap:(\d+) (\w+)", answer) == [(type, "H264") for type in listed]
     assert {*re.findall(r"a=(?:fmtp|rtcp-fb):(\d+)", answer)} == {*listed} <= types.keys()
+
+
+@pytest.mark.parametrize("direction", ["send", "recv"])
+async def test_sections_with_different_h264_profiles_are_answered_with_their_own_payload_types(
+    direction: Direction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("harness.media.ENGINE", "native")
+    profiles = {"108": "42001f", "102": "42e01f", "127": "4d0032", "97": "640c1f"}
+    sections = [
+        [
+            line.replace("102", type)
+            for line in media(
+                "H264", f"a={direction}only", f"a=fmtp:102 packetization-mode=1;profile-level-id={profile}"
+            )
+        ]
+        for type, profile in profiles.items()
+    ]
+    async with media_node() as node:
+        answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), direction, offer(*sections))).sdp
+    assert re.findall(r"^m=video \S+ \S+ ([\d ]+)", answer, re.M) == [*profiles]
+    assert re.findall(r"a=rtpmap:(\d+) (\w+)", answer) == [(type, "H264") for type in profiles]
+    assert re.findall(r"a=fmtp:(\d+) .*profile-level-id=(\w+)", answer) == [*profiles.items()]
+
+
+async def test_h264_is_forwarded_between_sections_with_different_profiles(monkeypatch: pytest.MonkeyPatch) -> None:
+    def prefer(transceiver: RTCRtpTransceiver, profile: str) -> RTCRtpTransceiver:
+        codecs = RTCRtpSender.getCapabilities("video").codecs
+        transceiver.setCodecPreferences([each for each in codecs if each.parameters.get("profile-level-id") == profile])
+        return transceiver
+
+    monkeypatch.setattr("harness.media.ENGINE", "native")
+    async with connected_peers("alice", "bob") as (node, (alice, bob)):
+        cameras = {}
+        for sent, received in ("42001f", "42e01f"), ("42e01f", "42001f"):
+            cameras[sent] = prefer(alice.sending.addTransceiver(TestPicture(), "sendonly"), sent)
+            prefer(bob.receiving.addTransceiver("video", "recvonly"), received)
+        await alice.offer(alice.send)
+        for name, camera in cameras.items():
+            node.produce(alice.send, name, "video", camera.mid, False, False)
+            node.consume(bob.recv, name, name, "video", False)
+        mids = (await bob.offer(bob.recv)).consumers
+        for sink in [bob.sink(mids[name]) for name in cameras]:
+            await sink.wait_for_frames(3)
 
 
 async def test_media_node_sdp_answer_uses_the_payload_types_of_the_offer() -> None:

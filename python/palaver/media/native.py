@@ -305,9 +305,9 @@ class AsyncEngineWrapper:
             try:
                 self._dispatch(event)
             except Exception:
-                connection = self._peers.get(event[1]) if isinstance(event[1], int) else None
+                connection = self._peers.get(getattr(event, "peer", 0))
                 fields = {} if connection is None else _log_fields(connection.handle)
-                log.exception("cannot handle an event of the media engine: %s", event[0], extra=fields)
+                log.exception("cannot handle an event of the media engine: %s", type(event).__name__, extra=fields)
             if self._batch and time.monotonic() >= deadline:
                 asyncio.get_running_loop().call_soon(self._dispatch_batch)
                 return

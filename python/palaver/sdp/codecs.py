@@ -45,6 +45,11 @@ class Codec(Struct, frozen=True):
     """Whether the engine also accepts redundant audio (RED, RFC 2198)."""
     is_fallback: bool = False
     """Whether answers list the codec last, even if the offer prefers it. Clients send the first codec of an answer."""
+    profile_parameters: tuple[tuple[str, str], ...] = ()
+    """Format parameters that replace `parameters` for some H.264 profiles, each after the start of its `profile-level-id`.
+
+    The native engine has one payload type per format and connection, so profiles in different sections need different formats.
+    """
 
     def is_named(self, rtpmap: str) -> bool:
         name, _, rest = rtpmap.partition("/")
@@ -99,8 +104,10 @@ def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list
 def _payload_format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:
     channels = f"/{codec.channels}" if codec.channels > 1 else ""
     lines = [f"a=rtpmap:{type} {codec.name}/{codec.clock_rate}{channels}"]
-    if codec.parameters:
-        lines.append(f"a=fmtp:{type} {codec.parameters}")
+    profile = offered.get("profile-level-id", "").lower()
+    declared = next((text for start, text in codec.profile_parameters if profile.startswith(start)), codec.parameters)
+    if declared:
+        lines.append(f"a=fmtp:{type} {declared}")
     answered = None
     if codec.name in _ECHOED_PARAMETERS:
         answered = ";".join(f"{name}={offered[name]}" for name in _ECHOED_PARAMETERS[codec.name] if name in offered)
@@ -110,10 +117,11 @@ def _payload_format(type: str, codec: Codec, offered: dict[str, str]) -> Payload
 
 
 def _best_h264(offered: dict[str, dict[str, str]]) -> set[str]:
-    """Return the H.264 payload types that all decoders support (baseline with packetization-mode 1), or the best available."""
+    """Return the H.264 payload types that all decoders support (Constrained Baseline, mode 1), or the best available."""
     fragmented = {type for type, fields in offered.items() if fields.get("packetization-mode") == "1"}
     baseline = {t for t in fragmented if offered[t].get("profile-level-id", "42").startswith("42")}
-    return baseline or fragmented or set(offered)
+    constrained = {t for t in baseline if not offered[t].get("profile-level-id", "").startswith("4200")}
+    return constrained or baseline or fragmented or set(offered)
 
 
 def _is_payload_type(text: str) -> bool:

@@ -9,7 +9,7 @@
 //! | VP9, AV1, H.265, G.711, G.722 | forwarded; last in answers, so clients choose them only on purpose. `LayerSelectionReason::Codec` for others |
 //! | profiles of VP9, AV1, H.265 | only the one that every decoder has |
 //! | Opus with two channels | only if the offer asks for it; every decoder mixes down |
-//! | H.264 | forwarded; `sdp/codecs.py` chooses Baseline with packetization mode 1, which every decoder has, if it is offered |
+//! | H.264 | forwarded; `sdp/codecs.py` chooses Constrained Baseline with packetization mode 1, which every decoder has, if it is offered |
 //! | RED for Opus (RFC 2198) | redundant copies are removed for receivers that have not negotiated RED |
 //! | RTX, NACK, PLI, FIR, transport-wide feedback | end at the node, which retransmits and estimates for each connection |
 //! | `sdes:mid`, `rtp-stream-id`, `repaired-rtp-stream-id`, `abs-send-time` | describe one connection; rewritten or dropped |
@@ -19,6 +19,8 @@
 //! | `color-space`, `playout-delay`, `video-timing`, … | not negotiated |
 
 use str0m::RtcConfig;
+use str0m::format::{Codec, CodecConfig, PayloadParams};
+use str0m::media::Pt;
 use str0m::rtp::{Extension, ExtensionMap, ExtensionSerializer, ExtensionValues};
 
 use crate::dependencies::DependencyDescriptor;
@@ -26,6 +28,9 @@ use crate::dependencies::DependencyDescriptor;
 const DEPENDENCY_DESCRIPTOR_URI: &str =
     "https://aomediacodec.github.io/av1-rtp-spec/#dependency-descriptor-rtp-header-extension";
 const DEPENDENCY_DESCRIPTOR_ID: u8 = 12;
+
+/// `profile-level-id` of the H.264 format that subscribers get, if they have negotiated it.
+const CONSTRAINED_BASELINE: u32 = 0x42_e0_1f;
 
 /// Extension ids in offers of the node. Answers use the ids of the offer.
 const EXTENSIONS: [(u8, Extension); 6] = [
@@ -83,4 +88,26 @@ pub(crate) fn negotiable(settings: RtcConfig) -> RtcConfig {
         .enable_pcmu(true, false)
         .enable_pcma(true, false)
         .enable_g722(true, false)
+}
+
+/// Return the format in which a subscriber's section receives packets of the format `sent`, if the section has a matching one.
+///
+/// `is_negotiated` tells whether the section has a payload type. H.264 profiles need not match, because decoders read the profile from
+/// the stream, and support more profiles than they declare.
+pub(crate) fn outgoing_format(
+    formats: &CodecConfig,
+    sent: PayloadParams,
+    is_negotiated: impl Fn(Pt) -> bool,
+) -> Option<PayloadParams> {
+    if sent.spec().codec != Codec::H264 {
+        return formats.match_params(sent).copied().filter(|format| is_negotiated(format.pt()));
+    }
+    let mode = |format: &PayloadParams| format.spec().format.packetization_mode.unwrap_or(0);
+    formats
+        .iter()
+        .filter(|format| {
+            format.spec().codec == Codec::H264 && mode(format) == mode(&sent) && is_negotiated(format.pt())
+        })
+        .min_by_key(|format| format.spec().format.profile_level_id != Some(CONSTRAINED_BASELINE))
+        .copied()
 }

@@ -17,7 +17,7 @@ use str0m::net::{Protocol, Receive};
 use str0m::rtp::Ssrc;
 use str0m::{Candidate, Input, Output, Rtc, RtcError};
 
-use crate::capabilities::negotiable;
+use crate::capabilities::{negotiable, outgoing_format};
 use crate::data::{
     DataMessage, MAX_BUFFERED_BYTES, MAX_BURST_BYTES, MAX_BURST_TIME, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendFailure,
     SendQueues,
@@ -287,8 +287,7 @@ impl Peer {
         let stream = self.egress.streams.get_mut(&mid)?;
         let rtc = &self.rtc;
         let is_known = |pt: Pt| rtc.media(mid).is_some_and(|media| media.remote_pts().contains(&pt));
-        let find = || rtc.codec_config().match_params(packet.format).filter(|found| is_known(found.pt()));
-        Some(stream.has_format(packet, || find().copied()))
+        Some(stream.has_format(packet, || outgoing_format(rtc.codec_config(), packet.format, is_known)))
     }
 
     /// Announce a section's stream by padding in the payload type of a codec, such as "opus". Do nothing unless the codec is negotiated.
