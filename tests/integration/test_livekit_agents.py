@@ -16,7 +16,7 @@ from livekit.protocol.models import ParticipantInfo
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.livekit.agent_calls import BUSY_MACHINE, DEADLINE, Call, count_workers, voice_call
-from harness.livekit.agent_tones import HUM, LOUD
+from harness.livekit.agent_tones import HUM, LOUD, RATE, Recognizer, synthesize
 from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
 from harness.livekit.balancer import Balancer, balancer
 from harness.livekit.client import HERE
@@ -69,6 +69,12 @@ async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_wo
 def test_tested_livekit_agent_contains_the_example_code_of_the_manual() -> None:
     (entrypoint,) = code_blocks("docs/agents.md", "python", "Agents made with LiveKit's SDK")
     assert entrypoint in (HERE / "agent.py").read_text()
+
+
+def test_tone_recognizer_hears_each_word_once_although_the_speech_has_dropouts() -> None:
+    speech, piece, second = synthesize("story once one"), RATE // 10, bytes(2 * RATE)
+    choppy = bytes(piece + 100).join(speech[start : start + piece] for start in range(0, len(speech), piece))
+    assert Recognizer().feed(memoryview(choppy + 2 * second + synthesize("one"))) == ["story", "once", "one", "one"]
 
 
 def caller_token(room: str, greeting: str = "") -> str:

@@ -15,7 +15,9 @@ HERTZ = {word: 400 + 100 * index for index, word in enumerate([*REPLIES, *REPLIE
 WORD_SAMPLES = RATE * 3 // 10
 WINDOW_SAMPLES = RATE // 50
 MIN_WINDOWS = 4
-"""Number of consecutive windows with the same tone that count as a word."""
+"""Number of windows with the same tone that count as a word."""
+MAX_DROPOUT_WINDOWS = 50
+"""Maximum number of consecutive windows without a tone inside of one word."""
 LOUD = 1000
 """Minimum peak of a window with sound, as a 16-bit sample."""
 
@@ -28,12 +30,16 @@ def synthesize(text: str) -> bytes:
 
 
 class Recognizer:
-    """Decoder of the words in a stream of audio. A dropout within a word makes that word appear twice."""
+    """Decoder of the words in a stream of audio.
+
+    A word may have dropouts. On a busy machine, LiveKit's Agents SDK sends speech in pieces of 50 ms with silence between them.
+    """
 
     def __init__(self) -> None:
         self._samples = np.empty(0, np.int16)
         self._word = ""
         self._windows = 0
+        self._dropout_windows = 0
 
     def feed(self, samples: memoryview) -> list[str]:
         """Return the words that start in these 16-bit samples."""
@@ -42,8 +48,12 @@ class Recognizer:
         while len(self._samples) >= WINDOW_SAMPLES:
             window, self._samples = np.split(self._samples, [WINDOW_SAMPLES])
             word = _classify(window)
-            self._word, self._windows = word, self._windows + 1 if word == self._word else 1
-            if word and self._windows == MIN_WINDOWS:
+            if not word:
+                self._dropout_windows += 1
+                continue
+            is_same_word = word == self._word and self._dropout_windows <= MAX_DROPOUT_WINDOWS
+            self._word, self._windows, self._dropout_windows = word, self._windows + 1 if is_same_word else 1, 0
+            if self._windows == MIN_WINDOWS:
                 words.append(word)
         return words
 
