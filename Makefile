@@ -212,15 +212,14 @@ upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)
 	@$(BIN)/python tests/autobahn/run.py $(CASES)
 
-client: $(VENV)/.node ## build the npm package and the scripts that a node serves (needs npm)
+client: $(VENV)/.node ## build the npm package and the pages and scripts that a node serves (needs npm)
 	$(BIN)/palaver schema --typescript > clients/js/src/protocol.ts
 	npm ci --silent --prefix clients/js
-	rm -rf clients/js/dist clients/js/served python/palaver/http/static/palaver*.js
+	rm -rf clients/js/dist
 	npm run --silent --prefix clients/js build
 	npm run --silent --prefix clients/js served
-	mv clients/js/served/palaver*.js python/palaver/http/static/
-	rm -r clients/js/served
-	npm run --silent --prefix clients/js pages
+	rm -rf python/palaver/http/static
+	mv clients/js/served python/palaver/http/static
 
 docs: $(VENV)/.tools ## update the generated tables in the documentation
 	@$(BIN)/python docs/generate.py

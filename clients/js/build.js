@@ -1,17 +1,16 @@
 /**
  * Build script of the package and the pages.
  *
- *     node build.js                 compile src/ to dist/, which npm packs
- *     node build.js served          compile src/ to served/, with comments, for nodes to serve
- *     node build.js pages [FOLDER]  bundle the meeting page and the console into one script and one style sheet each
+ *     node build.js         compile src/ to dist/, which npm packs
+ *     node build.js served  write all files that nodes serve to served/, which `make client` moves to python/palaver/http/static/
  */
 
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
 
-/** Folder with the modules and style sheets of the meeting page and the console. */
-const STATIC = new URL("../../python/palaver/http/static/", import.meta.url);
+/** Source folders of the meeting page and the console. Nodes serve their files side by side, so each name may occur only once. */
+const PAGE_SOURCES = ["../meeting", "../console", "../common"];
 /** Style sheets of each page, in cascade order. The entry point of a page is the module with the page's name. */
 const PAGES = {
   demo: ["colours.css", "demo.css", "demo-lobby.css", "demo-call.css", "demo-panels.css"],
@@ -29,15 +28,14 @@ const compile = (...options) => execFileSync("tsc", options, { stdio: "inherit",
 const code = ["--declaration", "false", "--noCheck"];
 
 if (process.argv[2] === "served") {
-  compile(...code, "--outDir", "served");
-  for (const [former, [module, name, alias]] of Object.entries(MOVED))
-    writeFileSync(`served/${former}.js`, `/** Former name of ${module}.js. */\nexport { ${name} as ${alias} } from "./${module}.js";\n`);
-} else if (process.argv[2] === "pages") await bundlePages(process.argv[3] ?? fileURLToPath(STATIC));
-else {
+  rmSync("served", { recursive: true, force: true });
+  compileServedClient();
+  await buildPages();
+} else {
   const commonjs = ["--module", "commonjs", "--moduleResolution", "bundler", "--verbatimModuleSyntax", "false"];
   compile("--emitDeclarationOnly", "--outDir", "dist/cjs");
   compile(...code, "--removeComments");
-  await minify("dist");
+  await minify("dist", readdirSync("dist"), { lineLimit: 120 });
   compile(...code, "--removeComments", ...commonjs, "--outDir", "dist/cjs");
   writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
   // Types are emitted once, for CommonJS, because ES modules may import CommonJS types but not the reverse.
@@ -45,24 +43,43 @@ else {
     if (entry) writeFileSync(entry.replace(/js$/, "d.ts"), `export * from "${entry.replace("./dist/", "./cjs/")}";\n`);
 }
 
-/** Minify the modules in a folder, which browsers may load without a bundler. Exported names, such as those of errors, are kept. */
-async function minify(folder) {
+/** Minify the scripts and style sheets among these files in place. Exported names, such as those of errors, are kept. */
+async function minify(folder, names, options) {
   const { transform } = await import("esbuild");
-  for (const name of readdirSync(folder).filter((file) => file.endsWith(".js"))) {
-    const { code } = await transform(readFileSync(`${folder}/${name}`, "utf-8"), { minify: true, lineLimit: 120 });
+  for (const name of names) {
+    const loader = name.match(/\.(js|css)$/)?.[1];
+    if (!loader) continue;
+    const { code } = await transform(readFileSync(`${folder}/${name}`, "utf-8"), { minify: true, loader, ...options });
     writeFileSync(`${folder}/${name}`, code);
   }
 }
 
-async function bundlePages(folder) {
+/** Compile the client's browser modules to served/. They keep their comments, because applications may copy them. */
+function compileServedClient() {
+  compile(...code, "--outDir", "served");
+  for (const name of readdirSync("served")) if (!name.startsWith("palaver")) rmSync(`served/${name}`);
+  for (const [former, [module, name, alias]] of Object.entries(MOVED))
+    writeFileSync(`served/${former}.js`, `/** Former name of ${module}.js. */\nexport { ${name} as ${alias} } from "./${module}.js";\n`);
+}
+
+/** Add the pages to served/: one script bundle and one style bundle for each page, and each source file under its own name. */
+async function buildPages() {
   const { build } = await import("esbuild");
-  const common = { bundle: true, minify: true, logLevel: "warning", absWorkingDir: fileURLToPath(STATIC) };
+  const names = [];
+  for (const folder of PAGE_SOURCES)
+    for (const name of readdirSync(folder).filter((file) => !file.startsWith("."))) {
+      cpSync(`${folder}/${name}`, `served/${name}`, { force: false, errorOnExist: true });
+      names.push(name);
+    }
+  // The empty `tsconfigRaw` keeps esbuild from applying tsconfig.json, which is for src/.
+  const common = { bundle: true, minify: true, logLevel: "warning", absWorkingDir: resolve("served"), tsconfigRaw: {} };
+  // Only English, the fallback for missing texts, is bundled. Other languages load on demand.
+  const external = names.filter((name) => /^demo-words-(?!en\.)/.test(name)).map((name) => `./${name}`);
   for (const [page, styles] of Object.entries(PAGES)) {
     const contents = styles.map((name) => `@import "./${name}";`).join("\n");
-    await build({ ...common, stdin: { contents, loader: "css", resolveDir: common.absWorkingDir }, outfile: `${folder}/${page}-bundle.css` });
+    await build({ ...common, stdin: { contents, loader: "css", resolveDir: common.absWorkingDir }, outfile: `${page}-bundle.css` });
     const script = { entryPoints: [`${page}.js`], format: "esm", target: "es2022", keepNames: true };
-    // Only English, the fallback for missing texts, is bundled. Other languages load on demand.
-    const external = readdirSync(STATIC).filter((name) => /^demo-words-(?!en\.)/.test(name)).map((name) => `./${name}`);
-    await build({ ...common, ...script, external, outfile: `${folder}/${page}-bundle.js` });
+    await build({ ...common, ...script, external, outfile: `${page}-bundle.js` });
   }
+  await minify("served", names, { target: "es2022" });
 }

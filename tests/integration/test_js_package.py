@@ -27,7 +27,6 @@ from harness.npm import (
 from palaver.client import connect
 
 ROOT = CLIENT.parents[1]
-STATIC = ROOT / "python/palaver/http/static"
 COMMONJS = ROOT / "tests/harness/commonjs"
 """A project in CommonJS, with the tools that such projects have."""
 TYPESCRIPT = ROOT / "tests/harness/typescript"
@@ -81,10 +80,8 @@ def test_committed_build_of_the_typescript_client_matches_its_source(tmp_path: P
     shutil.copytree(CLIENT, client, ignore=shutil.ignore_patterns("node_modules", "dist"))
     (client / "node_modules").symlink_to(compiler().parents[1])
     run("npm", "run", "build", cwd=client)
-    run("npm", "run", "served", cwd=client)
     assert texts(CLIENT / "dist") == texts(client / "dist")
     assert texts(CLIENT / "dist/cjs") == texts(client / "dist/cjs")
-    assert texts(STATIC, "palaver*.js") == texts(client / "served", "palaver*.js")
 
 
 def test_npm_and_python_package_manifests_have_the_same_name_and_version() -> None:

@@ -1,4 +1,7 @@
-"""Files of the meeting page and the console, their security headers, and the gateway's URL behind a proxy."""
+"""Files of the meeting page and the console, their security headers, and the gateway's URL behind a proxy.
+
+`make client` writes all files in `static/` from the sources in `clients/`.
+"""
 
 from __future__ import annotations
 

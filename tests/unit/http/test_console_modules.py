@@ -7,7 +7,7 @@ import re
 from copy import deepcopy
 from typing import Any, get_args
 
-from harness.page_modules import STATIC, needs_node, run_in_node
+from harness.page_modules import CONSOLE, needs_node, run_in_node
 from palaver.admin import event_feed
 from palaver.protocol.webhooks import EventName
 from palaver.webhooks import event_encoder
@@ -78,5 +78,5 @@ def test_admin_console_has_a_description_for_every_event_type() -> None:
 
 
 def test_admin_console_event_stream_timeout_spans_at_least_two_heartbeats() -> None:
-    (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (STATIC / "console-event-stream.js").read_text("utf-8"))
+    (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (CONSOLE / "console-event-stream.js").read_text("utf-8"))
     assert int(timeout_ms) >= 2000 * event_feed.HEARTBEAT_SECONDS

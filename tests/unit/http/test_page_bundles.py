@@ -1,25 +1,31 @@
-"""The scripts and style sheets that the pages load at once."""
+"""The built files that a node serves, among them the bundles that the pages load."""
 
 from __future__ import annotations
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
-from harness.npm import CLIENT, installed, needs_npm, run
-from harness.page_modules import STATIC
+from harness.npm import installed, needs_npm, run
+from harness.page_modules import CLIENTS, STATIC
 
 BUNDLES = ("demo-bundle.css", "demo-bundle.js", "console-bundle.css", "console-bundle.js")
 
 
+def contents(folder: Path) -> set[tuple[str, bytes]]:
+    return {(file.name, file.read_bytes()) for file in folder.iterdir()}
+
+
 @needs_npm
-def test_web_page_bundles_are_up_to_date_with_their_source_modules(tmp_path: Path) -> None:
-    """If this fails: `make client`."""
-    installed("esbuild")
-    run("node", "build.js", "pages", tmp_path, cwd=CLIENT)
-    outdated = [name for name in BUNDLES if (STATIC / name).read_bytes() != (tmp_path / name).read_bytes()]
-    assert outdated == [], "changed modules or style sheets need `make client`"
+def test_committed_web_page_files_match_a_fresh_build_of_their_sources(tmp_path: Path) -> None:
+    shutil.copytree(CLIENTS, tmp_path, ignore=shutil.ignore_patterns("node_modules", "dist"), dirs_exist_ok=True)
+    client = tmp_path / "js"
+    (client / "node_modules").symlink_to(installed(""))
+    run("npm", "run", "served", cwd=client)
+    outdated = sorted({name for name, _ in contents(STATIC) ^ contents(client / "served")})
+    assert outdated == [], "edit the sources in clients/, not the files in static/, and run `make client`"
 
 
 @pytest.mark.parametrize("page", ["index.html", "console.html"])

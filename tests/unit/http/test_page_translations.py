@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from harness.page_modules import STATIC, needs_node, run_in_node
+from harness.page_modules import MEETING, needs_node, run_in_node
 
 pytestmark = needs_node
 
@@ -35,14 +35,10 @@ def test_each_meeting_page_translation_has_the_same_keys_and_placeholders_as_eng
 
 def test_meeting_page_uses_exactly_the_defined_translation_keys() -> None:
     known = set(run_in_node(SPEAK)["en"])
-    html = (STATIC / "index.html").read_text("utf-8")
+    html = (MEETING / "index.html").read_text("utf-8")
     asked = set(re.findall(r'data-(?:text|label|placeholder)="([^"]+)"', html))
     assert asked <= known
-    scripts = "".join(
-        each.read_text("utf-8")
-        for each in STATIC.glob("demo*.js")
-        if "-words-" not in each.name and "-bundle" not in each.name
-    )
+    scripts = "".join(each.read_text("utf-8") for each in MEETING.glob("*.js") if "-words-" not in each.name)
     # `reason.${reason}` and `${source}.mute` ask for all keys that begin or end so.
     families = re.findall(r"`([\w.]+\.)\$\{", scripts) + re.findall(r"\$\{\w+\}(\.\w+)`", scripts)
     unsaid = {key for key in known - asked if f'"{key}"' not in scripts}

@@ -1,0 +1,55 @@
+// @ts-check
+/** Access controls for moderators: the lock mode of the room, and the list of guests who wait for admission. */
+
+import { $, make } from "./demo-dom.js";
+import { withText, translate } from "./demo-language.js";
+import { announce, tryAction, showNotice, dropStaleNotices } from "./demo-notice.js";
+import { openPanel } from "./demo-panels.js";
+import { isModerator } from "./demo-roles.js";
+import { playNotification } from "./demo-sounds.js";
+import { isolated } from "./isolated.js";
+
+/** Text key of the announcement for each lock mode. */
+const ANNOUNCEMENTS = /** @type {const} */ ({ open: "access.nowOpen", knock: "access.nowKnock", closed: "access.nowClosed" });
+
+/** @param {import("./palaver.js").Palaver} client @param {import("./palaver-guests.js").WaitingGuests} guests */
+export function setUpAccessControls(client, guests) {
+  /** @param {string} identity */
+  const admit = (identity) => tryAction(() => guests.admit(identity));
+
+  /** @param {keyof typeof ANNOUNCEMENTS} mode */
+  async function setLockMode(mode) {
+    guests.recall();
+    await tryAction(() => (mode === "open" ? client.call("unlockRoom") : client.call("lockRoom", { mode, keepAdmitted: true })));
+    draw();
+    announce(translate(ANNOUNCEMENTS[mode]));
+  }
+
+  /** Notify the moderator of waiting guests. The notice has a button that admits a single guest, or opens the list of several guests. */
+  function notify() {
+    const { length: count, 0: first } = guests.list;
+    if (!first) return dropStaleNotices();
+    const action = count === 1
+      ? { label: translate("access.letIn"), run: () => admit(first.identity) }
+      : { label: translate("access.show"), run: () => openPanel("people") };
+    showNotice(translate("access.asks", { name: first.name, count }), { topic: "guests", isRelevant: () => guests.list.length > 0, action });
+  }
+
+  function draw() {
+    const { room, you } = client;
+    const mode = room?.locked === true ? (room.lock ?? "closed") : room?.locked || "open";
+    for (const choice of $("door").elements) if (choice.value === mode) choice.checked = true;
+    $("waiting").hidden = guests.list.length === 0 || !isModerator(you);
+    $("knocks").replaceChildren(...guests.list.map(({ identity, name }) => make("li", {},
+      make("b", { className: "name" }, isolated(name)),
+      withText(make("button", { type: "button", className: "primary", onclick: () => admit(identity) }), "access.letIn"),
+      withText(make("button", { type: "button", onclick: () => guests.dismiss(identity) }), "access.notNow"))));
+  }
+
+  guests.on("change", draw);
+  guests.on("change", notify);
+  guests.on("knock", () => playNotification("knock"));
+  client.on("changed", draw);
+  for (const choice of $("door").elements) choice.onchange = () => setLockMode(choice.value);
+  draw();
+}

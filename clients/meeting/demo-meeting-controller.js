@@ -1,0 +1,146 @@
+// @ts-check
+/** Subclass of the package's `CallController` that creates the user interface of the meeting page for a call, and removes it at the end. */
+
+import { setUpAccessControls } from "./demo-access.js";
+import { createCall } from "./demo-call-kind.js";
+import { setUpChat } from "./demo-chat.js";
+import { listenForShortcuts, setUpControls } from "./demo-controls.js";
+import { $ } from "./demo-dom.js";
+import { setUpInvitations } from "./demo-invite.js";
+import { isTextKey, withText, translate } from "./demo-language.js";
+import { MeetingPublisher } from "./demo-meeting-publisher.js";
+import { clearNotices, dropStaleNotices, hasNotice, showNotice } from "./demo-notice.js";
+import { openPanel } from "./demo-panels.js";
+import { setUpPeopleList } from "./demo-people.js";
+import { PictureInPicture } from "./demo-picture-in-picture.js";
+import { QualityMonitor } from "./demo-quality.js";
+import { setUpReactions } from "./demo-reactions.js";
+import { setUpRecording } from "./demo-recording.js";
+import { playNotification } from "./demo-sounds.js";
+import { Stage } from "./demo-stage.js";
+import { explain } from "./demo-words.js";
+import { CallController } from "./palaver-call-controller.js";
+import { DEVICES } from "./palaver-devices.js";
+
+/** @typedef {import("./palaver-call.js").Call} Call */
+
+export class MeetingController extends CallController {
+  /** @type {(() => void)[]} */ #cleanups = [];
+  #redraw = () => this.call?.state.changed();
+
+  /** @param {import("./palaver-call-controller.js").Where} options whose `call` applies if you create the room
+   * @param {import("./palaver-devices.js").Devices} devices @param {import("./palaver.js").Palaver} client before it joins
+   * @param {{records?: boolean, name: string}} context whether the node can record calls, and your name in the token */
+  constructor(options, devices, client, { records = false, name }) {
+    super({ ...options, videos: "shown" }, devices, client);
+    this.preferredKind = options.call ?? undefined;
+    setUpAccessControls(client, this.guests);
+    setUpChat(this.chat);
+    client.on("snapshot", () => client.you && (client.you.name ||= name));
+    client.on("youMoved", ({ room }) => showNotice(translate("notice.moved", { room })));
+    client.on("state", ({ state }) => this.#showState(state));
+    this.on("call", ({ call, publisher }) => this.#setUp(call, publisher, records));
+    addEventListener("languagechosen", this.#redraw);
+    openPanel(null);
+  }
+
+  /** @override @protected */
+  makeCall() {
+    const preferred = this.preferredKind;
+    this.preferredKind = undefined; // applies to the first call only, because a recreated room has its own kind
+    return createCall(this.client, preferred);
+  }
+
+  /** @override @protected @param {Call} call */
+  makePublisher(call) {
+    return new MeetingPublisher(call, this.devices);
+  }
+
+  /** @param {Call} call @param {import("./palaver-device-publisher.js").DevicePublisher} publisher @param {boolean} records */
+  #setUp(call, publisher, records) {
+    const { client } = this;
+    this.#tearDown();
+    const qualityMonitor = new QualityMonitor(call);
+    const stage = new Stage(call, qualityMonitor);
+    const pip = new PictureInPicture(call, stage);
+    this.#cleanups = [() => pip.end(), keepScreenAwake(), () => qualityMonitor.end(), () => stage.end(), listenForShortcuts(call, publisher)];
+    setUpControls(call, publisher);
+    setUpReactions(call, stage);
+    setUpPeopleList(call, qualityMonitor);
+    setUpRecording(call, records);
+    setUpActivityNotices(call);
+    call.on("state", dropStaleNotices);
+    call.on("problem", ({ error }) => showProblem(call, error));
+    setUpInvitations(client);
+    const onlyWatches = () => client.you?.grants.canPublish === false || client.you?.role === "observer";
+    if (onlyWatches()) showNotice(translate("notice.onlyWatching"), { isRelevant: onlyWatches });
+    else if (DEVICES.some((source) => this.devices.wanted.has(source) && !this.maySend(source))) showNotice(translate("reason.forbidden"));
+  }
+
+  /** @param {string} state */
+  #showState(state) {
+    const key = `state.${state}`;
+    if (isTextKey(key)) withText($("state"), key);
+    $("state").dataset.state = state;
+    if (state !== "closed") return;
+    removeEventListener("languagechosen", this.#redraw);
+    this.#tearDown();
+    clearNotices();
+  }
+
+  #tearDown() {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+}
+
+/** @param {Call} call @param {any} error */
+function showProblem(call, error) {
+  if (error.reason === "other_call") return;
+  if (call.isBlocked) return showNotice(explain(error), { topic: "media", isSticky: true, isRelevant: () => call.isBlocked });
+  const isDisconnected = () => call.state.participants.some(({ isYou, connection }) => !isYou && connection !== "connected");
+  // A temporary error is over when the media connect again.
+  if (error.retry !== "never" && isDisconnected()) showNotice(explain(error), { topic: "media", isSticky: true, isRelevant: isDisconnected });
+  else showNotice(explain(error), { isSticky: error.retry === "never" });
+}
+
+/** Show a notice and play a sound when participants join, leave or raise a hand. Events in quick succession share one notice.
+ * @param {Call} call */
+function setUpActivityNotices(call) {
+  const { client } = call;
+  /** @type {Map<string, {name: string, hand: boolean}>} by peer */ let people = new Map();
+  /** Number of events that the visible notice of each kind covers. */
+  const counts = { joined: 0, left: 0, hand: 0 };
+
+  /** @param {keyof typeof counts} activity @param {string} [name] */
+  function notify(activity, name = translate("somebody")) {
+    const count = (counts[activity] = hasNotice(activity) ? counts[activity] + 1 : 1);
+    showNotice(translate(`activity.${activity}`, { name, count }), { topic: activity, isShort: true });
+    if (count === 1) playNotification(activity);
+  }
+
+  call.on("state", ({ participants }) => {
+    people = new Map(participants.map(({ peer, name, attributes }) => [peer, { name, hand: Boolean(attributes.hand) }]));
+  });
+  call.listen({
+    peerJoined: ({ peer, identity, name }) => peer !== client.you?.peer && notify("joined", name || identity),
+    peerLeft: ({ peer }) => notify("left", people.get(peer)?.name),
+    peerUpdated: ({ peer, attributes }) => {
+      const known = people.get(peer);
+      if (attributes?.hand && !known?.hand && peer !== client.you?.peer) notify("hand", known?.name);
+    },
+  });
+}
+
+/** Hold a screen wake lock, because most phones stop camera and microphone when the screen locks. Return a function that releases it. */
+function keepScreenAwake() {
+  /** @type {Promise<WakeLockSentinel | undefined> | undefined} */ let lock;
+  const request = () => {
+    if (!document.hidden) lock = navigator.wakeLock?.request("screen").catch(() => undefined); // refused when the battery is low
+  };
+  document.addEventListener("visibilitychange", request); // browsers release the lock when the page is hidden
+  request();
+  return () => {
+    document.removeEventListener("visibilitychange", request);
+    void lock?.then((sentinel) => sentinel?.release());
+  };
+}

@@ -1,0 +1,38 @@
+// @ts-check
+/** Recording indicator and notices for all participants, and the start and stop button for moderators. */
+
+import { $ } from "./demo-dom.js";
+import { withText, translate } from "./demo-language.js";
+import { showNotice } from "./demo-notice.js";
+
+/** @param {import("./palaver-call.js").Call} call @param {boolean} isPossible whether the server records calls */
+export function setUpRecording(call, isPossible) {
+  let isRecorded = false;
+  /** Whether a recording was requested and has not started yet. */
+  let isStarting = false;
+  const drawButton = () => withText($("record"), isStarting ? "recording.coming" : isRecorded ? "recording.stop" : "recording.start");
+
+  /** @param {"recording.ended"|"recording.cannot"} key @param {string} [detail] message of the server */
+  function reportStop(key, detail) {
+    isStarting = false;
+    drawButton();
+    const sentence = translate(key);
+    showNotice(detail ? translate("withDetail", { sentence, detail }) : sentence, { topic: "recording" });
+  }
+
+  $("record").hidden = !isPossible || call.kind !== "node";
+  $("record").onclick = () => {
+    if (isStarting) return;
+    isStarting = !isRecorded;
+    drawButton();
+    call.client.call(isRecorded ? "stopRecording" : "startRecording").catch((error) => reportStop("recording.cannot", error.message));
+  };
+  call.on("state", ({ recorded }) => {
+    if (recorded && !isRecorded) showNotice(translate("recording.begun"), { topic: "recording" });
+    if (recorded) isStarting = false;
+    isRecorded = recorded;
+    $("recorded").hidden = !recorded;
+    drawButton();
+  });
+  call.listen({ recordingEnded: ({ reason }) => reportStop("recording.ended", reason) });
+}
