@@ -1954,7 +1954,7 @@ export interface Verbs {
   createProducer: { params: CreateProducer; result: CreateProducerResult };
   /** Close a producer and its consumers. */
   closeProducer: { params: CloseProducer; result: ChangedFlagResult };
-  /** Pause a producer. The owner and moderators pause it independently. */
+  /** Pause a producer. Pauses by the publisher and by moderators are independent. */
   pauseProducer: { params: ProducerIdParams; result: PauseProducerResult };
   /** Withdraw your own pause of a producer. */
   resumeProducer: { params: ProducerIdParams; result: PauseProducerResult };
@@ -1992,11 +1992,11 @@ export interface Verbs {
   unmute: { params: Mute; result: MuteResult };
   /** Report the quality of your connection, or get that of another participant. */
   networkQuality: { params: NetworkQualityParams; result: NetworkQualityResult };
-  /** Report that you are speaking, once a second. */
+  /** Report your audio level, once a second while you speak. */
   audioLevel: { params: AudioLevel; result: Empty };
-  /** Store or return video statistics. */
+  /** Upload or fetch video statistics of a producer or consumer. */
   videoStats: { params: StatsParams; result: Empty | StatsResult };
-  /** Store or return audio statistics. */
+  /** Upload or fetch audio statistics of a producer or consumer. */
   audioStats: { params: StatsParams; result: Empty | StatsResult };
   /** Report a media error and get advice. */
   mediaError: { params: MediaErrorReport; result: MediaErrorResult };
@@ -2006,9 +2006,9 @@ export interface Verbs {
   updatePeer: { params: UpdatePeer; result: UpdatePeerResult };
   /** Change the attributes or size limit of the room. */
   updateRoom: { params: UpdateRoom; result: RoomVersionResult };
-  /** Acquire or extend a lease, which one participant has at a time. */
+  /** Acquire or extend an exclusive lease. */
   claim: { params: ClaimLease; result: ClaimResult };
-  /** Release a lease. Moderators can release those of others. */
+  /** Release a lease. Moderators can release any participant's lease. */
   release: { params: Release; result: ChangedFlagResult };
   /** Report that an agent or its worker is alive, twice a second. */
   reportAgent: { params: AgentReportParams; result: Empty };
@@ -2020,7 +2020,7 @@ export interface Verbs {
   startRecording: { params: StartRecording; result: ChangedFlagResult };
   /** Stop the recording. */
   stopRecording: { params: StopRecording; result: ChangedFlagResult };
-  /** Remove a participant; can ban them and revoke tokens. */
+  /** Remove a participant, optionally with a ban or token revocation. */
   kickUser: { params: KickUser; result: KickUserResult };
   /** Change the role of a participant. */
   setRole: { params: SetRole; result: SetRoleResult };
@@ -2034,7 +2034,7 @@ export interface Verbs {
   admit: { params: Admit; result: AdmitResult };
   /** Measure the latency and load of the node. */
   debugPing: { params: DebugPing; result: DebugPingResult };
-  /** Add a mark to the event timeline, or subscribe to marks. */
+  /** Record a diagnostic trace event, or subscribe to trace events. */
   traceEvent: { params: TraceEvent; result: Empty };
   /** Inject a fault for tests. */
   chaosInject: { params: ChaosInject; result: ChaosInjectResult };

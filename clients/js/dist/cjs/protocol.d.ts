@@ -1770,7 +1770,7 @@ export interface Verbs {
         params: CloseProducer;
         result: ChangedFlagResult;
     };
-    /** Pause a producer. The owner and moderators pause it independently. */
+    /** Pause a producer. Pauses by the publisher and by moderators are independent. */
     pauseProducer: {
         params: ProducerIdParams;
         result: PauseProducerResult;
@@ -1865,17 +1865,17 @@ export interface Verbs {
         params: NetworkQualityParams;
         result: NetworkQualityResult;
     };
-    /** Report that you are speaking, once a second. */
+    /** Report your audio level, once a second while you speak. */
     audioLevel: {
         params: AudioLevel;
         result: Empty;
     };
-    /** Store or return video statistics. */
+    /** Upload or fetch video statistics of a producer or consumer. */
     videoStats: {
         params: StatsParams;
         result: Empty | StatsResult;
     };
-    /** Store or return audio statistics. */
+    /** Upload or fetch audio statistics of a producer or consumer. */
     audioStats: {
         params: StatsParams;
         result: Empty | StatsResult;
@@ -1900,12 +1900,12 @@ export interface Verbs {
         params: UpdateRoom;
         result: RoomVersionResult;
     };
-    /** Acquire or extend a lease, which one participant has at a time. */
+    /** Acquire or extend an exclusive lease. */
     claim: {
         params: ClaimLease;
         result: ClaimResult;
     };
-    /** Release a lease. Moderators can release those of others. */
+    /** Release a lease. Moderators can release any participant's lease. */
     release: {
         params: Release;
         result: ChangedFlagResult;
@@ -1935,7 +1935,7 @@ export interface Verbs {
         params: StopRecording;
         result: ChangedFlagResult;
     };
-    /** Remove a participant; can ban them and revoke tokens. */
+    /** Remove a participant, optionally with a ban or token revocation. */
     kickUser: {
         params: KickUser;
         result: KickUserResult;
@@ -1970,7 +1970,7 @@ export interface Verbs {
         params: DebugPing;
         result: DebugPingResult;
     };
-    /** Add a mark to the event timeline, or subscribe to marks. */
+    /** Record a diagnostic trace event, or subscribe to trace events. */
     traceEvent: {
         params: TraceEvent;
         result: Empty;
