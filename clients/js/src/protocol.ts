@@ -1988,7 +1988,7 @@ export interface Verbs {
   connectTransport: { params: ConnectTransport; result: ConnectTransportResult };
   /** Mute yourself, another participant or everybody. */
   mute: { params: Mute; result: MuteResult };
-  /** Lift a mute. Other participants are asked to turn on their devices themselves. */
+  /** Lift a mute. Unmuting another participant only asks them to turn on their device. */
   unmute: { params: Mute; result: MuteResult };
   /** Report the quality of your connection, or get that of another participant. */
   networkQuality: { params: NetworkQualityParams; result: NetworkQualityResult };

@@ -7,7 +7,7 @@ def test_gossip_retransmission_count_depends_on_the_cluster_size() -> None:
     assert BroadcastBuffer(members=50).transmit_limit == 8
 
 
-def test_gossip_buffer_prioritizes_membership_updates_by_their_content() -> None:
+def test_gossip_buffer_sends_updates_about_its_own_node_first_and_deaths_before_joins() -> None:
     keys = KeyManager(bytes(32))
     table, buffer = MembershipTable(keys.node_id), BroadcastBuffer()
     source = MembershipTable("b")

@@ -79,6 +79,6 @@ def test_bundled_gossip_simulation_scenarios_match_their_toml_files() -> None:
         ({"scenario": CRASH, "sample_every": 0.0}, "sample_every"),
     ],
 )
-def test_invalid_gossip_simulation_is_refused(arguments: dict[str, object], rule: str) -> None:
+def test_gossip_simulator_rejects_invalid_arguments(arguments: dict[str, object], rule: str) -> None:
     with pytest.raises(ArgumentError, match=rule):
         simulate(**arguments)  # type: ignore[arg-type] # wrong on purpose

@@ -256,7 +256,7 @@ def test_node_refuses_to_start_with_an_expired_cluster_admission_ticket(authorit
         NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
 
 
-def test_admission_ticket_that_arrives_before_its_signing_key_is_applied_on_retry(
+def test_admission_ticket_with_an_unknown_signer_is_accepted_once_the_signing_key_arrives(
     authority: Authority, tmp_path: Path
 ) -> None:
     keeper = invited(authority, tmp_path / "a")

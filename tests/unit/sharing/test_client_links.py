@@ -43,7 +43,7 @@ def test_inter_node_fast_path_encodes_client_traffic_like_the_python_path(client
     assert box.waiting_bytes == 0
 
 
-def test_inter_node_fast_path_declines_unusual_messages_without_side_effects() -> None:
+def test_inter_node_fast_path_leaves_batches_joins_and_binary_frames_to_the_general_path() -> None:
     sent: list[bytes] = []
     link = ClientTrafficLink("there", sent.append, None, {})
     bookmark, sink = ResumePoint("s", False), Sink()

@@ -182,7 +182,7 @@ def test_participants_are_moved_off_a_media_node_that_a_firewall_separates_from_
     assert (meeting.node_of(erin) != "asia", meeting.node_of(frank)) == (True, "asia")
 
 
-def test_firewall_between_media_nodes_moves_the_other_participants_to_the_ingest_encoders_node() -> None:
+def test_whip_encoder_keeps_its_connection_when_a_firewall_separates_the_media_nodes_of_its_room() -> None:
     meeting = Meeting()
     meeting.cluster.firewalled = frozenset({"asia"})
     alice, bob, encoder = meeting.join("alice", "eu"), meeting.join("bob", "eu"), meeting.join("encoder", "asia")

@@ -40,7 +40,7 @@ def test_update_peer_cannot_change_the_participant_kind_even_with_the_owner_role
 
 
 @pytest.mark.parametrize("claims", [{"kind": "sip"}, {"attributes": {"lk.kind": "sip"}}])
-def test_client_may_repeat_its_own_participant_kind_in_attributes_also_after_token_renewal(
+def test_client_may_set_the_participant_kind_attribute_to_the_value_that_its_token_has(
     stage: Stage, claims: dict[str, Any]
 ) -> None:
     token, attributes = token_with(stage, **claims), {"lk.kind": "sip", "hand": "up"}

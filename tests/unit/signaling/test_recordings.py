@@ -74,7 +74,9 @@ def test_recorders_stop_reason_is_announced(stage: Stage, owner: Client, wanted:
     assert stage.plane.sessions.rooms["room"].recording.requested_id == ""
 
 
-def test_lost_recorder_is_announced_and_the_recording_stays_requested(stage: Stage, owner: Client, wanted: str) -> None:
+def test_lost_recorder_ends_the_recording_but_the_room_still_waits_for_a_new_recorder(
+    stage: Stage, owner: Client, wanted: str
+) -> None:
     recorder(stage, wanted).lose()
     stage.advance(5)
     assert is_recorded(owner)

@@ -139,7 +139,7 @@ RESTRICTING: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("claims", RESTRICTING, ids=str)
-def test_malformed_restrictive_claim_refuses_the_token_and_is_named(claims: dict[str, Any]) -> None:
+def test_token_with_a_malformed_claim_is_refused_with_the_name_of_that_claim(claims: dict[str, Any]) -> None:
     (name,) = claims
     with pytest.raises(ProtocolError, match=rf"has invalid claims: .*`\$\.{name}") as refused:
         read(**claims)

@@ -1855,7 +1855,7 @@ export interface Verbs {
         params: Mute;
         result: MuteResult;
     };
-    /** Lift a mute. Other participants are asked to turn on their devices themselves. */
+    /** Lift a mute. Unmuting another participant only asks them to turn on their device. */
     unmute: {
         params: Mute;
         result: MuteResult;

@@ -142,7 +142,7 @@ METHODS: dict[str, Method] = {
     ),
     "unmute": Method(
         "MediaControlHandler", media_control.Mute, media_control.MuteResult,
-        "Lift a mute. Other participants are asked to turn on their devices themselves.",
+        "Lift a mute. Unmuting another participant only asks them to turn on their device.",
     ),
     "networkQuality": Method(
         "MediaControlHandler", media_control.NetworkQualityParams, media_control.NetworkQualityResult,
