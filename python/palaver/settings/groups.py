@@ -195,7 +195,7 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     jwks_seconds: Annotated[
         RefreshSeconds,
         "Interval at which the key sets are read again. A token with an unknown key also triggers a refresh. A withdrawn key "
-        "stays valid until the next refresh.",
+        "stays valid until the next successful refresh.",
     ] = 300.0
     audience: Annotated[str, "Required aud claim. Empty: aud is not checked."] = ""
     leeway_seconds: Annotated[
@@ -335,7 +335,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     rulings: Annotated[
         Count,
         "Maximum number of bans and revocations on this node, one per identity and room. Each entry takes about 0.5 KiB of "
-        "memory and of disk. At the limit, new bans are refused until others expire or are lifted.",
+        "memory and of disk. At the limit, new entries are refused until others expire or are lifted.",
     ] = 100_000
     rulings_per_room: Annotated[
         Count,
@@ -617,7 +617,7 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     authorities: Annotated[
         Texts,
         "Public keys of the authorities whose tickets admit nodes and whose bans are enforced, 64 hex digits each. An invitation "
-        "includes these keys. During a key rotation, list both keys.",
+        "includes these keys. While one authority replaces another, list both keys.",
     ] = ()
     invitation: Annotated[
         Secret,
