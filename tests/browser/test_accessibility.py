@@ -105,7 +105,9 @@ async def element(meeting: Meeting) -> Views:
 
 
 @pytest.mark.parametrize("views", [door, call, operators, element])
-async def test_no_page_has_a_serious_axe_core_violation(meeting: Meeting, views: Callable[[Meeting], Views]) -> None:
+async def test_no_web_page_has_a_serious_accessibility_violation(
+    meeting: Meeting, views: Callable[[Meeting], Views]
+) -> None:
     axe = installed("axe-core/axe.min.js").read_text("utf-8")
     screens, found = cycle(SCREENS), []
     async for view, page in views(meeting):

@@ -32,7 +32,7 @@ async def runs(place: Locator, words: str) -> None:
     assert await place.evaluate(_RUNS, words), await place.text_content()
 
 
-async def test_bidi_marks_in_names_do_not_reverse_the_text_of_the_console(browser: Browser) -> None:
+async def test_bidi_marks_in_names_do_not_reverse_the_text_of_the_admin_console(browser: Browser) -> None:
     async with AsyncExitStack() as stack:
         node = await stack.enter_async_context(node_of_an_operator())
         for number, name in enumerate(NAMES):

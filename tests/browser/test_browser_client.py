@@ -119,7 +119,7 @@ async def test_js_client_state_mirrors_peers_and_producers_of_the_room(meeting: 
     assert await anna.evaluate("[client.peers.size, client.producers.size]") == [0, 0]
 
 
-async def test_js_client_leave_closes_it_without_reconnecting(meeting: Meeting) -> None:
+async def test_js_client_closes_without_reconnecting_after_leaving_the_room(meeting: Meeting) -> None:
     client = await meeting.client("anna")
     await client.call_method("leave")
     assert await client.evaluate("client.log") == ["connecting", "joined", "closed closed"]
@@ -259,7 +259,7 @@ async def test_javascript_and_python_clients_renew_turn_credentials_at_the_same_
     assert await page.evaluate(script, [sets, seen]) == answers
 
 
-async def test_the_client_fails_over_to_another_node_and_skips_an_unresponsive_one(
+async def test_js_client_fails_over_to_another_node_and_skips_an_unresponsive_one(
     meeting: Meeting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     others: list[str] = []

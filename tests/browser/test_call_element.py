@@ -55,7 +55,7 @@ CANVAS = """() => document.createElement("canvas").getContext("2d").canvas.captu
 OFF = {"microphone": "off", "camera": "off"}
 
 
-async def test_device_permission_is_requested_only_after_a_click_or_for_a_preview(meeting: Meeting) -> None:
+async def test_call_element_requests_device_permission_only_after_a_click_or_for_a_preview(meeting: Meeting) -> None:
     node = await meeting.node()
     token = node.token("anna", room=ROOM)
     page = await meeting.page_with_element([COUNTED], token=token)
@@ -108,7 +108,7 @@ async def test_call_element_uses_a_microphone_chosen_while_its_device_preview_is
     assert await page.evaluate(f"{microphone}.getSettings().deviceId") == other
 
 
-async def test_the_chosen_camera_and_speaker_persist_across_toggling_and_reload(meeting: Meeting) -> None:
+async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_and_reload(meeting: Meeting) -> None:
     node = await meeting.node()
     attributes = {"url": node.url, "token": node.token("anna", room=ROOM), "auto": "", "microphone": "off"}
     async with (

@@ -108,7 +108,7 @@ async def test_a_stalled_reader_of_the_admin_event_stream_is_disconnected(monkey
         writer.transport.abort()
 
 
-async def test_the_event_log_of_a_room_is_paginated() -> None:
+async def test_admin_api_paginates_the_event_log_of_a_room() -> None:
     async with node_of_an_operator() as node, joined_client(node, "alice", "a/b") as alice:
         await alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
 
@@ -134,7 +134,7 @@ async def choose(page: Page, action: str, answer: str) -> None:
     await expect(page.get_by_role("dialog")).to_be_hidden()
 
 
-async def test_the_console_is_served_only_with_the_admin_api_and_has_a_strict_csp() -> None:
+async def test_admin_console_is_served_only_with_the_admin_api_and_has_a_strict_csp() -> None:
     async with (
         node_of_an_operator() as node,
         running_node(demo=True, media={"embedded": False}) as without,
@@ -150,7 +150,7 @@ async def test_the_console_is_served_only_with_the_admin_api_and_has_a_strict_cs
             assert answer.status == 404
 
 
-async def test_an_operator_monitors_and_moderates_a_room_and_drains_a_node(browser: Browser) -> None:
+async def test_admin_console_can_monitor_and_moderate_a_room_and_drain_a_node(browser: Browser) -> None:
     async with node_of_an_operator() as node, console(browser, node) as page:
         people = page.locator("#people-rows tr")
         async with joined_client(node, "alice", "garden", name="Alice") as alice:
@@ -196,7 +196,7 @@ async def test_an_operator_monitors_and_moderates_a_room_and_drains_a_node(brows
         assert node.node.draining
 
 
-async def test_an_operator_starts_and_stops_a_recording(browser: Browser, tmp_path: Path) -> None:
+async def test_admin_console_can_start_and_stop_a_recording(browser: Browser, tmp_path: Path) -> None:
     parts = {"recording": {"folder": str(tmp_path)}, "media": {"engine": "native", "port": 0}}
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}, **parts) as node,
@@ -301,7 +301,7 @@ async def test_admin_console_timeline_has_no_duplicate_events_after_a_room_moves
         await page.close()
 
 
-async def test_a_wrong_admin_token_is_rejected_and_not_stored(browser: Browser) -> None:
+async def test_admin_console_rejects_a_wrong_token_and_does_not_store_it(browser: Browser) -> None:
     async with node_of_an_operator() as node:
         page = await browser.new_page()
         await page.goto(f"{node.http}/console")

@@ -23,22 +23,22 @@ async def problem(person: Participant, text: str) -> None:
     await expect(person.page.locator("#join")).to_be_enabled()
 
 
-async def test_an_invalid_token_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_for_an_invalid_token(meeting: Meeting) -> None:
     node = await meeting.node()
     token = node.token("anna", room=ROOM)
     forged = token[:-4] + ("AAAA" if not token.endswith("AAAA") else "BBBB")
     await problem(await meeting.open(join_link(node.http, forged, ROOM)), "Your join link is not valid.")
 
 
-async def test_an_expired_token_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_for_an_expired_token(meeting: Meeting) -> None:
     await problem(await meeting.join("anna", ttl_seconds=-3600), "Your join link has expired.")
 
 
-async def test_a_token_for_another_room_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_for_a_token_of_another_room(meeting: Meeting) -> None:
     await problem(await meeting.join("anna", room="attic"), "Your join link does not allow that.")
 
 
-async def test_a_full_room_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_if_the_room_is_full(meeting: Meeting) -> None:
     await meeting.node(limits={"room_participants": 1})
     anna = await meeting.join("anna")
     await anna.wait_until_connected(1)
@@ -115,7 +115,7 @@ async def test_meeting_page_retries_an_unreachable_server_until_it_is_back(meeti
     await anna.wait_until_connected(1)
 
 
-async def test_a_locked_room_shows_an_error_message(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_if_the_room_is_locked(meeting: Meeting) -> None:
     moderator = await meeting.client("mo", role="moderator")
     await moderator.call("lockRoom", {"mode": "closed"})
     await problem(await meeting.join("anna"), "The room is locked.")

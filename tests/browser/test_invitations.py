@@ -69,7 +69,9 @@ async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_tw
         assert anna.problems == ben.problems == olga.problems == []
 
 
-async def test_a_guest_waits_for_admission_and_sees_an_error_when_the_invitation_is_revoked(meeting: Meeting) -> None:
+async def test_revoking_an_invitation_rejects_new_guests_but_keeps_an_admitted_guest_in_the_call(
+    meeting: Meeting,
+) -> None:
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
     address = await invited(olga, knocking=True)
@@ -89,7 +91,7 @@ async def test_a_guest_waits_for_admission_and_sees_an_error_when_the_invitation
     await anna.wait_until_connected(2)
 
 
-async def test_a_client_joins_with_only_the_invitation_code(meeting: Meeting) -> None:
+async def test_js_client_joins_a_room_with_only_an_invitation_code(meeting: Meeting) -> None:
     node = await meeting.node()
     olga = await meeting.join("olga", "p2p", role="owner")
     await olga.wait_until_connected(1)
@@ -102,7 +104,9 @@ async def test_a_client_joins_with_only_the_invitation_code(meeting: Meeting) ->
     await olga.wait_until_connected(3)
 
 
-async def test_a_guest_keeps_the_identity_after_a_reload_and_another_tab_is_a_new_guest(meeting: Meeting) -> None:
+async def test_a_single_use_invitation_keeps_the_guests_identity_on_reload_and_is_rejected_in_another_tab(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     olga = await meeting.bot("olga", role="owner")
     single = (await olga.call("createInvitation", uses=1))["code"]

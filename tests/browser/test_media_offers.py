@@ -104,7 +104,9 @@ async def send_three_sizes(sender: BrowserClient, receiver: BrowserClient) -> No
     await receiver.evaluate(WATCH.replace("PRODUCER", "camera"))
 
 
-async def test_usable_media_sections_of_an_sdp_offer_carry_media_and_stopped_ones_are_reused(meeting: Meeting) -> None:
+async def test_sfu_rejects_only_the_unsupported_sections_of_an_sdp_offer_and_lets_a_later_track_reuse_one(
+    meeting: Meeting,
+) -> None:
     anna, ben = await two_connections(meeting, "aiortc")
     # One codec and no retransmission: Chromium then pads the stream itself.
     await anna.evaluate("""{
@@ -128,7 +130,9 @@ async def test_usable_media_sections_of_an_sdp_offer_carry_media_and_stopped_one
     await moves(ben)
 
 
-async def test_aiortc_forwards_the_largest_simulcast_encoding_across_renegotiation(meeting: Meeting) -> None:
+async def test_aiortc_media_engine_forwards_the_largest_simulcast_encoding_across_renegotiation(
+    meeting: Meeting,
+) -> None:
     anna, ben = await two_connections(meeting, "aiortc")
     await send_three_sizes(anna, ben)
     for _ in range(2):
@@ -160,7 +164,7 @@ async def test_video_continues_across_an_ice_restart(meeting: Meeting) -> None:
         await moves(ben)
 
 
-async def test_red_audio_is_forwarded(meeting: Meeting) -> None:
+async def test_sfu_forwards_audio_with_red_redundancy(meeting: Meeting) -> None:
     anna, ben = await two_connections(meeting, "native")
     await anna.evaluate("""(async () => {
         const [track] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();

@@ -69,7 +69,9 @@ async def test_meeting_page_opened_without_a_token_asks_for_one_and_validates_th
     await ben.wait_until_connected(2)
 
 
-async def test_local_mute_state_reflects_moderator_mutes(meeting: Meeting) -> None:
+async def test_js_client_follows_a_moderators_mute_and_unmute_but_leaves_unmuting_the_microphone_to_its_user(
+    meeting: Meeting,
+) -> None:
     """Also while a moderator keeps it from them."""
     take = """import("/palaver-call.js").then(async ({ Call }) => {
         const call = client.sending = new Call(client);

@@ -92,7 +92,7 @@ async def test_react_guest_in_the_waiting_room_joins_with_a_renewed_token(meetin
     await expect(page.get_by_role("status")).to_have_text("joined")  # a lock does not keep moderators out
 
 
-async def test_the_conference_component_keeps_its_session_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
+async def test_react_conference_component_keeps_its_session_with_a_renewed_token(meeting: Meeting, bundle: str) -> None:
     node = await meeting.node()
     token, newer = (node.token("anna", room=ROOM, ttl_seconds=seconds) for seconds in (600, 900))
     wire = WebSocketProxy()

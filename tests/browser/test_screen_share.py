@@ -98,7 +98,9 @@ async def test_a_screen_share_with_audio_is_received_alongside_the_camera(meetin
     assert (anna.problems, ben.problems) == ([], [])
 
 
-async def test_meeting_page_enlarges_the_remote_camera_tile_until_screen_share_video_arrives(meeting: Meeting) -> None:
+async def test_meeting_page_enlarges_a_remote_or_pinned_tile_and_shows_a_placeholder_for_a_new_screen_share(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p")
     ben = await meeting.enter_context(joined_client(node, "ben", ROOM))

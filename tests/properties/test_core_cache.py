@@ -7,7 +7,9 @@ from palaver.core import MessageCache
 
 
 @given(st.integers(1, 6), st.lists(st.binary(max_size=1)))
-def test_message_cache_remembers_recent_ids_without_false_positives(capacity: int, script: list[bytes]) -> None:
+def test_deduplication_cache_remembers_recent_message_ids_without_false_positives(
+    capacity: int, script: list[bytes]
+) -> None:
     cache = MessageCache(capacity)
     order: list[bytes] = []
     for msg_id in script:

@@ -10,7 +10,7 @@ KEYS = KeyManager(bytes(32))
 
 
 @given(st.binary() | st.binary().map(lambda tail: b"PV\x01\x01\x00\x01" + bytes(2) + tail))
-def test_unsigned_bytes_are_rejected_as_gossip_packets(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_as_signed_gossip_packets(data: bytes) -> None:
     for read in (GossipEnvelope.decode, GossipMessage.decode):
         with pytest.raises(CoreError):
             read(data)

@@ -70,7 +70,7 @@ def test_a_long_node_name_never_maps_to_the_node_id_of_a_public_key() -> None:
     assert text not in table
 
 
-def test_looking_up_a_long_node_name_does_not_replace_the_hashed_id_received_from_another_process() -> None:
+def test_membership_table_shows_a_hashed_node_id_by_its_long_name_after_an_update_but_not_after_a_lookup() -> None:
     name = "signaling-node-eu-west-1"
     table = MembershipTable("me")
     table.merge({name: (3, "alive", 0.0)}, now=1.0)

@@ -28,7 +28,9 @@ def is_told_late(entry: LogEntry, participant: Participant) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_an_event_reaches_exactly_the_sessions_that_may_see_it(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_room_event_reaches_exactly_the_participants_that_may_see_it(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     met = Counter[str]()
     broadcast = EventDispatcher._broadcast
 

@@ -222,7 +222,7 @@ def test_successor_node_delivers_the_pending_message_batch_of_a_killed_room_owne
 
 
 @pytest.mark.parametrize("role", ["participant", "moderator"])
-def test_a_room_message_crosses_each_inter_node_link_a_few_times_regardless_of_the_recipient_count(role: str) -> None:
+def test_room_owner_sends_a_chat_message_for_90_participants_to_other_nodes_at_most_five_times(role: str) -> None:
     cluster = HallCluster()
     for node in cluster.nodes.values():
         node.plane.sessions.delivery.slice_size = 2000

@@ -135,7 +135,7 @@ def test_websocket_send_queue_hands_out_whole_frames_in_chunks_of_bounded_size(f
     assert shared.bytes_out == sum(map(len, frames))
 
 
-def test_websocket_send_queue_hands_bytes_that_a_full_socket_rejects_to_the_asyncio_transport() -> None:
+def test_flushing_a_websocket_send_queue_returns_the_bytes_that_a_full_or_closed_socket_did_not_accept() -> None:
     shared: Outboxes[Picky] = Outboxes(nothing, 1 << 24, 1 << 24)
     piece = bytes(range(256)) * (1 << 14)
     with connected(shared) as (full, reader), connected(shared) as (gone, other):

@@ -186,7 +186,7 @@ happenings = st.one_of(
 @given(claims, claims, st.lists(happenings, max_size=12))
 @example({"role": "observer"}, {"role": "participant"}, [("offer", "alice", None), ("role", "alice", "participant")])
 @example({"role": "observer"}, {"role": "participant"}, [("offer", "bob", None), ("role", "alice", "participant")])
-def test_newly_granted_media_flow_without_a_new_offer_from_either_peer(
+def test_newly_permitted_peer_to_peer_media_flow_without_a_new_offer_from_either_peer(
     hers: dict[str, Any], his: dict[str, Any], script: list[tuple[str, str, Any]]
 ) -> None:
     stage = ReplicationCheckStage()

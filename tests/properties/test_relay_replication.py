@@ -84,7 +84,7 @@ def test_a_relayed_signaling_message_marks_the_room_dirty_only_if_it_is_not_repl
     assert room.log.copied is None
 
 
-def test_room_replicas_accept_relayed_messages_only_from_the_room_owner_and_detect_gaps() -> None:
+def test_room_replica_accepts_relayed_messages_only_from_the_room_owner_and_restarts_its_log_at_a_gap() -> None:
     pieces: list[bytes] = []
     relays = RelayReplicationQueue(ClientTrafficLink("b", pieces.append, None, {}))
     room = Copied("room", relays)

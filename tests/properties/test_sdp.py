@@ -47,7 +47,7 @@ def test_sdp_validator_matches_a_line_by_line_reference_implementation(sdp: str)
 
 
 @given(st.text(max_size=50))
-def test_arbitrary_text_is_accepted_or_rejected_as_bad_sdp_or_too_large(sdp: str) -> None:
+def test_sdp_validator_rejects_arbitrary_text_only_as_malformed_or_too_large(sdp: str) -> None:
     try:
         check_sdp(sdp, 40)
     except ProtocolError as error:

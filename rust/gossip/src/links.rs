@@ -481,7 +481,7 @@ pub(crate) mod tests {
 
     /// Identity misbinding: a node that signs another node's X25519 key as its own gets different secrets.
     #[test]
-    fn gossip_key_exchange_derives_another_secret_for_the_same_key_under_another_node_id() {
+    fn gossip_session_keys_differ_between_node_ids_that_use_the_same_key_exchange_secret() {
         let (mut a, b) = pair();
         // the same secret as node 2, but the identity of node 3
         let mut thief = links(3, 5, 12);

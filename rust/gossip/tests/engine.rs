@@ -49,7 +49,7 @@ fn a_new_node_accepts_the_record_of_a_node_that_was_suspended() {
 }
 
 #[test]
-fn a_renewed_admission_ticket_is_gossiped_immediately_without_a_new_incarnation() {
+fn a_renewed_admission_ticket_replaces_the_old_one_in_the_node_record_without_a_new_incarnation() {
     let authority = KeyManager::from_seed(&[1; 32]);
     let admission = AdmissionPolicy::Authorities(vec![*authority.public_key().as_bytes()]);
     let own = identity(2);
@@ -67,7 +67,7 @@ fn a_renewed_admission_ticket_is_gossiped_immediately_without_a_new_incarnation(
 }
 
 #[test]
-fn cluster_admission_by_authority_keys_needs_at_least_one_and_excludes_key_lists() {
+fn cluster_admission_policy_rejects_an_empty_authority_list_and_authorities_mixed_with_other_keys() {
     let key = [1; 32];
     let of = |authorities, members: Option<[_; 1]>, administrators| {
         AdmissionPolicy::of(authorities, members.map(Into::into), administrators)

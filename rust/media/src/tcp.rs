@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ice_tcp_connection_that_sends_packets_without_passing_ice_is_closed() {
+    fn an_ice_tcp_connection_that_sends_too_many_packets_before_a_valid_ice_check_is_closed() {
         let mut port = Port::new();
         let _client = port.connect(false, &[0; 20_000]);
         let mut total = 0;

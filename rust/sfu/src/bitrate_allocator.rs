@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn bitrate_allocator_upgrades_the_video_with_the_highest_priority_next() {
+    fn bitrate_allocator_reports_the_bitrate_needed_to_upgrade_the_video_with_the_highest_priority() {
         let allocation = allocate(BitrateBudget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
         assert_eq!(allocation, Allocation { counts: vec![1, 2], next: Some(1850e3) });
     }

@@ -589,7 +589,7 @@ fn the_data_channel_of_a_stalled_receiver_is_closed_without_affecting_other_peer
 }
 
 #[test]
-fn a_chat_message_that_exceeds_the_send_queue_limit_closes_the_backlogged_data_channel() {
+fn a_full_send_queue_closes_the_backlogged_data_channel_of_a_peer_and_not_its_other_channel() {
     let mut world = World::new(&[None]);
     world.open(0, vec![reliable("file"), reliable("chat")]);
     world.clients[0].speed = Some(0);
@@ -714,7 +714,7 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
 }
 
 #[test]
-fn an_internal_sfu_fault_fails_and_removes_all_peers() {
+fn resetting_the_sfu_reports_all_peers_as_failed_and_removes_them() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.go_on(Duration::from_secs(1));
     world.sfu.reset();
@@ -823,7 +823,7 @@ fn sfu_drops_a_packet_flood_of_one_peer_and_still_serves_other_peers() {
 }
 
 #[test]
-fn forged_ice_checks_are_not_verified_beyond_a_limit_and_do_not_disturb_the_peer() {
+fn a_flood_of_forged_ice_checks_briefly_blocks_checks_from_new_addresses_but_not_from_known_ones() {
     let mut world = World::new(&[None]);
     world.go_on(Duration::from_secs(1));
     let request = binding_request(&format!("{}:x", world.clients[0].name));
@@ -892,7 +892,7 @@ fn go_on_together(mut worlds: [&mut World; 2], millis: u64) {
 }
 
 #[test]
-fn inter_node_media_pipe_keeps_red_and_audio_levels_with_little_overhead() {
+fn inter_node_media_pipe_preserves_redundant_audio_and_audio_levels_with_little_overhead() {
     let (mut origin, mut edge) = (World::new(&[Some((60_000, 1))]), World::new(&[None, None]));
     pipe_voice(&mut origin, 0, &mut edge, 0);
     edge.sfu.subscribe(piped_source(100), edge.section(1), edge.now);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn sdp_that_the_server_must_inspect_needs_the_slow_path_but_ice_candidates_do_not() {
+    fn relayed_sdp_needs_the_slow_path_if_permissions_must_be_checked_or_ice_candidates_are_buffered() {
         let mut exchange = PeerNegotiationState::default();
         exchange.progress = exchange.after(RelayMethod::Offer, GlareRole::Smaller, 1).unwrap();
         let guarded = PeerNegotiationState { is_guarded: true, ..exchange };
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_cached_event_acknowledgement_covers_only_log_positions_that_it_already_includes() {
+    fn an_event_acknowledgement_is_redundant_only_if_it_does_not_advance_the_clients_log_position() {
         let known = AcknowledgedPosition { seen: 5, done: 8 };
         assert!(known.covers(5, 5, 8));
         assert!(!known.covers(5, 5, 9), "the log has gone on");

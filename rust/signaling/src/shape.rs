@@ -30,7 +30,7 @@ mod tests {
     use super::{JsonDecodeHints, json_shape};
 
     #[test]
-    fn json_prescan_detects_plain_text_and_counts_opening_brackets() {
+    fn json_prescan_detects_ascii_text_without_escapes_and_counts_opening_brackets() {
         let cases: [(&[u8], bool, usize); 6] = [
             (b"", true, 0),
             (b"{\"a\":[1]}", true, 2),

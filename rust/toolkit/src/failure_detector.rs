@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn phi_accrual_suspicion_is_about_a_third_when_a_heartbeat_is_due_and_grows_with_the_silence() {
+    fn failure_detector_phi_is_about_0_3_when_a_heartbeat_is_due_and_grows_with_the_silence() {
         let detector = detector_after(1.0, 100.0);
         assert!((detector.phi(&id("a"), time(101.0)) - 0.301).abs() < 0.01);
         let mut last = -1.0;

@@ -66,7 +66,7 @@ mod tests {
     use palaver_gossip::{Status, VersionedStatus};
 
     #[test]
-    fn a_membership_snapshot_round_trips_without_its_heartbeats() {
+    fn a_membership_snapshot_round_trips_through_a_signed_gossip_message_except_for_heartbeat_times() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let precedence = VersionedStatus::new(4, Status::Suspect).unwrap();
         let entry = MemberEntry { id: keys.node_id(), precedence, last_heartbeat: Time::new(9.0).unwrap() };

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn zone_aware_gossip_selects_all_peers_but_one_from_the_local_zone() {
+    fn zone_aware_gossip_selects_one_remote_peer_and_the_rest_from_the_local_zone() {
         let mut strategy = FanoutStrategy::new(5);
         let local: Vec<bool> = (0..30).map(|i| i % 3 == 0).collect();
         for _ in 0..100 {

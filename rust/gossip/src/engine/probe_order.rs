@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_detector_probes_every_member_once_per_period_and_every_pair_once_per_round() {
+    fn each_cluster_member_is_probed_by_one_node_per_period_and_by_every_other_node_per_round() {
         for n in [2_u8, 3, 4, 5, 12, 31] {
             let all = ids(n);
             let mut orders: Vec<ProbeOrder> = all.iter().map(|id| ProbeOrder::new(*id, true)).collect();

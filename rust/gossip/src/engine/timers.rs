@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn gossip_engine_clock_converts_past_times_to_the_callers_clock() {
+    fn gossip_engine_clock_adds_skipped_process_stalls_when_converting_past_times_to_the_callers_clock() {
         let mut clock = EngineClock::new(time(10.0), 0);
         for (now, due) in [(120.0, 20.0), (135.0, 34.0), (1_050.0, 50.0)] {
             clock.advance(time(now), Some(time(due)), 2.0);

@@ -56,6 +56,6 @@ fn side(profile: SrtpProfile, is_client: bool) -> (SrtpEncryptor, SrtcpDecryptor
 mod seeded;
 
 #[test]
-fn srtp_authenticates_or_rejects_any_fuzzed_packet() {
+fn fuzzed_srtcp_packets_round_trip_unless_forged_reflected_truncated_or_modified() {
     seeded::inputs(10_000).for_each(|input| check(&input));
 }

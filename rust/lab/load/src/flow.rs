@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn load_generator_gives_up_only_pending_messages_up_to_the_given_sequence_number() {
+    fn load_generator_counts_only_pending_messages_up_to_a_given_sequence_number_as_lost() {
         let mut flow = flow(1, false);
         let last = flow.send(1, 1);
         flow.send(2, 2);

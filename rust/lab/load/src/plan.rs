@@ -337,7 +337,7 @@ mod tests {
     use super::Pace;
 
     #[test]
-    fn a_load_test_stage_requires_exactly_one_of_window_rate_and_churn() {
+    fn a_load_test_stage_is_paced_by_exactly_one_of_message_window_send_rate_and_connection_churn() {
         assert_eq!(Pace::new(Some(3), None, false), Ok(Pace::Closed { window: 3 }));
         assert_eq!(Pace::new(None, Some(2.0), false), Ok(Pace::Open { rate: 2.0 }));
         assert_eq!(Pace::new(None, None, true), Ok(Pace::Churn { rate: None }));

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn simulated_network_delivers_a_delayed_datagram_after_the_next_one_or_after_its_delay() {
+    fn simulated_packet_reordering_holds_a_datagram_until_the_next_one_arrives_or_a_timeout_expires() {
         let all = Delay { p: 1.0, seconds: 0.2 };
         let pairs = [(1.0, 1, false), (1.1, 2, false), (1.2, 3, false), (1.3, 4, false), (1.35, 5, false)];
         assert_eq!(order(Delay::default(), &pairs), [1, 2, 3, 4, 5]);

@@ -64,7 +64,7 @@ fn two_internally_consistent_partitions_converge_after_healing() {
 
 /// A member that only some nodes admit must not hide other members from the rest.
 #[test]
-fn anti_entropy_syncs_admitted_members_even_if_one_node_does_not_admit_another_member() {
+fn a_joining_node_learns_all_members_on_its_allowlist_by_anti_entropy_and_skips_an_unlisted_one() {
     for seed in 0..20 {
         let mut world = World::new(configuration(None, false), LinkQuality::default(), 5, 1, seed);
         let keys = |of: &[usize]| AdmissionPolicy::Keys {

@@ -135,7 +135,7 @@ fn a_full_broadcast_send_buffer_rejects_broadcasts_and_reports_when_it_is_writab
 }
 
 #[test]
-fn a_stalled_broadcast_receiver_blocks_the_sender_once_and_is_then_notified_of_lost_messages() {
+fn a_stalled_broadcast_receiver_blocks_the_sender_temporarily_and_is_notified_of_lost_messages() {
     let mut cluster = Cluster::new(3, 0.0, 1);
     cluster.command(2, Command::SetQueueRoom([0; 4]));
     let mut refused_steps = 0;

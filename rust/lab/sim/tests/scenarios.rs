@@ -68,7 +68,7 @@ fn nodes_that_leave_stop_running_and_the_remaining_views_converge() {
 }
 
 #[test]
-fn simulator_polls_progress_each_virtual_second_regardless_of_the_sample_interval() {
+fn simulator_keeps_calling_its_progress_callback_even_with_a_huge_sample_interval() {
     let mut asked = 0;
     let options = Options { sample_every: Some(1e300), ..Options::default() };
     let mut enough = |_| {
@@ -124,7 +124,7 @@ fn simulator_does_not_count_views_as_converged_while_any_node_omits_a_member() {
 }
 
 #[test]
-fn replicated_membership_converges_within_five_seconds_after_fault_injection_ends() {
+fn membership_views_converge_within_five_seconds_after_fault_injection_ends() {
     for seed in 1..=3 {
         let report = chaos(seed, 52.0);
         let sample = report.samples.iter().find(|sample| sample.at > 50.0).unwrap();

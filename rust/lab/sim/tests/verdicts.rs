@@ -183,7 +183,7 @@ fn nodes_with_bad_connectivity_make_no_healthy_member_unreachable_at_other_nodes
 }
 
 #[test]
-fn flap_damping_of_a_member_that_fails_twice_in_a_minute_affects_only_its_local_status() {
+fn flap_damping_temporarily_reports_a_recovered_member_as_unreachable_after_its_second_failure() {
     let mut world = settled(3, 1);
     let mut shown = Vec::new();
     for _ in 0..2 {

@@ -55,7 +55,7 @@ fn carried_out(first: &str, requests: Vec<Message>, burst: u32, pace: Pace) -> R
 }
 
 #[test]
-fn closed_loop_load_switches_to_rpc_requests_after_a_lost_notification() {
+fn closed_loop_load_generator_switches_to_rpc_requests_after_a_lost_notification() {
     let report = carried_out("note ", vec![numbered("ask ")], 1, Pace::Closed { window: 1 });
     let stage = &report.stages[0];
     assert_eq!((stage.lost, stage.undrained), (1, 0), "the fourth notification vanished");
@@ -67,7 +67,7 @@ fn closed_loop_load_switches_to_rpc_requests_after_a_lost_notification() {
 }
 
 #[test]
-fn closed_loop_load_backs_off_for_the_sum_of_the_servers_retry_delays() {
+fn closed_loop_load_generator_backs_off_for_the_sum_of_the_servers_retry_delays() {
     let report = carried_out("ask ", vec![], 3, Pace::Closed { window: 1 });
     let stage = &report.stages[0];
     assert_eq!((stage.lost, stage.undrained), (0, 0));
@@ -76,7 +76,7 @@ fn closed_loop_load_backs_off_for_the_sum_of_the_servers_retry_delays() {
 }
 
 #[test]
-fn open_loop_load_does_not_back_off_and_counts_rejected_requests() {
+fn open_loop_load_generator_does_not_back_off_and_counts_rejected_requests() {
     let report = carried_out("note ", vec![numbered("ask ")], 1, Pace::Open { rate: 100.0 });
     let stage = &report.stages[0];
     assert!(stage.sent >= 90, "{stage:?}");

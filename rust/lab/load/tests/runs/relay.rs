@@ -92,7 +92,7 @@ fn plan(clients: Vec<Client>, flows: Vec<Flow>, pace: Pace) -> Plan {
 }
 
 #[test]
-fn closed_loop_load_relays_messages_between_pairs_of_clients() {
+fn closed_loop_load_generator_measures_the_latency_of_each_message_between_pairs_of_clients() {
     let flows = vec![flow(0, 1, 2000), flow(2, 3, 70_000)];
     let report = carried_out(plan(vec![client("hello"); 4], flows, Pace::Closed { window: 1 }));
     let figures = &report.stages[0];
@@ -105,7 +105,7 @@ fn closed_loop_load_relays_messages_between_pairs_of_clients() {
 }
 
 #[test]
-fn open_loop_load_sends_on_schedule_regardless_of_replies() {
+fn open_loop_load_generator_sends_at_the_configured_rate_and_records_the_lateness_of_each_message() {
     let report = carried_out(plan(vec![client("hello"); 2], vec![flow(0, 1, 10)], Pace::Open { rate: 1000.0 }));
     let figures = &report.stages[0];
     assert!(figures.sent >= 290, "it sent {}", figures.sent);
@@ -145,7 +145,7 @@ fn churning_load_clients_connect_and_disconnect_repeatedly() {
 }
 
 #[test]
-fn a_churning_load_client_fills_its_message_template_with_the_next_value_on_each_connection() {
+fn a_reconnecting_load_test_client_fills_its_message_template_with_the_next_value_each_time() {
     let mut churning = Client { churns: Some(0), ..client("hello") };
     churning.words = ["a", "b", "c"].map(bytes).to_vec();
     let said = says("note ", Some(Part::Word));
@@ -241,7 +241,7 @@ fn a_redirected_load_client_connects_to_the_new_server() {
 }
 
 #[test]
-fn a_churning_load_client_starts_each_connection_at_its_original_server() {
+fn a_redirected_load_test_client_starts_each_new_connection_at_its_original_server() {
     let mut sent = plan(vec![Client { churns: Some(0), ..client("hello") }; 2], vec![], Pace::Churn { rate: None });
     let relay = sent.address;
     sent.address = door(format!("ws://{relay}/"));
@@ -280,7 +280,7 @@ fn load_generator_reports_a_failed_redirect_with_its_target() {
 }
 
 #[test]
-fn a_load_test_plan_with_dangling_references_is_rejected() {
+fn a_load_test_plan_without_clients_with_a_zero_rate_or_with_dangling_references_is_rejected() {
     let refused = |plan: Plan| Run::start(plan).err().expect("it breaks a rule");
     let closed = Pace::Closed { window: 1 };
     assert!(refused(plan(vec![], vec![], closed)).contains("needs clients"));

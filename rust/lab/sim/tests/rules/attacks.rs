@@ -24,7 +24,7 @@ hold! {
     #[test] fn gossip_traffic_replayed_after_two_days_changes_no_membership_view;
     #[test] fn a_removed_dead_member_is_not_revived_by_replayed_packets_after_clocks_go_back;
     #[test] fn a_member_cannot_raise_the_incarnation_of_another_member;
-    #[test] fn a_member_cannot_declare_another_dead_member_alive;
+    #[test] fn false_gossip_from_a_member_cannot_revive_a_dead_member;
     #[test] fn nodes_find_a_seed_node_that_starts_after_them;
     #[test] fn a_gossiped_broadcast_is_delivered_to_each_application_once;
     #[test] fn packets_from_non_members_change_no_membership_view_and_are_not_amplified;

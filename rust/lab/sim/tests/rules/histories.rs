@@ -175,7 +175,7 @@ pub(crate) fn a_member_cannot_raise_the_incarnation_of_another_member(broken: Br
 }
 
 /// A dead member stays dead, whatever another member claims.
-pub(crate) fn a_member_cannot_declare_another_dead_member_alive(broken: Break) -> Verdict {
+pub(crate) fn false_gossip_from_a_member_cannot_revive_a_dead_member(broken: Break) -> Verdict {
     let mut world = world(8, 13, broken);
     world.byzantine = vec![2];
     begin(&mut world);

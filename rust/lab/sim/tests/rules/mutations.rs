@@ -18,7 +18,7 @@ fn simulation_checks_detect_each_disabled_safeguard_of_the_gossip_protocol() {
         (
             "others may revive the dead",
             |r| r.own_revival_only = false,
-            a_member_cannot_declare_another_dead_member_alive,
+            false_gossip_from_a_member_cannot_revive_a_dead_member,
         ),
         (
             "deaths are believed unproven",
