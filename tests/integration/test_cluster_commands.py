@@ -177,6 +177,28 @@ def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, nu
     process.stderr.close()
 
 
+SIGTERM_IN_A_FINALIZER = """
+import signal, weakref
+from palaver.cli import local_cluster
+
+def find_node(*arguments, find=local_cluster.find_node):
+    weakref.finalize(set(), signal.raise_signal, signal.SIGTERM)
+    return find(*arguments)
+
+local_cluster.find_node = find_node
+local_cluster.run_local_cluster(1)
+"""
+
+
+def test_trial_cluster_stops_when_sigterm_arrives_during_a_finalizer(tmp_path: Path) -> None:
+    """Python discards an exception that a signal handler raises while a finalizer runs."""
+    command = [sys.executable, "-c", SIGTERM_IN_A_FINALIZER]
+    environ = clean_environ(TMPDIR=str(tmp_path))
+    ended = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=60, check=True)
+    assert "Exception ignored" in ended.stderr
+    assert list(tmp_path.glob("palaver-cluster-*")) == []
+
+
 def test_second_development_server_joins_the_cluster_of_the_first_with_one_flag(tmp_path: Path) -> None:
     def names() -> set[str]:
         told = json.loads(palaver("members", "--json", "--state-dir", str(tmp_path)))

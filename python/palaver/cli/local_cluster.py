@@ -12,12 +12,12 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from types import FrameType
-from typing import Any, NoReturn
+from typing import Any
 
 from palaver.cli.local_node import find_node
 from palaver.cli.members import members_view
 from palaver.cli.output import print_error
-from palaver.cli.view import watch
+from palaver.cli.view import TableView, watch
 from palaver.errors import StartError
 from palaver.settings import DEV_KEY_ID
 
@@ -30,9 +30,22 @@ def run_local_cluster(nodes: int) -> None:
 
     SIGTERM and SIGHUP have the same effect as Ctrl-C, because the nodes run in their own sessions and would otherwise continue.
     """
+    interrupted = False
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        nonlocal interrupted
+        if not interrupted:  # a second signal must not interrupt the cleanup
+            interrupted = True
+            raise KeyboardInterrupt
+
+    def query_members() -> TableView:
+        if interrupted:  # Python discards the handler's exception if the signal arrives during a finalizer
+            raise KeyboardInterrupt
+        return members_view(node)
+
     with ExitStack() as stack:
         for number in (signal.SIGTERM, signal.SIGHUP):
-            stack.callback(signal.signal, number, signal.signal(number, _interrupt))
+            stack.callback(signal.signal, number, signal.signal(number, interrupt))
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="palaver-cluster-")))
         processes: list[subprocess.Popen[str]] = []
         stack.callback(_stop_nodes, processes)
@@ -52,13 +65,7 @@ def run_local_cluster(nodes: int) -> None:
                 print_error(f"{participant['identity']}: {page}")
             print_error(f"guests: {first['guests'].replace(first['http'], infos[-1]['http'])}")
         node = find_node(None, None, root / "1")
-        watch(lambda: members_view(node), 1.0, json=False)
-
-
-def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
-    for signal_number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(signal_number, signal.SIG_IGN)  # a second signal must not interrupt the cleanup
-    raise KeyboardInterrupt
+        watch(query_members, 1.0, json=False)
 
 
 def _start_node(processes: list[subprocess.Popen[str]], root: Path, *flags: str) -> None:
