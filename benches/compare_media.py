@@ -57,7 +57,7 @@ STALE_SECONDS: Final = 1.2
 MAX_CONNECTING: Final = 8
 """Maximum number of callers that connect at the same time."""
 SETTLE_SECONDS: Final = 3.0
-"""Time after a burst during which packets may be sent again, in seconds."""
+"""Time that a server has to finish its work for new connections, in seconds."""
 KIB: Final = 1024
 WIDE, NARROW = 3_000_000, 500_000
 SCREENS: Final = 10
@@ -255,10 +255,10 @@ async def audience(bench: Bench) -> AsyncIterator[Row]:
                 await take_turns(bench, {name: side}, few)
                 small = side.memory()
                 await side.connect_receivers(size)
+                await asyncio.sleep(SETTLE_SECONDS)
+                idle[name] = 100 * await side.idle(bench.extent.idle)  # before the bursts, which can leave a backlog
                 measured, floors[name] = await take_turns(bench, {name: side}, size)
                 memory[name] = (side.memory() - small) / (size - few) / KIB
-                await asyncio.sleep(SETTLE_SECONDS)
-                idle[name] = 100 * await side.idle(bench.extent.idle)
                 bursts |= measured
     for row in cost_rows(size, bursts, floors[OURS]):
         yield row
