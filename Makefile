@@ -130,8 +130,8 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 
 PAGE_BENCHES := gateway people rooms media networks regions livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 70 minutes (needs root, ip, nft, chromium)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write --ignore-bars"
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)

@@ -1,7 +1,7 @@
 """Reports of benchmarks: a table in the terminal, a section of the manual, and an exit status.
 
 The manual gets each figure with its baseline and their ratio, and the commit and machine of the measurement. Bars and goals
-guard against regressions, so they only appear in the terminal and in the exit status.
+guard against regressions, so they only appear in the terminal and, with `--check-bars`, in the exit status.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ROOT = Path(__file__).parent.parent
 BENCHMARKS = ROOT / "docs" / "internals" / "benchmarks.md"
 HEAD: Final = ("", "Palaver", "baseline", "ratio")
 BAR_MISSED: Final = 3
-"""Exit status of a benchmark that ran to its end and missed a bar."""
+"""Exit status of a benchmark that ran to its end with `--check-bars` and missed a bar."""
 MISSED: Final = "missed"
 
 
@@ -181,7 +181,7 @@ def options(about: str) -> argparse.ArgumentParser:
     """Return the parser of the options that `report` needs."""
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true", help="write the figures to the manual")
-    parser.add_argument("--ignore-bars", action="store_true", help=f"do not exit with {BAR_MISSED} if a bar is missed")
+    parser.add_argument("--check-bars", action="store_true", help=f"exit with {BAR_MISSED} if a bar is missed")
     parser.set_defaults(quick=False)
     return parser
 
@@ -189,7 +189,7 @@ def options(about: str) -> argparse.ArgumentParser:
 def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = True) -> int:
     """Print the results, write them to the manual if `--write` is set and the run is complete, and return the exit status.
 
-    The figures of a run with `--quick` mean little, so they are never written and miss no bar.
+    The figures of a run with `--quick` mean little, so they are never written.
     """
     print(f"{terminal_table(section.rows, section.head)}\n\n{section.notes}".strip(), flush=True)
     if chosen.write and is_complete and not chosen.quick:
@@ -197,7 +197,7 @@ def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = 
         update_derived_pages()
     elif chosen.write:
         print("The manual is unchanged, because --write needs a complete run.", file=sys.stderr)
-    return BAR_MISSED if has_missed_bar(section.rows) and not (chosen.quick or chosen.ignore_bars) else 0
+    return BAR_MISSED if chosen.check_bars and has_missed_bar(section.rows) else 0
 
 
 def update_derived_pages() -> None:

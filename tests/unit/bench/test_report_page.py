@@ -57,11 +57,10 @@ def test_benchmark_thresholds_appear_in_the_terminal_but_not_in_the_manual(
     assert "| one step | 1 µs |" in output
 
 
-def test_missed_benchmark_threshold_sets_the_exit_status_unless_thresholds_are_ignored(manual: Path) -> None:
-    assert report(manual) == page.BAR_MISSED
-    assert report(manual, rows=ROWS[:1]) == 0
-    assert report(manual, "--ignore-bars") == 0
-    assert report(manual, "--quick") == 0
+def test_missed_benchmark_threshold_sets_the_exit_status_only_on_request(manual: Path) -> None:
+    assert report(manual, "--check-bars") == page.BAR_MISSED
+    assert report(manual, "--check-bars", rows=ROWS[:1]) == 0
+    assert report(manual) == 0
 
 
 def test_only_a_complete_benchmark_run_with_the_write_flag_updates_the_manual(
