@@ -74,7 +74,7 @@ $(VENV)/.npm: clients/js/package-lock.json | $(VENV)/.tools
 NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(ARGS))
 PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 $(ARGS) --suite
 
-test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in under five minutes (ARGS=tests/… runs only those)
+test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about five minutes (ARGS=tests/… runs only those)
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 .test-python .test-rust)
 
 .PHONY: .test-python .test-rust
