@@ -2,9 +2,11 @@
 //! RSA certificates of clients (`client_certificates`).
 
 use std::cell::RefCell;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
+use dimpl::crypto::aws_lc_rs::default_provider;
 use dimpl::{Config, Dtls, DtlsCertificate};
 use str0m::crypto::dtls::{
     DtlsCert, DtlsImplError, DtlsInstance, DtlsOutput, DtlsProvider, DtlsVersion, ProtocolVersion, SrtpProfile,
@@ -33,6 +35,8 @@ pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
 thread_local! {
     /// Key slot of the connection that this thread has created last. Passes the slot from the DTLS provider to `with_key_slot`.
     static NEWEST: RefCell<KeySlot> = RefCell::default();
+    /// DTLS configurations by MTU. All connections of a unit have the same MTU.
+    static CONFIGS: RefCell<BTreeMap<Option<usize>, DtlsConfigs>> = RefCell::default();
 }
 
 /// Call `build`, which creates a str0m connection. Return its result, and the cell that gets the SRTP keys after the DTLS handshake.
@@ -45,6 +49,35 @@ pub(crate) fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 20] {
     CRYPTO.sha1_hmac_provider.sha1_hmac(key, parts)
 }
 
+/// DTLS configurations for both roles. Their crypto providers differ, because only the server rewrites its transcript.
+#[derive(Clone)]
+struct DtlsConfigs {
+    server: Arc<Config>,
+    client: Arc<Config>,
+}
+
+impl DtlsConfigs {
+    /// Return the configurations that the connections of this thread share.
+    ///
+    /// Building a configuration runs a self-test of its provider, with signatures and key exchanges. That takes milliseconds, in which
+    /// the thread forwards no packet.
+    fn shared(mtu: Option<usize>) -> Result<Self, CryptoError> {
+        let build = |provider| {
+            // ICE has verified the client's address, so that a cookie would only add a round trip.
+            let builder = Config::builder().use_server_cookie(false).with_crypto_provider(provider);
+            let builder = if let Some(mtu) = mtu { builder.mtu(mtu) } else { builder };
+            builder.build().map(Arc::new).map_err(|error| CryptoError::Other(error.to_string()))
+        };
+        CONFIGS.with_borrow_mut(|configs| match configs.entry(mtu) {
+            Entry::Occupied(known) => Ok(known.get().clone()),
+            Entry::Vacant(place) => {
+                let built = Self { server: build(server_provider())?, client: build(default_provider())? };
+                Ok(place.insert(built).clone())
+            }
+        })
+    }
+}
+
 #[derive(Debug)]
 struct KeyExportingProvider;
 
@@ -54,7 +87,7 @@ struct KeyExportingDtls {
     dtls: Dtls,
     keys: KeySlot,
     /// Arguments for creating the client, which must not hash its transcript the way the server does. None once the role is set.
-    client: Option<(Config, DtlsCertificate, Instant)>,
+    client: Option<(Arc<Config>, DtlsCertificate, Instant)>,
 }
 
 impl DtlsProvider for KeyExportingProvider {
@@ -69,18 +102,13 @@ impl DtlsProvider for KeyExportingProvider {
         _: DtlsVersion,
         mtu: Option<usize>,
     ) -> Result<Box<dyn DtlsInstance>, CryptoError> {
-        let configure = |provider| {
-            // ICE has verified the client's address, so that a cookie would only add a round trip.
-            let builder = Config::builder().use_server_cookie(false).with_crypto_provider(provider);
-            let builder = if let Some(mtu) = mtu { builder.mtu(mtu) } else { builder };
-            builder.build().map_err(|error| CryptoError::Other(error.to_string()))
-        };
+        let configs = DtlsConfigs::shared(mtu)?;
         let certificate = DtlsCertificate {
             certificate: certificate.certificate.clone(),
             private_key: certificate.private_key.clone(),
         };
-        let dtls = Dtls::new_12(Arc::new(configure(server_provider())?), certificate.clone(), now);
-        let client = Some((configure(dimpl::crypto::aws_lc_rs::default_provider())?, certificate, now));
+        let dtls = Dtls::new_12(configs.server, certificate.clone(), now);
+        let client = Some((configs.client, certificate, now));
         let keys = KeySlot::default();
         NEWEST.set(keys.clone());
         Ok(Box::new(KeyExportingDtls { dtls, keys, client }))
@@ -122,7 +150,7 @@ impl DtlsInstance for KeyExportingDtls {
 
     fn set_active(&mut self, active: bool) {
         if let Some((config, certificate, now)) = self.client.take().filter(|_| active) {
-            self.dtls = Dtls::new_12(Arc::new(config), certificate, now);
+            self.dtls = Dtls::new_12(config, certificate, now);
         }
         self.dtls.set_active(active);
     }
@@ -157,5 +185,25 @@ impl DtlsInstance for KeyExportingDtls {
 
     fn close(&mut self) -> Result<(), DtlsImplError> {
         self.dtls.close()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_share_the_dtls_configurations_of_their_mtu() -> Result<(), CryptoError> {
+        let certificate = KeyExportingProvider.generate_certificate().expect("aws-lc-rs generates certificates");
+        let connect = |mtu| KeyExportingProvider.new_dtls(&certificate, Instant::now(), DtlsVersion::Dtls12, Some(mtu));
+        let configs = DtlsConfigs::shared(Some(1_200))?;
+        let users = || (Arc::strong_count(&configs.server), Arc::strong_count(&configs.client));
+        let (servers, clients) = users();
+
+        let _connections = [connect(1_200)?, connect(1_200)?, connect(1_000)?];
+
+        assert_eq!(users(), (servers + 2, clients + 2));
+        assert_eq!((configs.server.mtu(), DtlsConfigs::shared(Some(1_000))?.client.mtu()), (1_200, 1_000));
+        Ok(())
     }
 }
