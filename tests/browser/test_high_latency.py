@@ -1,7 +1,7 @@
 """Browsers far away from the node, on a link with a long round trip.
 
-`make bench-networks` measures how many round trips a connection takes. rust/sfu/tests/forwarding.rs checks on a simulated clock
-that DTLS does not wait for the nomination of an address.
+`make bench-networks` measures how many round trips a connection takes. rust/sfu/tests/integration/forwarding.rs
+checks on a simulated clock that DTLS does not wait for the nomination of an address.
 """
 
 from __future__ import annotations

@@ -112,7 +112,7 @@ async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Mee
 async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
     browser: Browser, meeting: Meeting
 ) -> None:
-    """`make bench-networks` measures how soon, and rust/sfu/tests/lines.rs checks the time on a simulated clock."""
+    """`make bench-networks` measures how soon, and rust/sfu/tests/integration/lines.rs checks the time on a simulated clock."""
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.join("anna", scripts=[SILENT, STILL_SCREEN])
     ben = await meeting.join("ben", scripts=[SILENT])

@@ -1,6 +1,6 @@
 """A call in Chromium while the viewer's link changes: more delay, then loss, then low bandwidth, then recovery.
 
-`make bench-networks` measures the video and audio quality, and rust/sfu/tests/lines.rs covers many more link
+`make bench-networks` measures the video and audio quality, and rust/sfu/tests/integration/lines.rs covers many more link
 conditions.
 """
 

@@ -1,4 +1,7 @@
-"""Pipes between two native media nodes on loopback, with real clients. `rust/sfu/tests/pipes.rs` covers bad networks."""
+"""Pipes between two native media nodes on loopback, with real clients.
+
+`rust/sfu/tests/integration/pipes.rs` covers bad networks.
+"""
 
 from __future__ import annotations
 

@@ -1,0 +1,20 @@
+//! Tests of simulated clusters. They share one executable, because linking each takes seconds.
+#![allow(clippy::unwrap_used)]
+
+mod anti_entropy;
+mod attacks;
+mod bans;
+mod broadcasts;
+mod engine;
+mod flaps;
+mod heal;
+mod histories;
+mod idle;
+mod messages;
+mod mutations;
+mod promises;
+mod scenarios;
+mod time;
+mod twins;
+mod verdicts;
+mod versions;

@@ -1,0 +1,340 @@
+//! Tests of the logs that carry broadcasts, messages and requests, and of tags.
+
+#[path = "../../../fuzz/checks/messages.rs"]
+mod fuzz;
+#[path = "../../../fuzz/checks/seeded.rs"]
+mod seeded;
+
+use std::collections::BTreeMap;
+
+use palaver_gossip::engine::{Command, Engine, EngineConfig, Event, RequestFailure, Tags};
+use palaver_sim::{Coverage, LinkQuality, NodeEvent, World, configuration};
+
+/// Cluster in which node 0 broadcasts, with everything that its nodes have reported.
+struct Cluster {
+    world: World,
+    seen: Seen,
+    sent: u64,
+}
+
+#[derive(Default)]
+struct Seen {
+    coverage: Vec<Coverage>,
+    sent_at: Vec<f64>,
+    delays: Vec<f64>,
+    other_events: Vec<(usize, Event)>,
+}
+
+impl Seen {
+    fn record(&mut self, NodeEvent { at, node, event }: &NodeEvent<'_>) {
+        self.coverage[*node].record(event).unwrap();
+        match event {
+            Event::Broadcast { number: Some(number), .. } => self.delays.push(at - self.sent_at[*number as usize]),
+            _ => self.other_events.push((*node, (*event).clone())),
+        }
+    }
+}
+
+impl Cluster {
+    fn stopped(nodes: usize, loss: f64, seed: u64) -> Self {
+        let quality = LinkQuality { loss, ..LinkQuality::default() };
+        let world = World::new(configuration(None, false), quality, nodes, 1, seed);
+        Self { world, seen: Seen { coverage: vec![Coverage::default(); nodes], ..Seen::default() }, sent: 0 }
+    }
+
+    fn new(nodes: usize, loss: f64, seed: u64) -> Self {
+        let mut cluster = Self::stopped(nodes, loss, seed);
+        cluster.world.start_all().unwrap();
+        cluster.run(2.0);
+        cluster
+    }
+
+    fn engine(&self, node: usize) -> &Engine {
+        self.world.nodes[node].engine.as_ref().unwrap()
+    }
+
+    fn run(&mut self, seconds: f64) {
+        self.world.run(self.world.now() + seconds, &mut |event| self.seen.record(event));
+    }
+
+    fn command(&mut self, node: usize, command: Command) {
+        self.world.command(node, command, &mut |event| self.seen.record(event));
+    }
+
+    /// Broadcast up to `count` messages of `size` bytes, as far as there is room.
+    fn broadcast(&mut self, count: usize, size: usize) {
+        for _ in 0..count {
+            let has_room = self.engine(0).room(false).bytes > 0;
+            self.seen.sent_at.extend(has_room.then(|| self.world.now()));
+            self.command(0, Command::Broadcast { urgent: false, payload: Coverage::payload(self.sent, size) });
+            self.sent += u64::from(has_room);
+        }
+    }
+
+    fn has_everything(&self, node: usize) -> bool {
+        self.seen.coverage[node] == Coverage { numbers: Some(0..self.sent), lost: 0 }
+    }
+
+    fn assert_complete(&self, nodes: impl IntoIterator<Item = usize>) {
+        for node in nodes {
+            assert!(self.has_everything(node), "node {node} has {:?} of {}", self.seen.coverage[node], self.sent);
+        }
+    }
+
+    fn count(&self, node: usize, is_wanted: impl Fn(&Event) -> bool) -> usize {
+        self.seen.other_events.iter().filter(|(at, event)| *at == node && is_wanted(event)).count()
+    }
+}
+
+#[test]
+fn a_hundred_members_get_5_000_broadcasts_a_second_despite_loss_with_few_duplicates() {
+    let stream = |loss| {
+        let mut cluster = Cluster::new(100, loss, 1);
+        for _ in 0..500 {
+            cluster.broadcast(5, 100);
+            cluster.run(0.001);
+        }
+        cluster.run(1.0);
+        assert_eq!(cluster.sent, 2_500);
+        cluster.assert_complete(1..100);
+        ((0..100).map(|node| cluster.engine(node).counters().batches).sum::<u64>() as f64, cluster)
+    };
+    let (batches_without_loss, _) = stream(0.0);
+    for (loss, max_copies) in [(0.05, 1.15), (0.2, 1.4)] {
+        let (batches, mut cluster) = stream(loss);
+        let copies = batches / batches_without_loss;
+        cluster.seen.delays.sort_by(f64::total_cmp);
+        let p99 = cluster.seen.delays[cluster.seen.delays.len() * 99 / 100];
+        println!("{loss} loss: {copies:.3} copies, p99 {p99:.3} s");
+        assert!(copies <= max_copies && p99 <= 0.1, "{loss} loss: {copies} copies, p99 {p99} s");
+    }
+}
+
+#[test]
+fn broadcasts_of_all_sizes_arrive_in_order_despite_loss_and_duplicates() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::new(4, 0.3, seed);
+        cluster.world.quality.duplicate = 0.2;
+        for size in [8, 900, 5_000, EngineConfig::MAX_MESSAGE, 100] {
+            cluster.broadcast(5, size);
+        }
+        cluster.run(10.0);
+        cluster.assert_complete(1..4);
+    }
+}
+
+#[test]
+fn a_full_broadcast_send_buffer_rejects_broadcasts_and_reports_when_it_is_writable_again() {
+    let mut cluster = Cluster::new(3, 0.0, 1);
+    cluster.broadcast(100, EngineConfig::MAX_MESSAGE);
+    assert!((50..=64).contains(&cluster.sent), "{}", cluster.sent);
+    cluster.run(2.0);
+    assert_eq!(cluster.count(0, |event| *event == Event::Writable), 1);
+    cluster.assert_complete(1..3);
+}
+
+#[test]
+fn a_stalled_broadcast_receiver_blocks_the_sender_temporarily_and_is_notified_of_lost_messages() {
+    let mut cluster = Cluster::new(3, 0.0, 1);
+    cluster.command(2, Command::SetQueueRoom([0; 4]));
+    let mut refused_steps = 0;
+    for _ in 0..120 {
+        let before = cluster.sent;
+        cluster.broadcast(4, 60_000);
+        refused_steps += usize::from(cluster.sent == before);
+        cluster.run(0.1);
+    }
+    assert!((20..=50).contains(&refused_steps), "{refused_steps}");
+    cluster.command(2, Command::SetQueueRoom([usize::MAX; 4]));
+    cluster.run(5.0);
+    cluster.assert_complete([1]);
+    let stalled = &cluster.seen.coverage[2];
+    assert!(stalled.numbers == Some(0..cluster.sent) && (1..cluster.sent - 50).contains(&stalled.lost), "{stalled:?}");
+}
+
+#[test]
+fn members_repair_each_others_missing_broadcasts_after_the_origin_crashes() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::new(8, 0.05, seed);
+        cluster.broadcast(1, 100);
+        cluster.run(1.0);
+        cluster.world.group(5..8, 1);
+        cluster.broadcast(900, 100);
+        cluster.run(0.4);
+        cluster.world.crash(0);
+        cluster.world.group(5..8, 0);
+        assert!(!cluster.has_everything(7));
+        cluster.run(15.0);
+        cluster.assert_complete(1..8);
+    }
+}
+
+#[test]
+fn members_that_merely_lag_behind_a_broadcast_sender_do_not_retransmit_to_each_other() {
+    let mut cluster = Cluster::new(8, 0.0, 1);
+    cluster.broadcast(1, 100);
+    cluster.run(1.0);
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([0; 4])));
+    cluster.world.delay_messages(7, 1.5);
+    cluster.broadcast(9_000, 100);
+    cluster.run(4.0);
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([usize::MAX; 4])));
+    cluster.run(3.0);
+    cluster.assert_complete(1..8);
+    assert_eq!((1..7).map(|node| cluster.engine(node).counters().batches).sum::<u64>(), 0);
+}
+
+#[test]
+fn a_member_receives_each_broadcast_or_a_loss_notice_after_a_long_partition() {
+    let mut cluster = Cluster::new(7, 0.01, 1);
+    cluster.broadcast(1, 100);
+    cluster.run(1.0);
+    cluster.world.group(6..7, 1);
+    for _ in 0..60 {
+        cluster.broadcast(20, 100);
+        cluster.run(1.0);
+    }
+    cluster.world.group(6..7, 0);
+    cluster.run(60.0);
+    cluster.assert_complete(1..6);
+    assert_eq!(cluster.seen.coverage[6].numbers, Some(0..cluster.sent));
+}
+
+#[test]
+fn broadcasts_sent_before_joining_the_cluster_reach_all_members_but_not_later_joiners() {
+    let mut cluster = Cluster::stopped(5, 0.05, 1);
+    (1..4).for_each(|node| cluster.world.join(node, [1]).unwrap());
+    cluster.run(5.0);
+    cluster.world.join(0, [1]).unwrap();
+    cluster.broadcast(50, 100);
+    cluster.run(5.0);
+    cluster.assert_complete(1..4);
+    cluster.world.join(4, [1]).unwrap();
+    cluster.run(5.0);
+    cluster.broadcast(1, 100);
+    cluster.run(1.0);
+    assert_eq!(cluster.seen.coverage[4], Coverage { numbers: Some(50..51), lost: 0 });
+}
+
+#[test]
+fn flushing_broadcasts_reports_the_members_that_have_not_acknowledged_them() {
+    let mut cluster = Cluster::new(4, 0.05, 1);
+    cluster.broadcast(100, 100);
+    cluster.command(0, Command::Flush { id: 1, timeout: 5.0 });
+    cluster.run(1.0);
+    cluster.world.crash(3);
+    cluster.broadcast(100, 100);
+    cluster.command(0, Command::Flush { id: 2, timeout: 1.0 });
+    cluster.run(1.1);
+    for (id, unconfirmed) in [(1, vec![]), (2, vec![cluster.world.nodes[3].id])] {
+        let flushed = Event::Flushed { id, unconfirmed, awaits_join: false };
+        assert_eq!(cluster.count(0, |event| *event == flushed), 1, "{flushed:?}");
+    }
+}
+
+#[test]
+fn each_member_gets_a_broadcast_exactly_once_in_a_cluster_with_a_node_of_release_0_2() {
+    let mut cluster = Cluster::stopped(5, 0.05, 1);
+    (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
+    cluster.world.config.rules.versions = (1, 1);
+    cluster.world.join(4, [0]).unwrap();
+    cluster.run(5.0);
+    assert_eq!(cluster.engine(0).max_broadcast(), EngineConfig::MAX_GOSSIPED);
+    cluster.broadcast(10, 100);
+    cluster.run(10.0);
+    cluster.assert_complete(1..4);
+    let gossiped = (1..5).map(|node| cluster.count(node, |event| matches!(event, Event::Broadcast { .. })));
+    assert_eq!(gossiped.collect::<Vec<_>>(), [0, 0, 0, 10]);
+}
+
+#[test]
+fn direct_messages_to_a_member_arrive_in_order_or_are_reported_as_unconfirmed() {
+    let mut cluster = Cluster::new(4, 0.2, 1);
+    let (origin, to) = (cluster.world.nodes[0].id, cluster.world.nodes[1].id);
+    let payloads: Vec<_> = (0..50).map(|number| Coverage::payload(number, 100 * number as usize)).collect();
+    payloads.iter().for_each(|payload| cluster.command(0, Command::Send { to, payload: payload.clone() }));
+    cluster.run(5.0);
+    let received = cluster.seen.other_events.iter().filter(|(_, event)| matches!(event, Event::Message { .. }));
+    let expected = payloads.into_iter().map(|payload| (1, Event::Message { origin, payload }));
+    assert!(received.cloned().eq(expected));
+    cluster.world.crash(1);
+    (0..3).for_each(|_| cluster.command(0, Command::Send { to, payload: vec![1] }));
+    cluster.world.join(1, [0]).unwrap();
+    cluster.run(10.0);
+    assert_eq!(cluster.count(0, |event| *event == Event::MessagesUnconfirmed { node: to, count: 3 }), 1);
+    assert_eq!(cluster.count(1, |event| matches!(event, Event::Message { .. })), 50);
+}
+
+#[test]
+fn a_request_to_a_cluster_member_ends_with_a_reply_or_a_failure_reason() {
+    let mut cluster = Cluster::new(6, 0.0, 1);
+    let ids: Vec<_> = cluster.world.nodes.iter().map(|node| node.id).collect();
+    for (node, timeout) in [(1, 60.0), (2, 60.0), (3, 2.0), (4, 60.0), (5, 60.0)] {
+        cluster.command(0, Command::Request { to: ids[node], id: node as u64, payload: vec![9], timeout });
+    }
+    cluster.run(1.0);
+    for (node, is_refusal) in [(1, false), (2, true)] {
+        cluster.command(node, Command::Reply { to: ids[0], id: node as u64, payload: vec![7], is_refusal });
+    }
+    cluster.world.crash(4);
+    cluster.world.crash(5);
+    cluster.world.join(5, [0]).unwrap();
+    cluster.run(15.0);
+    let failed = |node: usize, failure| Event::RequestFailed { node: ids[node], id: node as u64, failure };
+    for outcome in [
+        Event::Reply { origin: ids[1], id: 1, payload: vec![7] },
+        failed(2, RequestFailure::Refused(vec![7])),
+        failed(3, RequestFailure::Timeout),
+        failed(4, RequestFailure::Unreachable),
+        failed(5, RequestFailure::Restarted),
+    ] {
+        assert_eq!(cluster.count(0, |event| *event == outcome), 1, "{outcome:?}");
+    }
+    assert!((1..6).all(|node| cluster.count(node, |event| matches!(event, Event::Request { .. })) == 1));
+}
+
+#[test]
+fn small_and_large_node_tags_reach_all_members_within_two_seconds_despite_loss() {
+    let nodes = if cfg!(debug_assertions) { 100 } else { 1_000 };
+    let mut cluster = Cluster::new(nodes, 0.1, 1);
+    for size in [10, 16_000, 500, 0] {
+        let pairs = BTreeMap::from_iter((size > 0).then(|| ("role".to_owned(), "x".repeat(size))));
+        let tags = Tags::new(&pairs).unwrap();
+        cluster.command(0, Command::SetTags(tags.clone()));
+        cluster.run(2.0);
+        let id = cluster.world.nodes[0].id;
+        assert_eq!((1..nodes).filter(|node| cluster.engine(*node).tags(&id) != tags).count(), 0, "{size} bytes");
+    }
+}
+
+#[test]
+fn idle_gossip_traffic_returns_to_its_baseline_after_broadcasts() {
+    let mut cluster = Cluster::new(5, 0.0, 1);
+    let sent_in_a_minute = |cluster: &mut Cluster| {
+        let sent = |cluster: &Cluster| (0..5).map(|node| cluster.engine(node).counters().sent).sum::<u64>();
+        cluster.run(10.0);
+        let before = sent(cluster);
+        cluster.run(60.0);
+        sent(cluster) - before
+    };
+    let before = sent_in_a_minute(&mut cluster);
+    cluster.broadcast(1_000, 100);
+    assert!(sent_in_a_minute(&mut cluster) <= before + before / 20);
+}
+
+#[test]
+fn adding_seed_nodes_during_a_cluster_join_causes_no_extra_join_attempts() {
+    let mut cluster = Cluster::stopped(2, 0.0, 1);
+    cluster.world.join(0, [1]).unwrap();
+    (0..5).for_each(|_| cluster.command(0, Command::Join(vec![cluster.world.nodes[1].address])));
+    cluster.run(2.0);
+    assert_eq!(cluster.count(0, |event| *event == Event::Alone), 0);
+    cluster.run(2.0);
+    assert_eq!(cluster.count(0, |event| *event == Event::Alone), 1);
+}
+
+#[test]
+fn gossip_engine_never_panics_on_arbitrary_messages_from_a_member() {
+    let delivered: usize = seeded::inputs(1_000).map(|input| fuzz::check(&input)).sum();
+    assert!(delivered > 30, "the inputs must get past the decoders");
+}

@@ -1,0 +1,27 @@
+//! Tests of the cluster's guarantees in fifty random histories. `make soak-cluster` runs ten thousand.
+
+use palaver_sim::promises::{check, check_under};
+use palaver_sim::{Fault, Scenario};
+
+#[test]
+fn membership_invariants_hold_in_fifty_random_cluster_simulations() {
+    let broken: Vec<String> = (0..50).filter_map(|seed| check(seed, |_| {}).err()).collect();
+    assert!(broken.is_empty(), "{} broken, first: {}", broken.len(), broken.join("\n"));
+}
+
+#[test]
+fn membership_invariants_hold_under_all_injected_message_faults() {
+    let faults = Scenario::from_toml(include_str!("../../scenarios/chaos.toml")).unwrap().faults;
+    assert!(matches!(
+        faults[..],
+        [
+            Fault::Drop { .. },
+            Fault::Delay { .. },
+            Fault::Duplicate { .. },
+            Fault::Reorder { .. },
+            Fault::Partition { .. }
+        ]
+    ));
+    let broken: Vec<String> = (0..20).filter_map(|seed| check_under(&faults, seed).err()).collect();
+    assert!(broken.is_empty(), "{} broken, first: {}", broken.len(), broken.join("\n"));
+}

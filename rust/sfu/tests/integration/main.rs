@@ -1,0 +1,9 @@
+//! Tests of the public interface of the forwarding unit. They share one executable, because linking each takes seconds.
+#![allow(clippy::unwrap_used)]
+
+mod forwarding;
+mod frames;
+mod layers;
+mod lines;
+mod pipes;
+mod studio;
