@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import pytest_timeout
 import structlog
 from hypothesis import HealthCheck, settings
 
 from harness.failing_disk import FailingDisk, build_failing_disk
+from harness.waiting import TIMEOUT_FACTOR
 from palaver.observe.logs import _VERBOSE_LIBRARIES, LogHandler
 
 settings.register_profile(
@@ -48,6 +50,16 @@ ast.parse = parse_without_collection
 
 # Simulations allocate millions of objects. With the default of 700, they spend much of their time in the garbage collector.
 gc.set_threshold(20_000)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Multiply the time limit of each test, from its marker or from the settings, by `TEST_TIMEOUT_FACTOR`."""
+    default = pytest_timeout.get_env_settings(config).timeout
+    for item in items:
+        marker = item.get_closest_marker("timeout", pytest.mark.timeout(default).mark)
+        options = dict(zip(("timeout", "method"), marker.args, strict=False), **marker.kwargs)
+        if seconds := options.pop("timeout", default):
+            item.add_marker(pytest.mark.timeout(seconds * TIMEOUT_FACTOR, **options), append=False)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -10,15 +10,15 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from harness.browser import DEADLINE, BrowserClient, WebSocketProxy
+from harness.browser import BrowserClient, WebSocketProxy
 from harness.candidates import ENDS, FORMS, LINES
 from harness.coturn import coturn, needs_coturn, relay_settings
 from harness.ice_urls import RIGHT, WRONG
 from harness.manual import GATEWAY, code_blocks
-from harness.media import eventually
 from harness.meeting_page import ROOM, Meeting
 from harness.node import running_node
 from harness.unreachable_addresses import refusing_address, silent_address
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from palaver.client.credentials import Credentials
 from palaver.node.wiring import SingleNodeRoomDirectory
@@ -63,7 +63,7 @@ async def test_js_client_message_is_rejected_if_none_of_its_recipients_exists(me
     heard: list[Any] = []
     ben.on("message", lambda message: heard.append(message["data"]))
     await anna.call_method("say", "hello", {"lossy": True, "to": ["p_nobody", ben.room.you.id]})
-    await eventually(lambda: heard == ["hello"], "ben has it")
+    await wait_until(lambda: heard == ["hello"], "ben has it")
 
 
 async def test_js_client_closes_after_a_rejected_join(meeting: Meeting) -> None:
@@ -239,7 +239,7 @@ async def test_turn_relaying_works_after_the_initial_credentials_expire(meeting:
     await meeting.node(gateway={"ping_ms": 200}, media=relay_settings(address, 2.0))
     client = await meeting.client("anna")
     end = int((await client.evaluate("client.iceServers[0].username")).partition(":")[0])
-    await eventually(lambda: time.time() > end + 1, "the credentials of the join have ended")
+    await wait_until(lambda: time.time() > end + 1, "the credentials of the join have ended")
     assert await client.evaluate(f"({RELAYED})(client)") == "relay"
 
 
@@ -300,7 +300,7 @@ async def test_js_client_example_in_the_docs_runs_unchanged(meeting: Meeting, sh
     await ben.wait_until_connected(2)
     await ben.wait_for_video("anna")
     showing = "[...document.querySelectorAll('video')].filter((one) => one.videoWidth > 0).length === 1"
-    await page.wait_for_function(showing, timeout=DEADLINE * 1000)
+    await page.wait_for_function(showing, timeout=TIMEOUT_SECONDS * 1000)
 
 
 async def test_chromium_rejects_the_same_ice_server_urls_as_the_server_configuration(meeting: Meeting) -> None:

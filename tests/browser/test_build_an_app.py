@@ -16,11 +16,11 @@ from typing import NamedTuple
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import DEADLINE
 from harness.coturn import free_port
 from harness.manual import GATEWAY, ROOT, code_blocks
 from harness.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
 from harness.npm import needs_npm, repository, run
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.server import read_token
 
 pytestmark = needs_npm
@@ -49,7 +49,7 @@ def running(command: str, folder: Path) -> Iterator[subprocess.Popen[str]]:
         yield process
     finally:
         process.terminate()
-        process.communicate(timeout=30)
+        process.communicate(timeout=TIMEOUT_SECONDS)
 
 
 class Calls(NamedTuple):
@@ -145,7 +145,7 @@ async def test_the_waiting_room_example_admits_a_guest(meeting: Meeting, calls: 
     await expect(host.get_by_text("Hugo: Come in")).to_be_visible()
     await host.get_by_text("Gina is waiting").get_by_role("button", name="Let in").click()
     for page in (guest, host):
-        await page.wait_for_function(BOTH_PLAY, timeout=DEADLINE * 1000)
+        await page.wait_for_function(BOTH_PLAY, timeout=TIMEOUT_SECONDS * 1000)
     await expect(guest.get_by_text("Hugo: Come in")).to_be_visible()
     await expect(host.get_by_text("is waiting")).to_have_count(0)
 
@@ -193,7 +193,7 @@ async def test_a_renewed_token_keeps_the_session_of_the_react_call(meeting: Meet
     await renew.click()
     await expect(peer).not_to_be_empty()
     first, identity = await token.inner_text(), await peer.inner_text()
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while await token.inner_text() == first:  # tokens of one second are the same
             async with page.expect_response("**/token*"):
                 await renew.click()

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from harness.browser import DEADLINE
 from harness.meeting_page import Meeting
+from harness.waiting import TIMEOUT_SECONDS
 
 ROOM = "garden"
 # `made` has every connection of the page; `during` runs in the middle of the next offer.
@@ -178,6 +178,6 @@ async def test_closed_calls_leave_no_pending_operation_or_open_connection(
     await page.evaluate(TWO, [node.url, *(node.token(who, room=ROOM) for who in ("anna", "ben"))])
     for name, case in CASES.items():
         with subtests.test(name):
-            async with asyncio.timeout(DEADLINE):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 assert await page.evaluate(case) is not False
                 assert await page.evaluate("isOpen()") == 0

@@ -10,9 +10,10 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Page, expect
 
-from harness.browser import DEADLINE, chromium, participant
+from harness.browser import chromium, participant
 from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
 from harness.operator import ADMIN_TOKEN
+from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 from palaver.client import RequestRefused
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
@@ -120,7 +121,7 @@ async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_
 
         async def expect_choice() -> None:
             await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
-            await asyncio.wait_for(page.evaluate(SENT_CAMERA, chosen["Camera"]), DEADLINE)
+            await asyncio.wait_for(page.evaluate(SENT_CAMERA, chosen["Camera"]), TIMEOUT_SECONDS)
             await expect(page.locator("palaver-tile video")).to_have_js_property("sinkId", chosen["Speaker"])
 
         await page.evaluate(PUT_ELEMENT, attributes)
@@ -148,7 +149,7 @@ async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_
             assert state == ["live" if replacement == CANVAS else "ended", False]
             await page.get_by_role("button", name="Camera off").click()
             await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
-            await asyncio.wait_for(page.evaluate(SENT_CAMERA, device), DEADLINE)
+            await asyncio.wait_for(page.evaluate(SENT_CAMERA, device), TIMEOUT_SECONDS)
 
 
 async def test_the_call_element_is_operable_by_keyboard(meeting: Meeting) -> None:

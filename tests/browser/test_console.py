@@ -13,9 +13,10 @@ from playwright.async_api import Browser, Page, expect
 from harness.agent_worker import agent_worker
 from harness.console import console, node_of_an_operator
 from harness.event_reader import event_stream
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from integration.test_cluster_admin_api import three_nodes
 from integration.test_refusal_log import tries
 from palaver.admin import event_feed, web
@@ -50,7 +51,7 @@ async def test_admin_event_stream_reports_missed_events_that_are_no_longer_buffe
         assert node.node.webhooks is not None
         for written in (6, 12):
             await join_publish_and_leave(node)
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 await node.node.webhooks.wait_beyond(written - 1)
         async with event_stream(node, last=reader.last) as late:
             (told,) = await late.read_events()
@@ -70,7 +71,7 @@ async def test_idle_admin_event_stream_sends_heartbeats_and_ends_cleanly_on_shut
         await reader.wait_until_started()
         assert await reader.read_block() == {"id": reader.last}
         closing = asyncio.create_task(node.node.close())
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             rest = await reader.answer.content.read()  # raises for a body that was cut off
         assert (b"\n\n" + rest).endswith(b"\n\n"), "the last event is whole"
         await closing

@@ -16,11 +16,12 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from harness.browser import DEADLINE, chromium, chromium_path
+from harness.browser import chromium, chromium_path
 from harness.host_network import HostNetwork, needs_hosts
 from harness.manual import code_blocks
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
+from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
 from palaver.protocol.methods.invitation import CreateInvitation
@@ -111,7 +112,7 @@ async def watch_twice(meeting: Meeting, command: list[str], folder: Path) -> Non
     environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     with subprocess.Popen(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL) as encoder:
         try:
-            async with asyncio.timeout(2 * DEADLINE):
+            async with asyncio.timeout(2 * TIMEOUT_SECONDS):
                 assert await page.evaluate(PLAYS, TONE_HZ) == [320, 240]
                 await page.reload()
                 assert await page.evaluate(PLAYS, TONE_HZ) == [320, 240]

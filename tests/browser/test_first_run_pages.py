@@ -10,9 +10,9 @@ from playwright.async_api import Browser, Error
 from harness.browser import join_link, participant
 from harness.first_run import FreshClone
 from harness.livekit.client import javascript_client
-from harness.media import eventually
 from harness.meeting_page import wait_for_mutual_video
 from harness.operator import metrics
+from harness.waiting import wait_until
 
 
 async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_built_native_media_engine(
@@ -26,8 +26,8 @@ async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_buil
             await bob.wait_for_audio("alice")
 
             clone.tell_cargo("finish")
-            await eventually(lambda: node.has_switched, "the node reports the switch")
-            await eventually(
+            await wait_until(lambda: node.has_switched, "the node reports the switch")
+            await wait_until(
                 lambda: metrics(node.http)["palaver_media_frames_forwarded_total"] > 200, "the new engine forwards"
             )
             await wait_for_mutual_video(alice, bob)

@@ -6,10 +6,11 @@ import asyncio
 
 from playwright.async_api import Page, expect
 
-from harness.browser import DEADLINE, KEPT
+from harness.browser import KEPT
 from harness.large_meeting import StillCamera, join_with_camera, received_cameras
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.rtc.patterns import TestTone
 
 PEOPLE = 130
@@ -53,7 +54,7 @@ _VIDEO_SECTIONS = """() => kept.filter(({ signalingState }) => signalingState !=
 
 async def wait_until_only_visible_are_received(node: RunningNode, page: Page, identity: str) -> set[str]:
     """Wait until the cameras with a consumer are those of the visible tiles, and return their identities."""
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while (visible := set(await page.evaluate(_VISIBLE)) - {identity}) != received_cameras(node, identity):
             await asyncio.sleep(0.2)
     assert 0 < len(visible) < 40
@@ -61,7 +62,7 @@ async def wait_until_only_visible_are_received(node: RunningNode, page: Page, id
 
 
 async def wait_for(page: Page, script: str, number: int) -> None:
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await page.evaluate(script, f"p{number}")
 
 

@@ -14,11 +14,12 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page
 
-from harness.browser import DEADLINE, SMALL_CAMERA
+from harness.browser import SMALL_CAMERA
 from harness.livekit.client import HERE
 from harness.livekit.scenarios import ROOM, livekit_url, ours
 from harness.node import RunningNode, running_node
 from harness.npm import installed
+from harness.waiting import TIMEOUT_SECONDS
 
 PAGE = """<!doctype html>
 <style>.lk-grid-layout { display: flex; height: 600px } video { width: 320px; height: 180px } svg { width: 16px }</style>
@@ -66,7 +67,7 @@ async def camera_of(page: Page, identity: str, **minimum: int) -> dict[str, Any]
     """Wait until the statistics of a participant's camera in a page have reached these values, and return them."""
     camera: dict[str, Any] = {}
     try:
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not all(camera.get(name, 0) >= value for name, value in minimum.items()):
                 await asyncio.sleep(0.5)
                 camera = await page.evaluate("(identity) => globalThis.cameraOf?.(identity) ?? {}", identity)
@@ -82,7 +83,7 @@ async def test_livekit_browsers_exchange_vp9_and_h264_and_a_client_without_vp9_g
     assert (await camera_of(ben, "anna", decoded=10, width=1))["codec"] == "video/VP9"
     assert (await camera_of(anna, "ben", decoded=10, width=1))["codec"] == "video/H264"
 
-    async with ours(conference.node, "otto") as otto, asyncio.timeout(DEADLINE):  # aiortc cannot decode VP9
+    async with ours(conference.node, "otto") as otto, asyncio.timeout(TIMEOUT_SECONDS):  # aiortc cannot decode VP9
         (camera,) = (producer for producer in otto.room.producers.values() if producer.codec == "VP9")
         subscription = await otto.subscribe(camera.id)
         for _ in range(5):

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import DEADLINE, BrowserClient
-from harness.media import LOOPBACK, Reports, eventually
+from harness.browser import BrowserClient
+from harness.media import LOOPBACK, Reports
 from harness.meeting_page import ROOM, Meeting
 from harness.mp4 import Mp4
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.client.mixing.mixer import mix_recording
 from palaver.client.recording_folder import read_index
@@ -79,7 +80,7 @@ COPIES_COME = """(async () => {
 
 
 async def moves(client: BrowserClient) -> None:
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await client.evaluate(MOVES)
 
 
@@ -147,7 +148,7 @@ async def test_a_camera_added_by_renegotiation_sends_all_simulcast_layers(meetin
     assert await anna.evaluate("client.negotiate('send')") == [True]
     await anna.evaluate(f"{{ {THREE_SIZES.replace('draw()', 'draw(1280, 720)')} }}")  # of small ones Chromium sends one
     assert await anna.evaluate("client.negotiate('send')") == [True, True]
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await anna.evaluate(ALL_ARE_SENT)
 
 
@@ -180,7 +181,7 @@ async def test_sfu_forwards_audio_with_red_redundancy(meeting: Meeting) -> None:
         await client.negotiate("recv");
         await client.call("resumeConsumer", { id: "voice" });
     })()""")
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await ben.evaluate(COPIES_COME)
 
 
@@ -253,7 +254,7 @@ PUBLISH_SVC = """(async () => {
 
 async def bytes_per_frame(client: BrowserClient, height: int) -> float:
     """Wait until a client decodes frames of this height, and return their average size."""
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return float(await client.evaluate(BYTES_PER_FRAME.replace("HEIGHT", str(height))))
 
 
@@ -292,7 +293,7 @@ async def test_vp9_video_with_spatial_layers_is_recorded_and_mixed_into_a_compos
     async with connect(node.url, token, decode=False, addresses=LOOPBACK) as client:
         recorder = RoomRecorder(client, tmp_path, report=reports)
         recording = asyncio.create_task(recorder.run(ROOM))
-        await eventually(has_top_layer, "a file with the top layer is begun")
+        await wait_until(has_top_layer, "a file with the top layer is begun")
         recorder.stop()
         await recording
     result = mix_recording(tmp_path, tmp_path / "room.mp4", "grid", Mp4Options(width=320, height=180, fps=5))

@@ -7,13 +7,13 @@ from typing import Any
 
 from playwright.async_api import Browser, expect
 
-from harness.browser import DEADLINE, KEPT, Participant, WebSocketProxy, participant
+from harness.browser import KEPT, Participant, WebSocketProxy, participant
 from harness.limited_udp_proxy import limited_udp_proxy
-from harness.media import eventually
 from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import RunningNode
 from harness.restored_audio import wait_for_restored_audio
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 # The network lets no datagram through: candidates of UDP lead nowhere.
 WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
@@ -37,7 +37,7 @@ async def test_emoji_reactions_are_sent_over_data_channels_of_the_sfu(meeting: M
     ben = await meeting.join("ben", "node", wire=far_wire)
     await wait_for_mutual_video(anna, ben)
     room = node.node.plane.sessions.rooms[ROOM]
-    await eventually(lambda: len(room.media.data_channels("lossy")) == 2, "both pages have one")
+    await wait_until(lambda: len(room.media.data_channels("lossy")) == 2, "both pages have one")
     far_wire.lose = "message"  # so it can come by the data channel alone
     await react(anna, "👏")
     await expect(ben.tile("anna").locator(".reaction")).to_have_text("👏")
@@ -81,7 +81,7 @@ def port_of(node: RunningNode) -> int:
 
 
 async def gets(person: Participant, identity: str, width: int) -> None:
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await person.page.evaluate(_IS_WIDE, [identity, width])
 
 
@@ -105,7 +105,7 @@ async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Mee
     async with anna.page.context.expect_page() as opened:
         await anna.click("apart")
     small = await opened.value
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await small.evaluate(_GOES_ON, ["ben", 40])  # longer than a picture that nobody sees is sent
 
 

@@ -10,9 +10,10 @@ import pytest
 import pytest_asyncio
 
 from harness import shaped_call
-from harness.browser import DEADLINE, SMALL_CAMERA
+from harness.browser import SMALL_CAMERA
 from harness.meeting_page import MODES
 from harness.shaped_call import SENDER, VIEWER, ShapedCall, video
+from harness.waiting import TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.skipif(
     shaped_call.missing_requirement() is not None, reason=str(shaped_call.missing_requirement())
@@ -45,7 +46,7 @@ async def test_media_recover_after_a_network_change_before_the_connection_fails(
     await ben.wait_for_video("ada")
     await ada.wait_for_video("ben")
     call.network.change_address(VIEWER)
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         seen = await asyncio.gather(
             *(who.page.evaluate(_PLAYS_AGAIN, video(other)) for who, other in ((ben, "ada"), (ada, "ben")))
         )

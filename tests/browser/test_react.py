@@ -12,9 +12,9 @@ from playwright.async_api import Page, expect
 
 from harness.browser import WebSocketProxy
 from harness.large_meeting import join_with_camera, received_cameras
-from harness.media import eventually
 from harness.meeting_page import ROOM, Meeting
 from harness.npm import CLIENT, installed, needs_npm
+from harness.waiting import wait_until
 from harness.web_app import serve_application
 
 pytestmark = needs_npm
@@ -117,4 +117,4 @@ async def test_react_call_hook_subscribes_to_all_cameras_except_those_of_hidden_
         await join_with_camera(meeting, number, sends_frames=False)
     page = await app(meeting, bundle, "paged", token=node.token("anna", room=ROOM))
     await expect(page.get_by_role("status")).to_have_text("2")
-    await eventually(lambda: received_cameras(node, "anna") == {"p0", "p10", "p11"}, "hidden tiles have no consumer")
+    await wait_until(lambda: received_cameras(node, "anna") == {"p0", "p10", "p11"}, "hidden tiles have no consumer")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from harness.browser import DEADLINE, BrowserClient, Participant, join_link
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.browser import BrowserClient, Participant, join_link
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
 from harness.process import serving_process
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.client import connect
 
 FLAGS = (
@@ -32,7 +33,7 @@ def link(node: ClusterNode, identity: str) -> str:
 async def says(person: Participant, *lines: str) -> set[str]:
     """Waits until the page has said all of that since the last time. Returns what it has said."""
     said: set[str] = set()
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while not said.issuperset(lines):
             said.update(await person.page.evaluate("words.splice(0)"))
     return said

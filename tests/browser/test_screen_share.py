@@ -6,9 +6,10 @@ import asyncio
 
 from playwright.async_api import expect
 
-from harness.browser import DEADLINE, KEPT
+from harness.browser import KEPT
 from harness.meeting_page import MODES, ROOM, SILENT, Meeting
 from harness.raw_client import joined_client
+from harness.waiting import TIMEOUT_SECONDS
 
 # A shared screen of 1080 lines on which somebody types, 15 characters a second.
 TYPING = """navigator.mediaDevices.getDisplayMedia = async () => {
@@ -126,7 +127,7 @@ async def test_no_screen_share_encoding_has_a_frame_rate_limit(meeting: Meeting)
     await anna.wait_until_connected(2)
     await anna.click("screen")
     await expect(ben.page.locator(".screen.large")).to_have_count(1)
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await ben.page.evaluate(_TEN_FRAMES, "anna")
     assert await anna.page.evaluate(_RATE_LIMITS) == [None, None, None]
 
@@ -137,7 +138,7 @@ async def test_screen_share_audio_is_stereo(meeting: Meeting, mode: str) -> None
     ben = await meeting.join("ben", mode)
     await anna.wait_until_connected(2)
     await anna.click("screen")
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await ben.page.evaluate(_HEARS_STEREO, "anna")
 
 

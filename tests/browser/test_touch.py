@@ -11,8 +11,9 @@ from typing import Any
 import pytest_asyncio
 from playwright.async_api import CDPSession
 
-from harness.browser import DEADLINE, chromium
+from harness.browser import chromium
 from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
+from harness.waiting import TIMEOUT_SECONDS
 
 PHONE = {"viewport": {"width": 360, "height": 640}, "has_touch": True, "is_mobile": True}
 BLOCKED = "--autoplay-policy=document-user-activation-required"
@@ -38,7 +39,7 @@ class Phone:
         return result["result"].get("value")
 
     async def until(self, condition: str) -> None:
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self.run(
                 f"new Promise((done) => {{ const look = () => ({condition}) ? done() : setTimeout(look, 20); look(); }})"
             )

@@ -12,12 +12,11 @@ import pytest
 from aiohttp import web
 from playwright.async_api import JSHandle, Page, expect
 
-from harness.browser import DEADLINE
 from harness.encoder import TONES, encoder
 from harness.manual import code_blocks
-from harness.media import eventually
 from harness.meeting_page import ROOM, Meeting
 from harness.npm import CLIENT, installed, needs_npm
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
 from palaver.protocol.methods.invitation import CreateInvitation
@@ -78,13 +77,13 @@ async def open_page(meeting: Meeting, bundle: str = "", text: str = PAGE) -> Pag
 
 async def run(page: Page, function: str, *arguments: Any) -> Any:
     """Return the result of a function of the page."""
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return await page.evaluate(f"(given) => {function}(...given)", arguments)
 
 
 async def begin(page: Page, function: str, *arguments: Any) -> JSHandle:
     """Return the client that a function of the page has connected."""
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return await page.evaluate_handle(f"(given) => {function}(...given)", arguments)
 
 
@@ -154,5 +153,5 @@ async def test_documented_whep_player_page_plays_an_ffmpeg_stream_in_stereo_and_
         sessions = node.node.plane.sessions.sessions
         (first,) = [each for each in sessions.values() if each.participant.role == "observer"]
         administration.kick(first.room, KickUser(first.participant.peer), OPERATOR)
-        await eventually(lambda: len(sessions) == 2, "the page connects again")
+        await wait_until(lambda: len(sessions) == 2, "the page connects again")
         await page.wait_for_function(f"document.querySelector('video').videoWidth && ({PLAYS})")

@@ -8,8 +8,9 @@ import pytest
 from av import VideoFrame
 from playwright.async_api import expect
 
-from harness.browser import DEADLINE, KEPT
+from harness.browser import KEPT
 from harness.meeting_page import ROOM, Meeting
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
 
@@ -69,7 +70,7 @@ async def test_meeting_page_plays_two_microphones_of_a_python_client_and_shows_a
     bot = await meeting.bot("bot")
     first_tone, first_camera = await bot.publish(TestTone()), await bot.publish(TestPicture())
     second_tone = await bot.publish(TestTone())
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await page.evaluate(_ARE_WIDE, [video, [320]])
         second_camera = await bot.publish(TestPicture(width=160, height=120))
         await page.evaluate(_ARE_WIDE, [video, [320, 160]])
@@ -88,7 +89,7 @@ async def test_python_client_receives_the_media_frames_of_the_meeting_page(meeti
     bot = await meeting.bot("bot")
     anna = await meeting.join("anna")
     await anna.wait_until_connected(2)
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         async for _ in bot.events():
             if any(each.kind == "video" for each in bot.room.producers.values()):
                 break
@@ -112,7 +113,7 @@ async def test_meeting_page_starts_a_peer_to_peer_call_with_a_python_client_that
     await anna.wait_for_tile("bot", microphone="on")
     await calls[0].connected()
     video = next(track for track in calls[0].tracks if track.kind == "video")
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         assert width(await video.recv()) == 320
 
 

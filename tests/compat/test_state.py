@@ -12,10 +12,11 @@ import jwt
 import pytest
 from typer.testing import CliRunner
 
-from harness.cluster import TIMEOUT_SECONDS, ClusterNode, process_cluster
+from harness.cluster import ClusterNode, process_cluster
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.cli.app import build_app
 from palaver.ledger import SqliteLedger
 

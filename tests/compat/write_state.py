@@ -18,7 +18,8 @@ from typing import Any
 from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN
-from harness.process import poll_until, serving_process
+from harness.process import serving_process
+from harness.waiting import poll_until
 from palaver.client import connect
 
 ALWAYS = "36500d"

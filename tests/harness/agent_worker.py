@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
 import sys
 import time
@@ -13,6 +12,7 @@ from typing import Any
 from harness.cluster import ProcessCluster
 from harness.command import clean_environ
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import wait_until
 from palaver.client import Client, Event
 
 PROGRAM = """
@@ -72,7 +72,5 @@ class Caller:
         self.messages.append({"at": time.monotonic(), "peer": message["from"], **message["data"]})
 
     async def wait_for_message(self, index: int) -> dict[str, Any]:
-        async with asyncio.timeout(30):
-            while len(self.messages) <= index:
-                await asyncio.sleep(0.01)
+        await wait_until(lambda: len(self.messages) > index)
         return self.messages[index]

@@ -17,9 +17,10 @@ from urllib.parse import urlencode
 
 from playwright.async_api import Browser, JSHandle, Locator, Page, WebSocketRoute, async_playwright, expect
 
-DEADLINE = 60.0
+from harness.waiting import TIMEOUT_SECONDS
+
 # The default of 5 s is too short on a busy machine.
-expect.set_options(timeout=DEADLINE * 1000)
+expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
 FLAGS = (
     "--headless",
     "--no-sandbox",
@@ -148,7 +149,7 @@ class Participant:
     async def wait_for_video(self, identity: str) -> None:
         """Wait until the video of another participant plays and changes."""
         await expect(self.tile(identity)).to_have_attribute("data-camera", "on")
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             width, height = await self.page.evaluate(_IS_MOVING, identity)
         assert width > 0
         assert height > 0
@@ -156,18 +157,18 @@ class Participant:
     async def wait_for_screen(self, identity: str) -> None:
         """Wait until the shared screen of another participant plays, changes, and has audible sound."""
         await expect(self.page.locator(f'.screen[data-identity="{identity}"]')).to_be_visible()
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self.page.evaluate(_IS_MOVING.replace(_TILE, _SCREEN), identity)
             await self.page.evaluate(_IS_AUDIBLE.replace(_TILE, _SCREEN), identity)
 
     async def wait_for_audio(self, identity: str) -> None:
         """Wait until the audio of another participant is louder than silence."""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self.page.evaluate(_IS_AUDIBLE, identity)
 
     async def wait_for_frozen_video(self, identity: str) -> None:
         """Wait until the video of another participant has stopped, while the own camera still delivers frames."""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self.page.evaluate(_IS_FROZEN, [identity, self.identity])
 
     async def wait_for_tile(self, identity: str, **state: str) -> None:
@@ -221,12 +222,12 @@ class WebSocketProxy:
 
     async def wait_for_request(self, method: str, times: int) -> None:
         """Wait until the page has sent this request so many times."""
-        async with asyncio.timeout(DEADLINE), self._more:
+        async with asyncio.timeout(TIMEOUT_SECONDS), self._more:
             await self._more.wait_for(lambda: [one["method"] for one in self.sent].count(method) >= times)
 
     async def wait_for_connections(self, times: int) -> None:
         """Wait until the page has connected so many times."""
-        async with asyncio.timeout(DEADLINE), self._more:
+        async with asyncio.timeout(TIMEOUT_SECONDS), self._more:
             await self._more.wait_for(lambda: self.opened >= times)
 
     async def _open(self, route: WebSocketRoute) -> None:
@@ -278,7 +279,7 @@ async def participant(
 ) -> AsyncIterator[Participant]:
     """Open a link. `scripts` run before those of the page, `wire` proxies its WebSocket, `window` is for `new_context`."""
     context = await browser.new_context(**{"viewport": {"width": 900, "height": 600}, **window})
-    context.set_default_timeout(DEADLINE * 1000)
+    context.set_default_timeout(TIMEOUT_SECONDS * 1000)
     try:
         page = await context.new_page()
         for script in (camera, *scripts):
@@ -324,7 +325,7 @@ class BrowserClient:
         """Call a method of the client. Return its result, or its error as a dict with `name` and the other fields."""
         script = """([client, verb, ...rest]) => client[verb](...rest).catch(
             (error) => ({ name: error.name, message: error.message, ...error }))"""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return await self._page.evaluate(script, [self._handle, verb, *arguments])
 
     async def evaluate(self, expression: str) -> Any:
@@ -338,5 +339,5 @@ class BrowserClient:
             if (isSeen()) done();
             else client.on("state", () => isSeen() && done());
         })"""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._page.evaluate(script, [self._handle, state])

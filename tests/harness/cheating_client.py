@@ -8,9 +8,10 @@ from collections.abc import AsyncIterator
 
 from playwright.async_api import Browser
 
-from harness.browser import DEADLINE, BrowserClient
+from harness.browser import BrowserClient
 from harness.meeting_page import ROOM
 from harness.node import RunningNode
+from harness.waiting import TIMEOUT_SECONDS
 
 # The first participant gets an offer from the second. The real connection has other directions than the SDP for the node.
 _GRASP = """{
@@ -90,12 +91,12 @@ class CheatingClient:
 
     async def wait_until_sent(self, packets: int) -> None:
         """Wait until this number of media packets has been sent."""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._client.evaluate(_SENT.replace("PACKETS", str(packets)))
 
     async def renegotiate(self) -> None:
         """Send a new offer and wait for its answer."""
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._client.evaluate("client.offerAgain()")
 
     async def received(self) -> int:
@@ -111,7 +112,7 @@ async def cheating_client(
     """Join with such a client. `says` is the direction in the SDP for the node, `whom` the identity of the other peer."""
     page = await browser.new_page()
     try:
-        await page.goto(node.http, timeout=DEADLINE * 1000)
+        await page.goto(node.http, timeout=TIMEOUT_SECONDS * 1000)
         client = await BrowserClient.join(page, node.url, token, ROOM)
         await client.evaluate(_GRASP.replace("SAYS", says).replace("WHOM", whom))
         yield CheatingClient(client)

@@ -12,8 +12,12 @@ from typing import Any
 
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN, ask
-from harness.process import TIMEOUT_SECONDS, NodeProcess, poll_until, serving_process
-from palaver.client import Client, RequestRefused, connect
+from harness.process import NodeProcess, serving_process
+from harness.waiting import poll_until, wait_until
+from palaver.client import RequestRefused, connect
+
+JOIN_PAUSE_SECONDS = 0.05
+"""Time between repeated joins of one client, in seconds, which keeps the client within its rate limit."""
 
 
 class ClusterNode:
@@ -155,15 +159,24 @@ def process_cluster(directory: Path, names: str = "", *flags: str) -> Iterator[P
         yield cluster
 
 
-async def _join_when_available(client: Client, room: str) -> None:
-    """Join a room. With `rooms.partition = "refuse"`, a node refuses joins until it has links to a majority."""
-    while client.state != "joined":
-        try:
-            await client.join(room)
-        except RequestRefused as error:
-            if error.reason != "unavailable":
-                raise
-            await asyncio.sleep(0.05)
+async def _wait_for_node_list(node: NodeProcess, urls: set[str]) -> None:
+    """Join a room again and again until the reply names exactly these URLs."""
+    async with connect(node.url, token := node.token("visitor")) as visitor:
+
+        async def has_joined() -> bool:
+            try:
+                await visitor.join("lobby")
+            except RequestRefused as error:
+                # With `rooms.partition = "refuse"`, a node refuses joins until it has links to a majority.
+                if error.reason != "unavailable":
+                    raise
+            return visitor.state == "joined"
+
+        async def names_all() -> bool:
+            return urls == {*(await visitor.call("join", room="lobby", token=token)).get("nodes", ())}
+
+        await wait_until(has_joined, pause=JOIN_PAUSE_SECONDS)
+        await wait_until(names_all, pause=JOIN_PAUSE_SECONDS)
 
 
 async def wait_until_clients_know_all_nodes(cluster: ProcessCluster) -> None:
@@ -173,8 +186,4 @@ async def wait_until_clients_know_all_nodes(cluster: ProcessCluster) -> None:
     await asyncio.to_thread(poll_until, lambda: all(names <= alive_members(node) for node in cluster.alive))
     urls = {node.running.url for node in cluster.alive}
     for node in cluster.alive:
-        async with connect(node.running.url, token := node.running.token("visitor")) as visitor:
-            async with asyncio.timeout(TIMEOUT_SECONDS):
-                await _join_when_available(visitor, "lobby")
-                while urls != {*(await visitor.call("join", room="lobby", token=token)).get("nodes", ())}:
-                    await asyncio.sleep(0.05)
+        await _wait_for_node_list(node.running, urls)

@@ -1,16 +1,14 @@
-"""Execution of the `palaver` command, to its end or beside a test."""
+"""Execution of the `palaver` command, to its end or beside a test. `harness.process` starts nodes."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+
+from harness.waiting import TIMEOUT_SECONDS
 
 
 def clean_environ(**more: str) -> dict[str, str]:
@@ -28,24 +26,12 @@ def palaver(*arguments: str, code: int = 0, python: Path | str = sys.executable)
 def run(*arguments: str, python: Path | str = sys.executable, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run the command and return its result. `variables` are added to the environment."""
     command = [str(python), "-m", "palaver.cli", *arguments]
-    return subprocess.run(command, env=clean_environ(**variables), capture_output=True, text=True, timeout=120)
+    return subprocess.run(
+        command, env=clean_environ(**variables), capture_output=True, text=True, timeout=2 * TIMEOUT_SECONDS
+    )
 
 
 async def start_palaver(*arguments: str) -> asyncio.subprocess.Process:
     """Start the command beside a node that runs in the event loop of the test."""
     command, pipe = (sys.executable, "-m", "palaver.cli", *arguments), asyncio.subprocess.PIPE
     return await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env=clean_environ())
-
-
-@contextmanager
-def dev_node(directory: Path, *flags: str) -> Iterator[dict[str, Any]]:
-    """Run `palaver dev` on free ports during the block, with its state in `directory`. Yield its JSON output."""
-    ports = ("--port", "0", "--http-port", "0", "--gossip-port", "0")
-    command = (sys.executable, "-m", "palaver.cli", "dev", "--json", "--state-dir", str(directory), *ports)
-    with subprocess.Popen([*command, *flags], env=clean_environ(), stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None
-        try:
-            yield json.loads(process.stdout.readline())
-        finally:
-            process.terminate()
-            process.wait(timeout=30)

@@ -73,7 +73,7 @@ def memory_of(node: NodeProcess, field: str = "VmRSS") -> int:
 async def cost_of(node: NodeProcess, work: Awaitable[object]) -> Cost:
     def longest_turn() -> float:
         node.process.send_signal(signals.SIGUSR1)
-        return float(node.process.stdout.readline())
+        return float(node.read_line())
 
     longest_turn()
     Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")  # resets the peak, VmHWM

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
+
 needs_coturn = pytest.mark.skipif(
     shutil.which("turnserver") is None, reason="turnserver is not installed (Debian: coturn)"
 )
@@ -55,7 +57,7 @@ async def coturn(
     assert process.stdout is not None
     drained: asyncio.Task[bytes] | None = None
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while b"UDP listener opened on" not in (line := await process.stdout.readline()):
                 assert line, "turnserver has ended"
         drained = asyncio.create_task(process.stdout.read())  # keeps the pipe from filling up

@@ -13,11 +13,12 @@ from typing import Final
 
 from playwright.async_api import Browser, Page
 
-from harness.browser import DEADLINE, chromium, chromium_path, participant
+from harness.browser import chromium, chromium_path, participant
 from harness.firefox import firefox
 from harness.host_network import HostNetwork
 from harness.process import NodeProcess, serving_process
 from harness.shaped_link import ShapedLink
+from harness.waiting import TIMEOUT_SECONDS
 
 NODE, PERSON = 1, 2
 GATEWAY_PORT, PAGE_PORT = 7880, 7881
@@ -77,7 +78,7 @@ class DistantBrowser:
             page = await browser.new_page()
             await page.goto(self._page)
             self._link.shape(round_trip_ms=round_trip_ms)
-            async with asyncio.timeout(DEADLINE):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 return float(await page.evaluate(_CONNECT, [self._url, self._node.token("maud")])) / round_trip_ms
 
     async def connect_firefox(self, round_trip_ms: int) -> float:
@@ -110,7 +111,7 @@ class DistantBrowser:
         with self._hosts.inside(NODE), urllib.request.urlopen(request) as answer:
             code = json.load(answer)["code"]
         self._link.shape(round_trip_ms=round_trip_ms, kbit=1600)
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await page.goto(f"{self._page}/#{code}", wait_until="commit")
             return float(await page.evaluate(_NAME_FIELD)) / round_trip_ms
 

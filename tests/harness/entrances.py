@@ -20,6 +20,7 @@ from livekit.protocol.room import ListParticipantsRequest
 from livekit.protocol.rtc import SignalRequest, SignalResponse
 
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER
 from palaver.signaling.tokens import mint
 
@@ -32,7 +33,8 @@ UPGRADE = {
     "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",
     "Sec-WebSocket-Version": "13",
 }
-TIMEOUT_SECONDS = 15
+END_SECONDS = 15
+"""Longest wait for a node to end a session, in seconds. Later, the timers for silent clients would end the session anyway."""
 
 
 def rpc(method: str, **params: Any) -> bytes:
@@ -235,7 +237,7 @@ class RawConnection:
 
     async def closed(self) -> int:
         """Read all remaining messages, and return the close code."""
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with asyncio.timeout(END_SECONDS):
             await self.read_to_the_end()
         assert self.close_code is not None
         return self.close_code

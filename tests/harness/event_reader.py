@@ -12,6 +12,7 @@ import aiohttp
 
 from harness.node import RunningNode
 from harness.operator import OPERATOR
+from harness.waiting import TIMEOUT_SECONDS
 
 
 class StreamEvent(NamedTuple):
@@ -27,7 +28,7 @@ class EventStreamReader:
 
     async def read_block(self) -> dict[str, str]:
         """Return the fields of the next block of the stream. A comment has no fields."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             lines = (await self.answer.content.readuntil(b"\n\n")).decode().splitlines()
         return dict(line.split(": ", 1) for line in lines if line and not line.startswith(":"))
 

@@ -9,6 +9,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.waiting import TIMEOUT_SECONDS
+
 SOURCE = Path(__file__).with_name("failing_disk.c")
 
 
@@ -50,7 +52,9 @@ class FailingDisk:
         failure."""
         command = [sys.executable, "-c", script, str(self.files), str(self.switches)]
         environ = {**os.environ, **self.environ}
-        done = subprocess.run(command, env=environ, capture_output=True, text=True, check=False, timeout=200)
+        done = subprocess.run(
+            command, env=environ, capture_output=True, text=True, check=False, timeout=4 * TIMEOUT_SECONDS
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout.splitlines()
 

@@ -11,11 +11,12 @@ from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanag
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.media import Sink
 from harness.operator import metrics
 from harness.video_measurements import NATIVE, ROOM, joined_client, media_node_of, send_video
+from harness.waiting import poll_until
 from palaver.client import Client
 from palaver.rtc.patterns import TestPicture
 

@@ -17,7 +17,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from harness.browser import DEADLINE, SMALL_CAMERA
+from harness.browser import SMALL_CAMERA
+from harness.waiting import TIMEOUT_SECONDS
 
 needs_firefox = pytest.mark.skipif(
     shutil.which("firefox-esr") is None, reason="Firefox is not installed (Debian: firefox-esr)"
@@ -41,7 +42,7 @@ class Firefox:
         """Send a command and return its result. Commands run one at a time, and no events are subscribed."""
         number = next(self._numbers)
         await self._socket.send_json({"id": number, "method": command, "params": params})
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             answer = await self._socket.receive_json()
         assert (answer["id"], answer["type"]) == (number, "success"), answer
         result: dict[str, Any] = answer["result"]
@@ -93,7 +94,7 @@ async def firefox(directory: Path, preferences: Mapping[str, int] = MappingProxy
     rest: asyncio.Task[bytes] | None = None
     try:
         where = None
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while where is None:
                 line = await process.stderr.readline()
                 assert line, "Firefox has ended"

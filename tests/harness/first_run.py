@@ -10,7 +10,6 @@ import os
 import shutil
 import subprocess
 import sysconfig
-import threading
 import venv
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,7 +18,7 @@ from typing import Any
 
 from harness.command import clean_environ
 from harness.operator import ask
-from harness.process import NodeProcess
+from harness.process import NodeProcess, dev_command
 from palaver.cli.native_build import ENGINE
 from palaver.server import make_token
 
@@ -108,22 +107,10 @@ class FreshClone:
     @contextmanager
     def node(self, *flags: str) -> Iterator[DevNode]:
         """Run `palaver dev` on free ports during the block."""
-        command = [
-            *(str(self.python), "-m", "palaver.cli", "dev", "--json", "--state-dir", str(self.root / "state")),
-            *("--port", "0", "--http-port", "0", "--gossip-port", "0", "--set", "media.port=0"),
-            *("--set", "log.format=json", *flags),
-        ]
-        lines: list[str] = []
-        pipe = subprocess.PIPE
+        settings = ("--set", "media.port=0", "--set", "log.format=json")
+        command = dev_command(self.root / "state", *settings, *flags, python=self.python)
         with (
             self._commands.open("r+b", buffering=0),  # keeps the commands until cargo reads them
-            subprocess.Popen(command, env=self._environment, stdout=pipe, stderr=pipe, text=True) as process,
+            DevNode(command, environment=self._environment) as node,
         ):
-            reader = threading.Thread(target=lambda: lines.extend(process.stderr or ()), daemon=True)
-            reader.start()
-            try:
-                yield DevNode(process, reader, lines)
-            finally:
-                process.kill()
-                reader.join()
-                print(*lines[-60:], sep="")  # pytest shows this output if the test fails
+            yield node

@@ -22,6 +22,7 @@ from pathlib import Path
 import pytest
 
 from harness.shaped_link import ShapedLink
+from harness.waiting import TIMEOUT_SECONDS
 
 NETNS = Path("/var/run/netns")
 CLONE_NEWNET = 0x40000000
@@ -137,7 +138,7 @@ class HostNetwork:
     def connect(self, host: int, port: int) -> socket.socket:
         """Return a connection to 127.0.0.1 of a host, which network faults do not affect."""
         with _in_namespace(self._name(host)):
-            return socket.create_connection(("127.0.0.1", port), timeout=30)
+            return socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_SECONDS)
 
     def inside(self, host: int) -> AbstractContextManager[None]:
         """Create new sockets of this thread on a host during the block."""

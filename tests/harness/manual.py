@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Literal
 
 from harness.npm import node_command
+from harness.waiting import TIMEOUT_SECONDS
 
 ROOT = Path(__file__).parents[2]
 GATEWAY = "ws://127.0.0.1:7880/v1"
@@ -68,7 +69,7 @@ async def run_example(
 async def wait_for_line(text: str, process: Process) -> str:
     """Return the next line of a program's output that contains `text`."""
     assert process.stdout is not None and process.stderr is not None
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         async for line in process.stdout:
             if text in line.decode():
                 return line.decode()

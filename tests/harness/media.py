@@ -14,6 +14,7 @@ from aiortc import MediaStreamTrack, RTCPeerConnection, RTCSessionDescription
 from aiortc.mediastreams import MediaStreamError
 
 from harness.remote_media_node import host_media, remote_media_node
+from harness.waiting import wait_until
 from palaver.media import EmbeddedMediaNode
 from palaver.media import media_node as media_node_of
 from palaver.rtc import peer_connection
@@ -24,17 +25,6 @@ from palaver.signaling.ports import LayerReason, SdpWithConsumerMids, SfuTranspo
 LOOPBACK = ("127.0.0.1",)
 ENGINE = "aiortc"
 """Media engine for `media_node`. With the prefix `far `, the engine is behind a simulated link."""
-DEADLINE = 60.0
-
-
-async def eventually(condition: Callable[[], bool], what: str, seconds: float = DEADLINE) -> None:
-    """Wait until a condition holds. Checks it every 10 ms."""
-    try:
-        async with asyncio.timeout(seconds):
-            while not condition():
-                await asyncio.sleep(0.01)
-    except TimeoutError:
-        raise AssertionError(f"not within {seconds} s: {what}") from None
 
 
 class Sink:
@@ -50,14 +40,14 @@ class Sink:
     async def wait_for_frames(self, count: int = 5) -> None:
         """Wait for this number of further frames."""
         goal = self.frames + count
-        await eventually(lambda: self.frames >= goal, f"{count} more {self.track.kind} frames")
+        await wait_until(lambda: self.frames >= goal, f"{count} more {self.track.kind} frames")
 
     async def assert_no_frames(self, frames_elsewhere: Sink | Callable[[], int], count: int = 8) -> None:
         """Assert that no frame arrives while `count` frames arrive elsewhere. Frames already sent may still arrive before."""
         counted = frames_elsewhere if callable(frames_elsewhere) else lambda: frames_elsewhere.frames
         for _ in range(3):
             mine, goal = self.frames, counted() + count
-            await eventually(lambda goal=goal: counted() >= goal, "frames elsewhere")
+            await wait_until(lambda goal=goal: counted() >= goal, "frames elsewhere")
             if self.frames == mine:
                 return
         raise AssertionError("frames keep coming")
@@ -188,8 +178,8 @@ async def media_node(states: RecordedMediaEvents | None = None) -> AsyncIterator
             yield await remote_media_node(carried, states) if carried is not None else node
         finally:
             await node.close()
-    await eventually(lambda: count_decoders() == 0, "decoder threads end")
-    await eventually(lambda: open_sockets() <= sockets, "sockets are closed")
+    await wait_until(lambda: count_decoders() == 0, "decoder threads end")
+    await wait_until(lambda: open_sockets() <= sockets, "sockets are closed")
 
 
 @contextlib.asynccontextmanager
@@ -227,8 +217,8 @@ async def no_tasks_left() -> AsyncIterator[None]:
     def left() -> set[asyncio.Task[object]]:
         return asyncio.all_tasks() - before - {mine}
 
-    await eventually(lambda: not left(), f"tasks end: {left()}")
+    await wait_until(lambda: not left(), f"tasks end: {left()}")
 
 
 async def wait_until_connected(pc: RTCPeerConnection) -> None:
-    await eventually(lambda: pc.connectionState == "connected", "the peer connection connects")
+    await wait_until(lambda: pc.connectionState == "connected", "the peer connection connects")

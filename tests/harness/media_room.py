@@ -6,8 +6,9 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
 
-from harness.media import LOOPBACK, Sink, count_decoders, eventually, no_tasks_left, open_sockets
+from harness.media import LOOPBACK, Sink, count_decoders, no_tasks_left, open_sockets
 from harness.node import RunningNode, running_node
+from harness.waiting import wait_until
 from palaver.client import Client, connect
 from palaver.client.publication import Publication
 from palaver.media.native import NativeConnection
@@ -25,16 +26,16 @@ async def room_with_clients(*names: str, **parts: Any) -> AsyncIterator[tuple[Ru
             clients.append(await stack.enter_async_context(client))
             await client.join("r")
         ids = {client.room.you.id for client in clients}
-        await eventually(
+        await wait_until(
             lambda: all(ids <= {each.room.you.id, *each.room.peers} for each in clients), "they see each other"
         )
         yield node, clients
-    await eventually(lambda: count_decoders() == 0, "decoder threads end")
-    await eventually(lambda: open_sockets() <= sockets, "sockets are closed")
+    await wait_until(lambda: count_decoders() == 0, "decoder threads end")
+    await wait_until(lambda: open_sockets() <= sockets, "sockets are closed")
 
 
 async def wait_for_producer(client: Client, producer: str) -> None:
-    await eventually(lambda: producer in client.room.producers, "the producer is announced")
+    await wait_until(lambda: producer in client.room.producers, "the producer is announced")
 
 
 async def subscribe_and_wait(client: Client, publication: Publication) -> Sink:

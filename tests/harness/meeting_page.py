@@ -9,9 +9,10 @@ from typing import Any, TypeVar
 import pytest
 from playwright.async_api import Browser, Page
 
-from harness.browser import DEADLINE, SMALL_CAMERA, BrowserClient, Participant, WebSocketProxy, join_link, participant
+from harness.browser import SMALL_CAMERA, BrowserClient, Participant, WebSocketProxy, join_link, participant
 from harness.media import LOOPBACK
 from harness.node import RunningNode, running_node
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client as PythonClient
 from palaver.client import connect
 
@@ -125,5 +126,5 @@ async def join_as_two_people(meeting: Meeting, url: str, *names: str) -> list[Pa
         await page.get_by_label("Your name").fill(name)
         await page.get_by_role("button", name="Join").click()
     for page in pages:
-        await page.wait_for_function(BOTH_PLAY, timeout=DEADLINE * 1000)
+        await page.wait_for_function(BOTH_PLAY, timeout=TIMEOUT_SECONDS * 1000)
     return pages

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.cluster import ClusterNode, poll_until
+from harness.cluster import ClusterNode
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 
 class MembershipLog:
@@ -18,13 +19,13 @@ class MembershipLog:
         return node.observed_statuses(about.node_id, self._last.get(node.process.pid, 0))
 
 
-TIMEOUT_SECONDS = 180.0
+AGREEMENT_TIMEOUT_SECONDS = 3 * TIMEOUT_SECONDS
 """Timeout in seconds. A host with poor reception may refute its failure for up to a minute before all members agree."""
 
 
 def wait_until_observed(since: MembershipLog, nodes: Iterable[ClusterNode], about: ClusterNode, belief: str) -> None:
     for node in nodes:
-        poll_until(lambda node=node: belief in since.observed_statuses(node, about), TIMEOUT_SECONDS)
+        poll_until(lambda node=node: belief in since.observed_statuses(node, about), seconds=AGREEMENT_TIMEOUT_SECONDS)
 
 
 def assert_no_false_failures(since: MembershipLog, nodes: Sequence[ClusterNode]) -> None:

@@ -10,9 +10,10 @@ from typing import Final
 from aiortc import MediaStreamTrack
 
 from harness.host_network import HostNetwork
-from harness.media import Sink, eventually
+from harness.media import Sink
 from harness.media_room import subscribe_and_wait
 from harness.process import serving_process
+from harness.waiting import wait_until
 from palaver.client import Client, connect
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, read_number
@@ -57,7 +58,7 @@ async def call_over_node(directory: Path, moving_host: int) -> AsyncIterator[tup
             with network.inside(moving_host):
                 network.change_address(moving_host)
                 last = camera.frames
-                await eventually(lambda: read_number(sink.last) > last + 1, "a frame that was sent after the change")
+                await wait_until(lambda: read_number(sink.last) > last + 1, "a frame that was sent after the change")
 
         yield clients[moving_host], move
 
@@ -79,11 +80,11 @@ async def peer_to_peer_call(directory: Path) -> AsyncIterator[tuple[Client, Move
         with network.inside(ROBOT):
             await robot.join(ROOM)
             await robot.call_peer(viewer.room.you.id, [TestPicture()])
-            await eventually(lambda: bool(sinks) and sinks[-1].frames > 0, "the robot is seen")
+            await wait_until(lambda: bool(sinks) and sinks[-1].frames > 0, "the robot is seen")
 
         async def move() -> None:
             with network.inside(ROBOT):
                 network.change_address(ROBOT)
-                await eventually(lambda: len(sinks) > 1 and sinks[-1].frames > 0, "the robot is seen again")
+                await wait_until(lambda: len(sinks) > 1 and sinks[-1].frames > 0, "the robot is seen again")
 
         yield robot, move

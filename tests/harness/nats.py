@@ -6,13 +6,13 @@ import json
 import shutil
 import signal
 import subprocess
-import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+
+from harness.waiting import poll_until
 
 needs_nats = pytest.mark.skipif(
     shutil.which("nats-server") is None, reason="nats-server is not installed (Debian: nats-server)"
@@ -62,15 +62,15 @@ class NatsServer:
 
 def _read_ports_file(process: subprocess.Popen[bytes], file: Path) -> dict[str, list[str]]:
     """Wait for the ports file, which the server writes when it listens."""
-    end, pause = time.monotonic() + 30, threading.Event()
-    while True:
+
+    def read() -> dict[str, list[str]]:
         assert process.poll() is None, "nats-server has ended"
-        assert time.monotonic() < end, "nats-server does not listen"
         try:
-            ports: dict[str, list[str]] = json.loads(file.read_bytes())
-            return ports
+            return json.loads(file.read_bytes())
         except (OSError, ValueError):  # missing or incomplete
-            pause.wait(0.005)
+            return {}
+
+    return poll_until(read, "nats-server listens")
 
 
 @contextmanager

@@ -69,10 +69,3 @@ async def running_node(
         yield RunningNode(node)
     finally:
         await node.close()
-
-
-async def wait_until(holds: Callable[[], object]) -> None:
-    """Wait until a condition holds, while the nodes of this process continue."""
-    async with asyncio.timeout(30):
-        while not holds():
-            await asyncio.sleep(0.001)

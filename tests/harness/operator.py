@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import aiohttp
 
 from harness.process import NodeProcess
+from harness.waiting import TIMEOUT_SECONDS
 
 ADMIN_TOKEN = "an-admin-token-for-tests-of-more-than-32-bytes"
 OPERATOR = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
@@ -41,7 +42,7 @@ def ask(
     data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     request = urllib.request.Request(http + path, data, {**AS_JSON, **headers}, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=30, context=trust) as answer:
+        with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS, context=trust) as answer:
             return Answer(answer.status, answer.read().decode())
     except urllib.error.HTTPError as refusal:
         with refusal:

@@ -1,56 +1,103 @@
-"""`palaver serve` as a separate process, for tests of signals, limits and a full disk."""
+"""Launcher of node processes for all tests and benchmarks."""
 
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from harness.command import clean_environ
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.protocol.types import Role
 from palaver.signaling.tokens import mint
 
-TIMEOUT_SECONDS = 60.0
-"""Default timeout in seconds, many times longer than an idle machine needs."""
-
-
-def poll_until(holds: Callable[[], Any], patience: float = TIMEOUT_SECONDS) -> Any:
-    """Poll until the result is true, and return it. Processes with their own clocks allow no other way to wait."""
-    end, pause = time.monotonic() + patience, threading.Event()
-    while not (answer := holds()):
-        assert time.monotonic() < end, f"not within {patience:g} s: {holds}"
-        pause.wait(0.1)
-    return answer
-
 
 class NodeProcess:
-    """A running `palaver serve` with its log entries."""
+    """Process of a node that has announced its addresses. Use as a context manager, which ends the process."""
 
-    def __init__(self, process: subprocess.Popen[str], reader: threading.Thread, lines: list[str]) -> None:
-        assert process.stdout is not None
-        first = process.stdout.readline()
-        if not first:
-            reader.join()
-            raise AssertionError(f"the node did not start: {''.join(lines)}")
-        where: dict[str, Any] = json.loads(first)
-        self.where = where
-        self.url: str = where["gateway"]
-        self.http: str = where["http"]
-        self.process = process
-        self._reader = reader
-        self._lines = lines
+    def __init__(
+        self,
+        command: Sequence[str | Path],
+        *,
+        name: str = "the node",
+        environment: Mapping[str, str] | None = None,
+        log: Path | None = None,
+        cores: Collection[int] | None = None,
+        stop_seconds: float = 0,
+    ) -> None:
+        """Start `palaver serve --json` or `palaver dev --json`, and wait for its line of JSON.
+
+        The log goes to the file `log`. Without a file, the log is kept in memory, and its end is printed after the block.
+        The process runs on `cores` only. After the block, the process has `stop_seconds` to exit on SIGTERM before it is killed.
+        Raises ChildProcessError if the node does not start.
+        """
+        self._name = name
+        self._log = log
+        self._stop_seconds = stop_seconds
+        self._lines: list[str] = []
+        with ExitStack() as files:
+            self.process = subprocess.Popen(
+                command,
+                env=clean_environ() if environment is None else environment,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE if log is None else files.enter_context(log.open("wb")),
+                text=True,
+                preexec_fn=None if cores is None else lambda: os.sched_setaffinity(0, cores),
+            )
+        self._reader = threading.Thread(target=self._lines.extend, args=(self.process.stderr or (),), daemon=True)
+        self._reader.start()
+        try:
+            self.where: dict[str, Any] = json.loads(self.read_line())
+        except BaseException:
+            self.__exit__()
+            raise
+        self.url: str = self.where["gateway"]
+        self.http: str = self.where["http"]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._stop_seconds:
+            self.process.terminate()
+            with suppress(subprocess.TimeoutExpired):
+                self.process.wait(self._stop_seconds)
+        self.kill()
+        self._reader.join()
+        for stream in (self.process.stdout, self.process.stderr):
+            if stream is not None:
+                stream.close()
+        if self._log is None:  # pytest shows this output if the test fails
+            print(f"--- end of the log of {self._name}:\n", *self._lines[-60:], sep="")
+
+    def read_line(self) -> str:
+        """Return the next line of stdout. Raise ChildProcessError if the process ends, or is killed after the timeout."""
+        assert self.process.stdout is not None
+        watchdog = threading.Timer(TIMEOUT_SECONDS, self.process.kill)
+        watchdog.start()
+        try:
+            line: str = self.process.stdout.readline()
+        finally:
+            watchdog.cancel()
+        if not line:
+            code, log = self.ended()
+            raise ChildProcessError(
+                f"{self._name} printed no line within {TIMEOUT_SECONDS:g} s and ended with {code}: {self._log or log}"
+            )
+        return line
 
     @property
     def logs(self) -> list[dict[str, Any]]:
-        """Log entries so far."""
+        """Log entries so far, if the log is kept in memory and has the format JSON."""
         return [json.loads(line) for line in self._lines if line.startswith("{")]
 
     def logged(self, event: str) -> list[dict[str, Any]]:
@@ -79,7 +126,7 @@ class NodeProcess:
 
     def ended(self) -> tuple[int, str]:
         """Wait for the end of the process. Return the exit code and everything from stderr."""
-        code = self.process.wait(timeout=60)
+        code = self.process.wait(timeout=TIMEOUT_SECONDS)
         self._reader.join()
         return code, "".join(self._lines)
 
@@ -107,32 +154,25 @@ def serving_process(
     `before` is a prefix that becomes the process, such as `ip netns exec …`. `python` may belong to another release.
     `variables` are added to the environment.
     """
-    config = write_settings(directory, more)
-    process = subprocess.Popen(
-        [
-            *before,
-            *(str(python), "-m", "palaver.cli", "serve", "--config", str(config), "--json"),
-            *("--port", "0", "--http-port", "0", "--state-dir", str(directory / "state"), *flags),
-        ],
-        env=clean_environ(**variables),
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
-    lines: list[str] = []
-    stderr = process.stderr
-    assert stderr is not None
-    reader = threading.Thread(target=lambda: lines.extend(stderr), daemon=True)
-    reader.start()
-    try:
-        yield NodeProcess(process, reader, lines)
-    finally:
-        process.kill()
-        process.wait()
-        reader.join()
-        print(
-            f"--- {directory.name}, its last words:", *lines[-60:], sep="\n"
-        )  # pytest shows this output if the test fails
-        for stream in (process.stdout, process.stderr):
-            if stream is not None:
-                stream.close()
+    command = [
+        *before,
+        *(python, "-m", "palaver.cli", "serve", "--config", write_settings(directory, more), "--json"),
+        *("--port", "0", "--http-port", "0", "--state-dir", directory / "state", *flags),
+    ]
+    with NodeProcess(command, name=directory.name, environment=clean_environ(**variables)) as node:
+        yield node
+
+
+def dev_command(directory: Path, *flags: str, python: Path | str = sys.executable) -> list[str | Path]:
+    """Return the command that runs `palaver dev` on free ports, with its state in `directory`."""
+    ports = ("--port", "0", "--http-port", "0", "--gossip-port", "0")
+    return [python, "-m", "palaver.cli", "dev", "--json", "--state-dir", directory, *ports, *flags]
+
+
+@contextmanager
+def dev_node(directory: Path, *flags: str) -> Iterator[dict[str, Any]]:
+    """Run `palaver dev` during the block, and yield its JSON output."""
+    with NodeProcess(dev_command(directory, *flags)) as node:
+        yield node.where
+        node.process.terminate()
+        node.ended()

@@ -18,8 +18,9 @@ from urllib.request import urlopen
 
 import trustme
 
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.coturn import free_port
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 FILES = Path(__file__).parents[2] / "deploy/proxies"
 
@@ -185,4 +186,4 @@ def proxy(name: str, place: ProxyAddresses, directory: Path) -> Iterator[None]:
         yield
     finally:
         process.terminate()
-        process.wait(timeout=20)
+        process.wait(timeout=TIMEOUT_SECONDS)

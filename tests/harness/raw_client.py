@@ -10,6 +10,7 @@ from typing import Any
 import aiohttp
 
 from harness.node import RunningNode
+from harness.waiting import TIMEOUT_SECONDS
 
 
 class RawClient:
@@ -21,7 +22,7 @@ class RawClient:
     async def ask(self, method: str, **params: Any) -> dict[str, Any]:
         """Return the reply. Earlier events are added to `events`."""
         await self.socket.send_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
-        while "method" in (message := await self.socket.receive_json(timeout=30)):
+        while "method" in (message := await self.socket.receive_json(timeout=TIMEOUT_SECONDS)):
             self.events.append(message)
         return message
 
@@ -31,7 +32,7 @@ class RawClient:
 
     async def closed(self) -> int:
         """Read all remaining events, and return the close code."""
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             async for message in self.socket:
                 self.events.append(message.json())
         assert self.socket.close_code is not None

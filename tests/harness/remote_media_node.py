@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import astuple
 
 from harness.memory_links import MemoryLinks, MemoryNetwork
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.links.port import NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
@@ -37,7 +38,7 @@ class EngineNode:
         task.add_done_callback(TASKS.discard)
 
     async def within(self, work: Awaitable[Any]) -> Any:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return await work
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from harness.browser import DEADLINE, Participant
+from harness.browser import Participant
+from harness.waiting import TIMEOUT_SECONDS
 
 # Each packet holds 20 ms, so the jitter buffer emits more packets than have arrived only if it has restored some. Concealed
 # samples would be no measure, because a busy machine also conceals audio that has arrived. The wait continues past `least`
@@ -31,5 +32,5 @@ async def wait_for_restored_audio(listener: Participant, losses: int) -> None:
 
     The listener's page needs the script `KEPT`.
     """
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await listener.page.evaluate(_RESTORED, losses)

@@ -14,10 +14,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from harness.cluster import ClusterNode, poll_until
+from harness.cluster import ClusterNode
 from harness.operator import metrics
 from harness.proxies import ProxiedCluster, proxied_cluster, proxy
 from harness.tls import trusting
+from harness.waiting import poll_until
 from palaver.client import ClientError, connect
 
 IN_CALLS = 9

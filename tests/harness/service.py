@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from harness.command import clean_environ
+from harness.waiting import TIMEOUT_SECONDS
 
 UNITS = Path(__file__).parents[2] / "deploy/systemd"
 PASS_SOCKET_COMMAND = (
@@ -111,7 +112,7 @@ class ServiceManagerStub:
             assert process.stderr is not None
             process.stderr.close()
 
-    def wait_for_notification(self, name: str, seconds: float = 60) -> str:
+    def wait_for_notification(self, name: str, seconds: float = TIMEOUT_SECONDS) -> str:
         """Wait for a notification, or any if `name` is empty, and return its value. Raises TimeoutError if none arrives."""
         self._told.settimeout(seconds)
         while True:
@@ -127,4 +128,4 @@ class ServiceManagerStub:
 
     def stop(self, process: subprocess.Popen[str]) -> int:
         process.send_signal(signal.SIGTERM)
-        return process.wait(timeout=60)
+        return process.wait(timeout=TIMEOUT_SECONDS)

@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 from playwright.async_api import Browser
 
 from harness import host_network, shaped_link
-from harness.browser import DEADLINE, KEPT, Participant, chromium, chromium_path, join_link, participant
+from harness.browser import KEPT, Participant, chromium, chromium_path, join_link, participant
 from harness.host_network import HostNetwork
 from harness.process import NodeProcess, serving_process
+from harness.waiting import TIMEOUT_SECONDS
 
 NODE, SENDER, VIEWER = 1, 2, 3
 ROOM: Final = "meeting"
@@ -199,7 +200,7 @@ async def wait_until_lower(viewer: Participant, selector: str, lines: int) -> No
 
 
 async def _resized(viewer: Participant, selector: str, least: int, most: int) -> None:
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await viewer.page.evaluate(_RESIZED, [selector, least, most])
 
 

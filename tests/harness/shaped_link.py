@@ -12,6 +12,8 @@ from functools import cache
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 
+from harness.waiting import TIMEOUT_SECONDS
+
 SOURCE = Path(__file__).with_name("network_shaper.c")
 QUEUE_MS = 300
 """Longest queueing delay in ms, as in a household router. Further frames are dropped."""
@@ -62,5 +64,5 @@ class ShapedLink:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.close()
-        self._process.wait(timeout=30)
+        self._process.wait(timeout=TIMEOUT_SECONDS)
         self._process.stdout.close()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from harness.browser import DEADLINE, Participant
+from harness.browser import Participant
+from harness.waiting import TIMEOUT_SECONDS
 
 # A shared window with a still pattern of fine lines.
 STILL_SCREEN = """navigator.mediaDevices.getDisplayMedia = async () => {
@@ -41,5 +42,5 @@ async def wait_until_sharp(viewer: Participant, identity: str) -> float:
 
     The viewer's page needs the script `KEPT`.
     """
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return float(await viewer.page.evaluate(_SHARP_AFTER, identity)) / 1000

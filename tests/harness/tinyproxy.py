@@ -13,7 +13,7 @@ from typing import NamedTuple
 import pytest
 
 from harness.coturn import free_port
-from harness.process import poll_until
+from harness.waiting import poll_until
 
 needs_tinyproxy = pytest.mark.skipif(
     shutil.which("tinyproxy") is None or os.geteuid() != 0, reason="needs root and tinyproxy (Debian: tinyproxy-bin)"

@@ -1,7 +1,8 @@
 """The timeout of all tests and benchmarks, and the function that waits for a condition.
 
 A timeout only guards against hanging, so one generous value serves everywhere. On a slow machine, or under a profiler, the
-environment variable `TEST_TIMEOUT_FACTOR` multiplies the value.
+environment variable `TEST_TIMEOUT_FACTOR` multiplies the value. A test that must finish before a timer of the product keeps a
+limit of its own, and says why.
 """
 
 from __future__ import annotations
@@ -10,48 +11,70 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 TIMEOUT_FACTOR = float(os.environ.get("TEST_TIMEOUT_FACTOR", "1"))
 TIMEOUT_SECONDS = 60.0 * TIMEOUT_FACTOR
 """Longest wait for one step, in seconds. An idle machine needs a small fraction of this time."""
 
-SHORTEST_PAUSE_SECONDS = 0.001
-LONGEST_PAUSE_SECONDS = 0.1
+MEMORY_PAUSES = (0.001, 0.01)
+"""Shortest and longest pause between polls of a condition that only reads memory, in seconds."""
+REQUEST_PAUSES = (0.02, 0.1)
+"""Shortest and longest pause between polls of a condition that may send requests or run commands, in seconds."""
+
+Condition = Callable[[], Any]
+Description = str | Callable[[], str]
+"""Text for the error of a wait that times out, or a function that returns the text at that moment."""
 
 
-async def wait_until(condition: Callable[[], Any], what: str = "", seconds: float = TIMEOUT_SECONDS) -> Any:
+async def wait_until(
+    condition: Condition, what: Description = "", seconds: float = TIMEOUT_SECONDS, *, pause: float | None = None
+) -> Any:
     """Poll a condition while the event loop runs, and return its first true result. The condition may be asynchronous.
 
-    Raises AssertionError after `seconds`. The error names `what`, or else the source line of the condition.
+    `pause` is a fixed time between polls in seconds, for a condition that is rate-limited or has side effects.
+    Raises AssertionError after `seconds`, even if an asynchronous condition hangs. The error names `what`, or else the source
+    line of the condition.
     """
-    pauses = _pauses(condition, what, seconds, asyncio.get_running_loop().time)
+    clock = asyncio.get_running_loop().time
+    began = clock()
     while True:
-        result = condition()
+        result, limits = condition(), MEMORY_PAUSES
         if inspect.isawaitable(result):
-            result = await result
+            limits = REQUEST_PAUSES
+            try:
+                async with asyncio.timeout_at(began + seconds) as timeout:
+                    result = await result
+            except TimeoutError as error:
+                if not timeout.expired():
+                    raise
+                raise _timeout_error(condition, what, seconds) from error
         if result:
             return result
-        await asyncio.sleep(next(pauses))
+        if (waited := clock() - began) >= seconds:
+            raise _timeout_error(condition, what, seconds)
+        await asyncio.sleep(_growing_pause(waited, *limits) if pause is None else pause)
 
 
-def poll_until(condition: Callable[[], Any], what: str = "", seconds: float = TIMEOUT_SECONDS) -> Any:
-    """Do the same as `wait_until` in code without an event loop."""
-    pauses = _pauses(condition, what, seconds, time.monotonic)
+def poll_until(
+    condition: Condition, what: Description = "", seconds: float = TIMEOUT_SECONDS, *, pause: float | None = None
+) -> Any:
+    """Do the same as `wait_until` in code without an event loop. A condition that can block needs a timeout of its own."""
+    began = time.monotonic()
     while not (result := condition()):
-        time.sleep(next(pauses))
+        if (waited := time.monotonic() - began) >= seconds:
+            raise _timeout_error(condition, what, seconds)
+        time.sleep(_growing_pause(waited, *REQUEST_PAUSES) if pause is None else pause)
     return result
 
 
-def _pauses(condition: Callable[[], Any], what: str, seconds: float, clock: Callable[[], float]) -> Iterator[float]:
-    """Yield the pauses between polls, and raise AssertionError at the deadline.
+def _growing_pause(waited: float, shortest: float, longest: float) -> float:
+    """Return a tenth of the time waited so far. Short waits end promptly, and long ones leave the processor to the nodes."""
+    return min(max(waited / 10, shortest), longest)
 
-    A pause is a tenth of the time waited so far. Short waits end promptly, and long ones leave the processor to the nodes.
-    """
-    began = clock()
-    while (waited := clock() - began) < seconds:
-        yield min(max(waited / 10, SHORTEST_PAUSE_SECONDS), LONGEST_PAUSE_SECONDS)
+
+def _timeout_error(condition: Condition, what: Description, seconds: float) -> AssertionError:
     code = getattr(condition, "__code__", None)
     place = f"{code.co_filename}:{code.co_firstlineno}" if code else repr(condition)
-    raise AssertionError(f"not within {seconds:g} s: {what or place}")
+    return AssertionError(f"not within {seconds:g} s: {what() if callable(what) else what or place}")

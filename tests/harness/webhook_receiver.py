@@ -14,6 +14,7 @@ import jwt
 from aiohttp import web
 
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 
 
@@ -42,7 +43,7 @@ class WebhookReceiver:
 
     async def wait_for_events(self, *, taken: int = 0, refused: int = 0) -> list[dict[str, Any]]:
         """Wait for this number of accepted and refused events. Return the accepted ones."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while len(self.taken) < taken or len(self.refused) < refused:
                 self._changed.clear()
                 await self._changed.wait()

@@ -17,6 +17,7 @@ from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.admin.web import MAX_BODY_BYTES
 from palaver.cli.local_node import LocalNodeClient
 from palaver.server import Admin
@@ -77,7 +78,7 @@ async def test_admin_api_request_without_the_admin_token_gets_401(
     raw = b"" if header is None else b"Authorization: " + header.encode("utf-8", "surrogateescape") + b"\r\n"
     reader, writer = await asyncio.open_connection(*operator.node.node.http_address)
     writer.write(b"GET " + path.encode() + b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + raw + b"\r\n")
-    reply = await asyncio.wait_for(reader.read(), 30)
+    reply = await asyncio.wait_for(reader.read(), TIMEOUT_SECONDS)
     writer.close()
     assert reply.startswith(b"HTTP/1.1 401 "), reply
     assert why.encode() in reply

@@ -21,6 +21,7 @@ from harness.npm import link_client, needs_websocket
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import ConnectionLost, RequestRefused, connect
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -28,7 +29,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 
 async def fetch(url: str) -> str:
     """Return what a server answers, once it has started."""
-    async with asyncio.timeout(30), ClientSession() as session:
+    async with asyncio.timeout(TIMEOUT_SECONDS), ClientSession() as session:
         while True:
             with suppress(ClientConnectorError):
                 async with session.get(url) as answer:
@@ -57,7 +58,7 @@ async def test_documented_admin_api_examples_succeed() -> None:
             # curl before 7.82 has no --json.
             command = re.sub(r"--json ('[^']*')", r"-H 'Content-Type: application/json' -d \1", command)
             run = await asyncio.create_subprocess_shell(command, stdout=asyncio.subprocess.PIPE, env=variables)
-            output, _ = await asyncio.wait_for(run.communicate(), 20)
+            output, _ = await asyncio.wait_for(run.communicate(), TIMEOUT_SECONDS)
             assert run.returncode == 0, command
             assert "error" not in json.loads(output), (command, output)
 

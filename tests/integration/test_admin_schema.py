@@ -9,8 +9,8 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from harness.command import dev_node
 from harness.operator import ADMIN_TOKEN, OPERATOR
+from harness.process import dev_node
 
 schemathesis = pytest.importorskip("schemathesis")
 

@@ -15,9 +15,10 @@ import pytest
 from harness.agent_worker import agent_worker, worker_variables
 from harness.command import palaver
 from harness.manual import code_blocks, run_example
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.node.agents import AgentDispatcher
 from palaver.server import make_token
@@ -25,7 +26,7 @@ from palaver.worker import Job, JobFunction, Worker
 
 
 async def next_message(caller: Client) -> dict[str, Any]:
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         async for event in caller.events():
             if event.name == "message":
                 return {"peer": event["from"], **event["data"]}

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from harness.agent_worker import Caller, agent_worker, list_workers
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
-from harness.process import poll_until
+from harness.waiting import poll_until
 from palaver.client import connect
 
 ROOMS = 6

@@ -7,8 +7,8 @@ from pathlib import Path
 from harness.encoder import encoder
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, _wait_for_data_channels, join, ours
-from harness.media import eventually
 from harness.node import running_node
+from harness.waiting import wait_until
 from harness.whip import WHIP_ENABLED, endpoint_url, player
 from palaver.rtc.patterns import TestTone
 
@@ -23,13 +23,13 @@ async def test_livekit_clients_in_the_audience_of_a_large_room_listen_chat_and_b
             await join(mike, node, "mike")
             await host.publish(TestTone(), source="microphone")
             await lena.hears("host")
-            await eventually(lambda: host.room.audience == 2, "the host learns the size of the audience")
+            await wait_until(lambda: host.room.audience == 2, "the host learns the size of the audience")
             state = await lena.until(lambda state: state["size"] == 3, "learns the size of the room")
             assert "mike" not in state["participants"] and not host.room.peers
 
             await _wait_for_data_channels(node, 2)
             await lena.run("say", "a question", "chat", [], True)
-            await eventually(lambda: heard == [("Lena", "a question")], "the host gets the question")
+            await wait_until(lambda: heard == [("Lena", "a question")], "the host gets the question")
             await host.say("an answer", topic="chat")
             state = await mike.until(lambda state: len(state["messages"]) >= 2, "gets both messages")
             assert [text for _, _, text in state["messages"]] == ["a question", "an answer"]
@@ -47,5 +47,5 @@ async def test_whep_player_in_the_audience_of_a_large_room_plays_a_whip_stream_t
         async with player(endpoint_url(node, "/whep"), node.token("viewer", ROOM)) as viewer:
             with encoder(endpoint_url(node, "/whip"), node.token("encoder", ROOM), tmp_path):
                 await viewer.wait_for_playback()
-                await eventually(lambda: host.room.audience == 1, "the player is counted")
+                await wait_until(lambda: host.room.audience == 1, "the player is counted")
                 assert [peer.identity for peer in host.room.peers.values()] == ["encoder"]

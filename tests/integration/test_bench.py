@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.node import RunningNode, running_node
-from harness.process import poll_until
+from harness.waiting import poll_until
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.plot import latency_plot
@@ -94,7 +94,7 @@ async def test_load_generator_ends_a_measurement_round_only_after_its_pending_jo
     plan = build_plan(short("joins", clients=8), parse_target(node.url), node.token, "r", join_tokens=8)
     run = LoadRun(replace(plan, timing=replace(plan.timing, warm_up=0.0, measure=0.05, drain=60.0, rounds=True)))
     run.go()
-    poll_until(lambda: run.progress()["phase"] == "draining", 10)  # blocks the node, so that all joins are in flight
+    poll_until(lambda: run.progress()["phase"] == "draining")  # blocks the node, so that all joins are in flight
     report = await asyncio.to_thread(poll_until, run.take_round)
     assert (report["stages"][0]["arrived"], report["stages"][0]["undrained"]) == (8, 0)
     assert not node.node.plane.sessions.sessions

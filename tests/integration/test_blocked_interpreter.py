@@ -11,11 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import poll_until
 from palaver.core import ClusterDriver, KeyManager, Suspected, ViewChanged
 
 BLOCKED = 10
-DEADLINE = 40.0
-"""Seconds for each thing that is waited for."""
 
 
 @pytest.fixture
@@ -29,11 +28,14 @@ def watchers() -> Iterator[list[ClusterDriver]]:
 
 
 def await_(descriptors: list[int], condition: Callable[[], bool], look: Callable[[], None]) -> None:
-    end = time.monotonic() + DEADLINE
-    while not condition():
-        assert time.monotonic() < end
+    def holds() -> bool:
+        if condition():
+            return True
         select.select(descriptors, [], [], 0.1)
         look()
+        return False
+
+    poll_until(holds, pause=0)
 
 
 @pytest.mark.timeout(150)

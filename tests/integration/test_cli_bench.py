@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 import trustme
 
-from harness.cluster import poll_until
 from harness.command import run, start_palaver
 from harness.node import RunningNode, running_node
 from harness.operator import metrics
 from harness.process import serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate
+from harness.waiting import poll_until, wait_until
 from palaver.bench.server_process import select_node
 from palaver.client import Client
 
@@ -93,9 +93,7 @@ async def test_bench_command_prints_partial_results_when_a_signal_stops_it(
     there = ("--url", node.url, "--config", config, "--json")
     process = await start_palaver("bench", "relay", *FAST, "--duration", "1h", "--pairs", "2", *there)
     sessions = node.node.plane.sessions.sessions
-    async with asyncio.timeout(30):
-        while len(sessions) < 4:
-            await asyncio.sleep(0.01)
+    await wait_until(lambda: len(sessions) >= 4)
     process.send_signal(number)
     out, err = await process.communicate()
     assert (process.returncode, err) == (0, b"")

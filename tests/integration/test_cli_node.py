@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness.command import clean_environ
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER, ask
 from unit.gateway.raw_websocket import knock, request
 
@@ -58,7 +59,7 @@ def announced(process: subprocess.Popen[str]) -> dict[str, Any]:
 
 def ended(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     """Its exit code, and the rest of what it wrote to stdout and stderr."""
-    out, err = process.communicate(timeout=30)
+    out, err = process.communicate(timeout=TIMEOUT_SECONDS)
     assert "Traceback" not in err
     return process.returncode, out, err
 

@@ -16,8 +16,9 @@ from typing import Any
 import pytest
 import trustme
 
-from harness.process import NodeProcess, poll_until, serving_process, write_settings
+from harness.process import NodeProcess, serving_process, write_settings
 from harness.tls import certificate, trusting
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import knock, request
 
@@ -186,7 +187,7 @@ def test_sighup_during_node_startup_reloads_the_settings_after_the_start(tmp_pat
     config = write_settings(tmp_path)
     serve = ("serve", "-c", str(config), "--port", "0", "--http-port", "0", "--state-dir", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as issuer:
-        issuer.settimeout(60)
+        issuer.settimeout(TIMEOUT_SECONDS)
         keys = f"auth.jwks=http://127.0.0.1:{issuer.getsockname()[1]}/keys"
         process = subprocess.Popen(
             [sys.executable, "-m", "palaver.cli", *serve, "--set", keys], stderr=subprocess.PIPE, text=True
@@ -197,7 +198,7 @@ def test_sighup_during_node_startup_reloads_the_settings_after_the_start(tmp_pat
     try:
         assert any("settings reloaded" in line for line in process.stderr)
         process.terminate()
-        assert process.wait(60) == 0
+        assert process.wait(TIMEOUT_SECONDS) == 0
     finally:
         process.kill()
         process.communicate()

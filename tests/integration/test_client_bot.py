@@ -14,9 +14,10 @@ import av
 import pytest
 
 from harness.command import run, start_palaver
-from harness.media import LOOPBACK, Reports, eventually, no_tasks_left
+from harness.media import LOOPBACK, Reports, no_tasks_left
 from harness.node import RunningNode, running_node
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import RequestRefused, connect
 from palaver.client.bot import Bot, UnplayableMedia, file_tracks
 from palaver.client.recording import Recording, RecordingError
@@ -44,7 +45,7 @@ async def test_two_bot_clients_receive_each_others_video_and_audio(mode: str) ->
         async with bots(node, "ann", "ben", mode=mode) as (ann, ben):
             for bot, other in (ann, "ben"), (ben, "ann"):
                 for source in "camera", "microphone":
-                    await eventually(
+                    await wait_until(
                         lambda bot=bot, key=f"{other}/{source}": bot.received.get(key, 0) >= 10, f"{other} {source}"
                     )
         assert min(ann.sent.values()) >= 10
@@ -52,9 +53,9 @@ async def test_two_bot_clients_receive_each_others_video_and_audio(mode: str) ->
 
 async def test_bot_uses_peer_to_peer_mode_by_default_if_its_room_does() -> None:
     async with no_tasks_left(), running_node() as node, bots(node, "ann", mode="p2p"):
-        await eventually(lambda: "r" in node.node.plane.sessions.rooms, "ann is there")
+        await wait_until(lambda: "r" in node.node.plane.sessions.rooms, "ann is there")
         async with bots(node, "ben") as (ben,):
-            await eventually(lambda: ben.received.get("ann/camera", 0) >= 5, "ann's picture")
+            await wait_until(lambda: ben.received.get("ann/camera", 0) >= 5, "ann's picture")
         assert ben.client.room.call == "p2p"
 
 
@@ -68,9 +69,9 @@ async def test_bot_recording_contains_the_received_video_and_audio(tmp_path: Pat
         bots(node, "ann"),
         bots(node, "rec", record=path, report=reports) as (recorder,),
     ):
-        await eventually(lambda: "recording" in reports, "the file is opened")
+        await wait_until(lambda: "recording" in reports, "the file is opened")
         seen = recorder.received.get("ann/camera", 0)
-        await eventually(lambda: recorder.received.get("ann/camera", 0) >= seen + 15, "pictures")
+        await wait_until(lambda: recorder.received.get("ann/camera", 0) >= seen + 15, "pictures")
     with av.open(str(path)) as file:
         kinds = [type(frame).__name__ for frame in file.decode()]
     assert kinds.count("VideoFrame") >= 10
@@ -82,9 +83,9 @@ async def test_bot_recording_includes_a_camera_that_a_participant_publishes_late
 
     async def recorded(track: TestPicture | TestTone, files: int) -> None:
         await ann.publish(track)
-        await eventually(lambda: reports.count("recording") == files, f"{files} files")
+        await wait_until(lambda: reports.count("recording") == files, f"{files} files")
         frames = sum(recorder.received.values())
-        await eventually(lambda: sum(recorder.received.values()) > frames + 20, "more is recorded")
+        await wait_until(lambda: sum(recorder.received.values()) > frames + 20, "more is recorded")
 
     async with (
         no_tasks_left(),
@@ -95,8 +96,8 @@ async def test_bot_recording_includes_a_camera_that_a_participant_publishes_late
             await ann.join("r")
             await recorded(TestTone(), 1)
             await recorded(TestPicture(), 2)
-        await eventually(lambda: "peerLeft" in reports, "she has left")
-        await eventually(lambda: not recorder._recorder._closing, "the files are finished")
+        await wait_until(lambda: "peerLeft" in reports, "she has left")
+        await wait_until(lambda: not recorder._recorder._closing, "the files are finished")
         for name, kind in ("out", "AudioFrame"), ("out-2", "VideoFrame"):
             with av.open(str(tmp_path / f"{name}.mkv")) as file:
                 assert file.duration
@@ -114,9 +115,9 @@ async def test_bot_records_a_camera_and_a_screen_share_in_separate_files(tmp_pat
         await ann.join("r")
         await ann.publish(TestPicture())
         await ann.publish(TestPicture(), source="screen")
-        await eventually(lambda: reports.count("recording") == 2, "two files")
+        await wait_until(lambda: reports.count("recording") == 2, "two files")
         seen = recorder.received["ann/screen"]
-        await eventually(lambda: recorder.received["ann/screen"] > seen + 30, "two seconds")
+        await wait_until(lambda: recorder.received["ann/screen"] > seen + 30, "two seconds")
     for name in "out", "out-2":
         with av.open(str(tmp_path / f"{name}.webm")) as file:
             times = [frame.time for frame in file.decode(video=0)]
@@ -128,7 +129,7 @@ async def test_bot_plays_a_media_file_once_and_leaves_the_room(tmp_path: Path) -
     await film(path)
     async with no_tasks_left(), running_node() as node, bots(node, "watcher") as (watcher,):
         client = connect(node.url, node.token("player", "r"), addresses=LOOPBACK)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await Bot(client, room="r", file=path).run()
         assert watcher.received["player/camera"] > 0
 
@@ -175,7 +176,7 @@ async def test_bot_command_joins_reports_and_leaves_on_ctrl_c(tmp_path: Path) ->
         assert process.stdout is not None
         seen: list[dict[str, Any]] = []
         expected = ["sending", "watching", "watching"]
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             # It publishes and subscribes at the same time: which is told first is chance.
             while sorted(line["event"] for line in seen if line["event"] != "joined") != expected:
                 line = await process.stdout.readline()

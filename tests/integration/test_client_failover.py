@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 
 from aiohttp import ClientSession
 
-from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.documented_client import DocumentedClient
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
-from harness.media import eventually
 from harness.npm import node_command
+from harness.waiting import poll_until, wait_until
 from palaver.client import connect
 
 
@@ -85,7 +85,6 @@ ROOM = "garden"
 TEMPO_SECONDS = 0.2
 """From one number of a person to the next."""
 STILL_SECONDS = 5.0
-PATIENCE_SECONDS = 60.0
 JS_TALKER = Path(__file__).parents[1] / "harness/js_talker.mjs"
 
 
@@ -201,7 +200,7 @@ async def all_are_heard(people: list[Person], numbers: dict[str, int] | None = N
             if identity != each.identity
         )
 
-    await eventually(are_heard, "everybody reads everybody", PATIENCE_SECONDS)
+    await wait_until(are_heard, "everybody reads everybody")
 
 
 @asynccontextmanager
@@ -211,13 +210,13 @@ async def talking(people: list[Person]) -> AsyncIterator[None]:
     async with asyncio.TaskGroup() as group:
         for each in people:
             group.create_task(CLIENTS[each.identity.partition("-")[0]](each, evening))
-        await eventually(lambda: all(each.peers for each in people), "all are in", PATIENCE_SECONDS)
+        await wait_until(lambda: all(each.peers for each in people), "all are in")
         evening.talk.set()
         await all_are_heard(people)
         yield
         await all_are_heard(people)
         evening.fall_silent.set()
-        await eventually(lambda: all(each.is_silent for each in people), "all is said", PATIENCE_SECONDS)
+        await wait_until(lambda: all(each.is_silent for each in people), "all is said")
         await all_are_heard(people, {each.identity: each.said for each in people})
         evening.leave.set()
     said = {each.identity: [*range(1, each.said + 1)] for each in people}

@@ -14,7 +14,8 @@ from aiortc import MediaStreamTrack
 
 from harness.manual import GATEWAY, code_blocks, run_example, wait_for_line
 from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
+from harness.waiting import wait_until
 from palaver.client import Client, TestTone, connect
 
 PAGE = "docs/python-client.md"

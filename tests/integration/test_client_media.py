@@ -9,8 +9,9 @@ import pytest
 from aiortc.mediastreams import MediaStreamError
 from av import VideoFrame
 
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
 from harness.media_room import room_with_clients, subscribe_and_wait, wait_for_producer
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, MediaEnded, RequestRefused, RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
@@ -60,7 +61,7 @@ async def test_python_client_pauses_and_resumes_video_as_publisher_and_as_subscr
         await sink.wait_for_frames()
         assert sink.times == sorted(set(sink.times))
         await camera.pause()
-        await eventually(lambda: bob.room.producers[camera.id].paused, "the pause is told")
+        await wait_until(lambda: bob.room.producers[camera.id].paused, "the pause is told")
 
 
 async def test_preferred_resolution_of_a_subscriber_tells_the_publisher_which_simulcast_layers_to_send() -> None:
@@ -70,7 +71,7 @@ async def test_preferred_resolution_of_a_subscriber_tells_the_publisher_which_si
         await wait_for_producer(bob, camera.id)
         subscription = await bob.subscribe(camera.id)
         await subscription.prefer(320, 180)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             async for event in alice.events():
                 if event.name == "producerWanted" and event["layers"] == [0]:
                     break
@@ -83,7 +84,7 @@ async def test_closing_a_publication_ends_its_subscriptions_and_frees_its_sdp_se
         subscription = await bob.subscribe(first.id)
         await Sink(subscription.track).wait_for_frames()
         await first.close()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await subscription.ended.wait()
         with pytest.raises(MediaStreamError):
             await subscription.track.recv()
@@ -92,7 +93,7 @@ async def test_closing_a_publication_ends_its_subscriptions_and_frees_its_sdp_se
         second = await alice.publish(TestPicture(width=160, height=120), source="screen")
         await wait_for_producer(bob, second.id)
         sink = Sink((await bob.subscribe(second.id)).track)
-        await eventually(lambda: sink.last is not None and sink.last.width == 160, "the other picture is there")
+        await wait_until(lambda: sink.last is not None and sink.last.width == 160, "the other picture is there")
         for transport in alice.media._send, *bob.media._recv:
             assert len(transport.pc.getTransceivers()) == 1
 
@@ -110,7 +111,7 @@ async def test_a_publication_closes_when_its_track_has_ended() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         publication = await alice.publish(Film())
         await wait_for_producer(bob, publication.id)
-        await eventually(lambda: publication.id not in bob.room.producers, "bob sees that it has ended")
+        await wait_until(lambda: publication.id not in bob.room.producers, "bob sees that it has ended")
         assert publication.closed
         assert publication.id not in alice.media.publications
 
@@ -185,8 +186,8 @@ async def test_timed_out_publish_or_subscribe_leaves_no_producer_or_consumer(mon
             with pytest.raises(RequestTimeout):
                 await giving_up()
         media = node.node.media
-        await eventually(lambda: not media._consumers, "the consumer is closed")
-        await eventually(lambda: list(bob.room.producers) == [camera.id], "the producer is closed")
+        await wait_until(lambda: not media._consumers, "the consumer is closed")
+        await wait_until(lambda: list(bob.room.producers) == [camera.id], "the producer is closed")
 
 
 async def test_two_python_clients_exchange_media_in_a_peer_to_peer_call() -> None:
@@ -201,13 +202,13 @@ async def test_two_python_clients_exchange_media_in_a_peer_to_peer_call() -> Non
         outgoing = await bob.call_peer(alice.room.you.id, [TestPicture(), TestTone()])
         await outgoing.connected()
         for end, width in (outgoing, 160), (answered[0], 320):
-            await eventually(lambda end=end: len(end.tracks) == 2, "both tracks are there")
+            await wait_until(lambda end=end: len(end.tracks) == 2, "both tracks are there")
             sinks = [Sink(track) for track in end.tracks]
             for sink in sinks:
                 await sink.wait_for_frames(10)
             assert {sink.last.width for sink in sinks if sink.track.kind == "video"} == {width}
         await outgoing.close()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(10):  # ICE would end the call after 30 s
             await answered[0].ended.wait()
 
 
@@ -264,7 +265,7 @@ async def test_peer_to_peer_call_ends_when_the_other_peer_leaves_the_room() -> N
         outgoing = await bob.call_peer(alice.room.you.id, [TestTone()])
         await outgoing.connected()
         await alice.leave()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(10):  # ICE would end the call after 30 s
             await outgoing.ended.wait()
 
 
@@ -276,7 +277,7 @@ async def test_two_cameras_and_two_microphones_of_one_participant_are_received_a
         assert (front.last.width, rear.last.width) == (320, 160)
         await publications[0].close()
         await publications[2].close()
-        await eventually(lambda: len(viewer.media.subscriptions) == 2, "the viewer has heard of both ends")
+        await wait_until(lambda: len(viewer.media.subscriptions) == 2, "the viewer has heard of both ends")
         for sink in rear, microphones[1]:
             await sink.wait_for_frames(20)
         assert [each.source for each in viewer.room.producers.values()] == ["camera", "microphone"]

@@ -9,7 +9,7 @@ import pytest
 from aiortc.rtcdtlstransport import State
 from msgspec.structs import replace
 
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
 from harness.media_room import (
     break_connection,
     room_with_clients,
@@ -17,6 +17,7 @@ from harness.media_room import (
     subscribe_and_wait,
     wait_for_producer,
 )
+from harness.waiting import wait_until
 from palaver.client import RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 
@@ -38,7 +39,7 @@ async def test_publication_closed_during_media_recovery_stays_closed(monkeypatch
         await subscribe_and_wait(bob, voice)
         assert list(bob.room.producers) == [voice.id]
         reading = f"fan-out of video {camera.track.id}"
-        await eventually(
+        await wait_until(
             lambda: reading not in [task.get_name() for task in asyncio.all_tasks()],
             "the track is left alone",
         )
@@ -50,9 +51,9 @@ async def test_python_client_media_continue_after_a_lost_signaling_websocket() -
         sink = await subscribe_and_wait(bob, camera)
         for client in alice, bob:
             client._session._socket.socket._transport.disconnect(False)
-        await eventually(lambda: "reconnecting" in (alice.state, bob.state), "the loss is noticed")
+        await wait_until(lambda: "reconnecting" in (alice.state, bob.state), "the loss is noticed")
         await sink.wait_for_frames()
-        await eventually(lambda: alice.state == bob.state == "joined", "both come back")
+        await wait_until(lambda: alice.state == bob.state == "joined", "both come back")
         await sink.wait_for_frames()
 
 
@@ -62,8 +63,8 @@ async def test_python_client_publishes_its_tracks_again_after_a_lost_session() -
         await subscribe_and_wait(bob, camera)
         alice._session._ticket = "lost"
         alice._session._socket.socket._transport.disconnect(False)
-        await eventually(lambda: bool(bob.media.subscriptions) is False, "the old producer is closed")
-        await eventually(lambda: camera.id in bob.room.producers, "the producer is back")
+        await wait_until(lambda: bool(bob.media.subscriptions) is False, "the old producer is closed")
+        await wait_until(lambda: camera.id in bob.room.producers, "the producer is back")
         await subscribe_and_wait(bob, camera)
 
 
@@ -80,7 +81,7 @@ async def test_python_client_can_subscribe_from_the_event_of_a_producer_it_misse
         del bob.room.producers[voice.id]  # as if it came while bob was away
         bob._session._ticket = "lost"
         bob._session._socket.socket._transport.disconnect(False)
-        await eventually(lambda: bool(subscribing), "the producer is told")
+        await wait_until(lambda: bool(subscribing), "the producer is told")
         await Sink((await subscribing[0]).track).wait_for_frames()
 
 
@@ -92,12 +93,12 @@ async def test_python_client_recreates_a_broken_send_or_receive_transport() -> N
         sink = Sink(subscription.track)
         await sink.wait_for_frames()
         break_connection(server_connection(node, "recv"))
-        await eventually(lambda: "recv.1" in bob.media.states, "the receiving connection is made anew")
+        await wait_until(lambda: "recv.1" in bob.media.states, "the receiving connection is made anew")
         await sink.wait_for_frames()
         assert not subscription.closed
         break_connection(server_connection(node, "send"))
-        await eventually(lambda: alice.media.states["send"] != "connected", "the loss is noticed")
-        await eventually(lambda: alice.media.states["send"] == "connected", "the sending connection is made anew")
+        await wait_until(lambda: alice.media.states["send"] != "connected", "the loss is noticed")
+        await wait_until(lambda: alice.media.states["send"] == "connected", "the sending connection is made anew")
         await sink.wait_for_frames(10)
         assert not subscription.closed
 
@@ -118,16 +119,16 @@ async def test_python_client_recreates_a_broken_transport_only_once_and_can_paus
             reply = await answered(method, **params)
             if method == "closeConsumer":
                 break_connection(server_connection(node, "recv"))
-                await eventually(lambda: breaking.state == "closed", "the client has heard of it")
+                await wait_until(lambda: breaking.state == "closed", "the client has heard of it")
                 await subscription.pause()
                 await subscription.resume()
             return reply
 
         monkeypatch.setattr(bob, "call", call_while_it_breaks)
         break_connection(server_connection(node, "send"))
-        await eventually(lambda: "recv.1" in bob.media.states, "the connections are made anew")
+        await wait_until(lambda: "recv.1" in bob.media.states, "the connections are made anew")
         await sink.wait_for_frames()
-        await eventually(lambda: not bob.media._tasks, "nothing more is to be done")
+        await wait_until(lambda: not bob.media._tasks, "nothing more is to be done")
         assert "recv.1" in bob.media.states
 
 
@@ -167,7 +168,7 @@ async def test_python_client_restarts_its_media_transport_only_once_if_an_offer_
 async def test_python_client_publishes_a_track_even_if_its_peer_connection_closes_at_that_moment() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         await alice.publish(TestPicture())
-        await eventually(lambda: alice.media.states["send"] == "connected", "the connection is there")
+        await wait_until(lambda: alice.media.states["send"] == "connected", "the connection is there")
         publishing = asyncio.create_task(alice.publish(TestTone()))
         alice.media._send.pc.getTransceivers()[0].receiver.transport._set_state(State.CLOSED)
         voice = await publishing
@@ -190,7 +191,7 @@ async def test_python_client_retries_a_failed_media_recovery(
 
         monkeypatch.setattr(bob, "call", call_without_answer)
         break_connection(server_connection(node, "recv"))
-        await eventually(lambda: not unanswered, "the node seems busy")
+        await wait_until(lambda: not unanswered, "the node seems busy")
         await sink.wait_for_frames(10)
 
 
@@ -212,7 +213,7 @@ async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_
             (session,) = plane.sessions.index.sessions_of("alice")
             session.claims, session.renews_at = replace(session.claims, expires_at=plane.wall()), None
             plane.auth.token_expiry.schedule(session)
-            await eventually(lambda: session.state == "suspended", "the token has expired")
+            await wait_until(lambda: session.state == "suspended", "the token has expired")
             for sink in sinks:
                 await sink.assert_no_frames(clock)
             assert session.state == "suspended"

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.media import eventually
 from harness.node import RunningNode, running_node
+from harness.waiting import wait_until
 from palaver.client import Client, ConnectionLost, Event, RequestRefused, connect
 
 NO_MEDIA = {"embedded": False}
@@ -21,7 +21,7 @@ def said(client: Client, name: str) -> list[Event]:
 
 
 async def arrived(client: Client, node: RunningNode) -> None:
-    await eventually(lambda: (client.url, client.state) == (node.url, "joined"), f"it is at {node.url}")
+    await wait_until(lambda: (client.url, client.state) == (node.url, "joined"), f"it is at {node.url}")
 
 
 async def test_clients_of_a_draining_node_move_to_the_announced_node() -> None:
@@ -38,7 +38,7 @@ async def test_clients_of_a_draining_node_move_to_the_announced_node() -> None:
         await arrived(alice, there)
         await arrived(bob, there)
         assert len(rejoined) == 1, "the other node does not know the session: it is a new one"
-        await eventually(lambda: len(alice.room.peers) == 1, "alice sees bob again")
+        await wait_until(lambda: len(alice.room.peers) == 1, "alice sees bob again")
         assert (await alice.call("roomInfo"))["counts"]["peers"] == 2
         assert not here.node.gateway.table.sockets
         assert there.node.plane.messages.errors == {"not_found": 2}, "each has shown its ticket once"
@@ -52,7 +52,7 @@ async def test_python_client_request_after_the_session_has_ended_raises_with_the
         await alice.join("garden")
         with pytest.raises(RequestRefused):
             await alice.call("dance")
-        await eventually(lambda: alice.state == "closed", "the node closes the connection")
+        await wait_until(lambda: alice.state == "closed", "the node closes the connection")
         with pytest.raises(ConnectionLost, match="too many errors") as lost:
             await alice.call("heartbeat")
         assert lost.value.code == 4505
@@ -76,7 +76,7 @@ async def test_join_cancelled_by_the_python_client_leaves_no_participant_in_the_
 
         monkeypatch.setattr(bob._session, "_handle_message", take_all_but_the_join)
         joining = asyncio.create_task(bob.join("garden"))
-        await eventually(lambda: joined, "bob has a seat")
+        await wait_until(lambda: joined, "bob has a seat")
         joining.cancel()
         await bob.leave()
-        await eventually(lambda: left, "bob has left")
+        await wait_until(lambda: left, "bob has left")

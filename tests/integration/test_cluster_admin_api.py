@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from harness.event_reader import event_stream
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import RawClient, connected_client, joined_client
+from harness.waiting import wait_until
 
 NAMES = ("a", "b", "c")
 

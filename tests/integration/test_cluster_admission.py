@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN, ask
+from harness.waiting import poll_until
 
 pytestmark = pytest.mark.timeout(300)
 Pair = tuple[ClusterNode, ClusterNode]

@@ -17,11 +17,13 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, poll_until, process_cluster
-from harness.command import clean_environ, dev_node, palaver
+from harness.cluster import ClusterNode, process_cluster
+from harness.command import clean_environ, palaver
 from harness.operator import ADMIN_TOKEN
+from harness.process import dev_node
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -117,7 +119,7 @@ def test_streaming_command_exits_when_its_stdout_is_closed(tmp_path: Path) -> No
                 assert process.stdout.readline()
                 process.stdout.close()
                 try:
-                    process.wait(20)
+                    process.wait(TIMEOUT_SECONDS)
                 finally:
                     process.kill()
                 assert process.stderr.read() == b""
@@ -171,7 +173,7 @@ def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, nu
             break
     assert len(pids) == 2
     process.send_signal(number)
-    assert process.wait(60) in (0, 130)  # as after Ctrl-C: the view has begun, or not yet
+    assert process.wait(TIMEOUT_SECONDS) in (0, 130)  # as after Ctrl-C: the view has begun, or not yet
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
     assert list(tmp_path.glob("palaver-cluster-*")) == []
     process.stderr.close()
@@ -194,7 +196,7 @@ def test_trial_cluster_stops_when_sigterm_arrives_during_a_finalizer(tmp_path: P
     """Python discards an exception that a signal handler raises while a finalizer runs."""
     command = [sys.executable, "-c", SIGTERM_IN_A_FINALIZER]
     environ = clean_environ(TMPDIR=str(tmp_path))
-    ended = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=60, check=True)
+    ended = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=True)
     assert "Exception ignored" in ended.stderr
     assert list(tmp_path.glob("palaver-cluster-*")) == []
 

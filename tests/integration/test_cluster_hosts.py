@@ -12,10 +12,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import poll_until
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.host_network import needs_hosts
-from harness.membership_log import TIMEOUT_SECONDS, MembershipLog, assert_no_false_failures, wait_until_observed
+from harness.membership_log import (
+    AGREEMENT_TIMEOUT_SECONDS,
+    MembershipLog,
+    assert_no_false_failures,
+    wait_until_observed,
+)
+from harness.waiting import poll_until
 
 HOSTS = int(os.environ.get("HOSTS", "20"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5
@@ -54,7 +59,7 @@ def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_fa
     assert_no_false_failures(since, others)
     cluster.network.remove_faults()
     # One view again, in which it may be damped: with little of what it heard it has refuted, and gone again.
-    poll_until(lambda: cluster.is_settled(but=FAILED), TIMEOUT_SECONDS)
+    poll_until(lambda: cluster.is_settled(but=FAILED), seconds=AGREEMENT_TIMEOUT_SECONDS)
     assert_no_false_failures(since, others)
 
 

@@ -12,8 +12,8 @@ import pytest
 import uvloop
 
 from harness.links import LinkContractTests, RecordingListener, linked_pair
-from harness.node import wait_until
 from harness.process_talker import SenderScript
+from harness.waiting import wait_until
 from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import Handshaker, configure_socket

@@ -12,12 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, alive_members, poll_until, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
 from harness.command import palaver
 from harness.coturn import free_port
 from harness.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
 from harness.operator import ADMIN_TOKEN, ask, metrics
 from harness.process import serving_process
+from harness.waiting import poll_until
 from palaver.client import RequestRefused, connect
 
 pytestmark = pytest.mark.timeout(300)

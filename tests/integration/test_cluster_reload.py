@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, alive_members, poll_until, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
 from harness.command import palaver
 from harness.process import write_settings
+from harness.waiting import poll_until
 
 pytestmark = pytest.mark.timeout(300)
 

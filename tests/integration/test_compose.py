@@ -15,10 +15,10 @@ from typing import Any
 
 import yaml
 
-from harness.cluster import poll_until
 from harness.command import clean_environ
 from harness.coturn import free_port
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.gossip.invitation import read_invitation
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -36,7 +36,7 @@ def put_program(folder: Path, name: str, line: str) -> None:
 
 def asked(url: str) -> str:
     try:
-        with urllib.request.urlopen(url, timeout=10) as answer:
+        with urllib.request.urlopen(url, timeout=TIMEOUT_SECONDS) as answer:
             return answer.read().decode()
     except OSError:
         return ""

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.cluster import poll_until
 from harness.command import clean_environ
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 ROOT = Path(__file__).parents[2]
 TEXT = re.sub(r"\\\n\s*", " ", (ROOT / "deploy/Containerfile").read_text())
@@ -89,5 +89,5 @@ def test_container_command_starts_without_aiortc_is_healthy_and_drains(
     process, health = node
     poll_until(lambda: health() == 0)
     process.send_signal(signal.SIGTERM)
-    assert process.wait(timeout=60) == 0
+    assert process.wait(timeout=TIMEOUT_SECONDS) == 0
     assert health() == 1

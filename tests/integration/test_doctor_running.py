@@ -14,11 +14,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import trustme
 
-from harness.cluster import poll_until
 from harness.doctor import DoctorSetup, doctor
 from harness.nats import needs_nats
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cluster import Authority
 from palaver.doctor.gateway_url import check_handshake_status
 
@@ -37,7 +37,7 @@ def forgetful_proxy(target: list[str], trusted: ssl.SSLContext | None = None) ->
             kept = {name: value for name, value in self.headers.items() if name.lower() not in HOP_BY_HOP}
             request = urllib.request.Request(target[0] + self.path, headers=kept)
             try:
-                with urllib.request.urlopen(request, context=trusted, timeout=20) as answer:
+                with urllib.request.urlopen(request, context=trusted, timeout=TIMEOUT_SECONDS) as answer:
                     status = answer.status
             except urllib.error.HTTPError as refused:
                 status = refused.code

@@ -11,6 +11,7 @@ from harness.livekit.raw_client import joined, receive, send
 from harness.process import NodeProcess, serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER
 from palaver.signaling.tokens import mint
 
@@ -54,7 +55,7 @@ async def exchange(node: NodeProcess, request: str) -> str:
     reader, writer = await asyncio.open_connection(url.hostname, url.port)
     try:
         writer.write(request.encode())
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return (await reader.read()).decode()
     finally:
         writer.close()

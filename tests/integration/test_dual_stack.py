@@ -14,6 +14,7 @@ from harness.coturn import free_port
 from harness.node import running_node
 from harness.operator import ask
 from harness.raw_client import connected_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager
@@ -33,8 +34,7 @@ async def test_websocket_gateway_and_admin_http_port_accept_ipv4_and_ipv6() -> N
             async with connected_client(f"ws://{host}:{gateway}/v1"):
                 (connected,) = node.node.gateway.table.sockets
                 assert connected.address == host.strip("[]")  # and not ::ffff:127.0.0.1
-            while node.node.gateway.table.sockets:
-                await asyncio.sleep(0)
+            await wait_until(lambda: not node.node.gateway.table.sockets)
 
 
 async def test_worker_processes_share_a_dual_stack_port() -> None:
@@ -71,7 +71,7 @@ async def test_dual_stack_udp_socket_exchanges_datagrams_with_an_ipv4_peer() -> 
     wide, four = await UdpTransport.open("wide", "::"), await UdpTransport.open("four")
     wide.add_peer("four", four.address)
     four.add_peer("wide", ("127.0.0.1", wide.address[1]))
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await four.send("wide", b"there")
         assert await wide.receive("four") == b"there"
         await wide.send("four", b"and back")
@@ -85,7 +85,7 @@ async def test_wildcard_udp_socket_replies_from_the_address_that_the_peer_sent_t
     wide, peer = await UdpTransport.open("wide", everywhere), await UdpTransport.open("peer")
     wide.add_peer("peer", peer.address)
     peer.add_peer("wide", ("127.0.0.9", wide.address[1]))  # the kernel would reply from 127.0.0.1
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await peer.send("wide", b"question")
         assert await wide.receive("peer") == b"question"
         await wide.send("peer", b"answer")

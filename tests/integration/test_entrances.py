@@ -22,10 +22,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from harness.entrances import (
     CLIENTS,
     DOORS,
+    END_SECONDS,
     PARTICIPANT,
     PING,
     ROOM,
-    TIMEOUT_SECONDS,
     UPGRADE,
     WITHOUT_TOKEN,
     Client,
@@ -37,8 +37,9 @@ from harness.entrances import (
     is_admitted,
     raw_connection,
 )
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.settings import SECRET
+from harness.waiting import wait_until
 from harness.whip import FRAGMENT
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.room_admin import KickUser
@@ -153,8 +154,7 @@ async def wait_for_the_end(node: RunningNode, client: Client, connection: RawCon
     """Wait until a client's session has ended, and assert that its token admits it no longer."""
     if client.opcode:
         await connection.closed()
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        await wait_until(lambda: not identities(node))
+    await wait_until(lambda: not identities(node), seconds=END_SECONDS)
     assert not await is_admitted(node.url, client, token)
 
 

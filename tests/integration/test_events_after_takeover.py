@@ -9,9 +9,9 @@ from typing import Any
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.media import LOOPBACK
-from harness.node import wait_until
 from harness.replayed_room import ReplayedRoom
 from harness.settings import KEY_ID
+from harness.waiting import wait_until
 from harness.webhook_receiver import WebhookReceiver, webhook_receiver
 from palaver.client import connect
 

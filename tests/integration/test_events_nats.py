@@ -14,8 +14,9 @@ import pytest
 from nats.js import JetStreamContext
 
 from harness.nats import NatsServer, nats_server, needs_nats
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.webhooks import nats_delivery
 
 pytestmark = [needs_nats, pytest.mark.usefixtures("programs")]
@@ -54,7 +55,7 @@ async def published(server: NatsServer, count: int) -> list[dict[str, Any]]:
     """All that the stream has, once there are so many; each event is labelled with what it says."""
     async with streams(server) as each:
         subscription = await each.subscribe("palaver-events.>", ordered_consumer=True)
-        messages = [await subscription.next_msg(timeout=20) for _ in range(count)]
+        messages = [await subscription.next_msg(timeout=TIMEOUT_SECONDS) for _ in range(count)]
     events = [json.loads(message.data) for message in messages]
     for message, event in zip(messages, events, strict=True):
         assert message.subject == f"palaver-events.{event['event']}"

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 from harness.command import clean_environ
+from harness.process import NodeProcess
 
 PAGE = Path(__file__).parents[2] / "docs/deploying.md"
 
@@ -28,11 +29,6 @@ def test_documented_installation_steps_pass_the_doctor_checks(tmp_path: Path) ->
     palaver = (sys.executable, "-m", "palaver")
     serve = (*palaver, "serve", "--config", str(tmp_path / "palaver/palaver.toml"), "--json")
     ports = ("--port", "0", "--http-port", "0")
-    with subprocess.Popen([*serve, *ports], env=there, stdout=subprocess.PIPE, text=True) as node:
-        try:
-            assert node.stdout is not None
-            assert node.stdout.readline().startswith("{"), "it listens"
-            doctor = subprocess.run([*palaver, "doctor"], env=there, capture_output=True, text=True, check=False)
-        finally:
-            node.terminate()
+    with NodeProcess([*serve, *ports], environment=there):
+        doctor = subprocess.run([*palaver, "doctor"], env=there, capture_output=True, text=True, check=False)
     assert (doctor.returncode, re.findall("^wrong.*", doctor.stdout, re.MULTILINE)) == (0, []), doctor.stderr

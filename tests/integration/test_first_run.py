@@ -16,9 +16,10 @@ from livekit import api
 from harness.encoder import encoder, write_certificate
 from harness.first_run import DevNode, FreshClone
 from harness.livekit.client import python_client
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
 from harness.node import running_node
 from harness.operator import metrics
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -50,10 +51,10 @@ class Call:
         picture, sound = self._sinks
         await picture.wait_for_frames(15)
         await sound.wait_for_frames(50)
-        await eventually(lambda: sound.last.to_ndarray().max() > 1000, "the tone is heard")
+        await wait_until(lambda: sound.last.to_ndarray().max() > 1000, "the tone is heard")
 
     async def continues_on_new_connections(self) -> None:
-        await eventually(lambda: not self._transports() & self._first_transports, "the clients reconnect their media")
+        await wait_until(lambda: not self._transports() & self._first_transports, "the clients reconnect their media")
         await self.is_seen_and_heard()
 
 
@@ -68,7 +69,7 @@ async def call(sender_at: DevNode, receiver_at: DevNode) -> AsyncIterator[Call]:
         await receiver.join("demo")
         await sender.join("demo")
         published = [await sender.publish(track) for track in (TestPicture(), TestTone())]
-        await eventually(lambda: len(receiver.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(receiver.room.producers) == 2, "both tracks are announced")
         running = Call(sender, receiver, [Sink((await receiver.subscribe(track.id)).track) for track in published])
         await running.is_seen_and_heard()
         yield running
@@ -80,7 +81,7 @@ def media_issues(node: DevNode) -> list[str]:
 
 async def refusal(node: DevNode, text: str) -> Reply:
     """Publish by WHIP until the answer contains the text, and return that answer."""
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while text not in (reply := await ask(node.where["whip"], body=OBS)).text:
             assert reply.status == 503
     return reply
@@ -109,17 +110,17 @@ async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to
             ends: list[object] = []
             running.sender.on("recordingEnded", ends.append)
             await running.sender.call("startRecording")
-            await eventually(lambda: recorded_frames(folder) > 0, "the call is recorded")
+            await wait_until(lambda: recorded_frames(folder) > 0, "the call is recorded")
             (issue,) = media_issues(node)
             assert "media use aiortc" in issue
             assert "still being built" in issue
             assert metrics(node.http)['palaver_node_attention{kind="media"}'] == 1
 
             clone.tell_cargo("finish")
-            await eventually(lambda: node.has_switched, "the node reports the switch")
+            await wait_until(lambda: node.has_switched, "the node reports the switch")
             await running.continues_on_new_connections()
             frames = recorded_frames(folder)
-            await eventually(lambda: recorded_frames(folder) > frames + 60, "the recording grows")
+            await wait_until(lambda: recorded_frames(folder) > frames + 60, "the recording grows")
             assert not ends
             assert not media_issues(node)
             assert metrics(node.http)['palaver_node_attention{kind="media"}'] == 0
@@ -137,7 +138,7 @@ async def test_livekit_client_is_asked_to_retry_until_the_native_media_engine_is
                 assert (await server.room.create_room(api.CreateRoomRequest(name="demo"))).name == "demo"
 
             clone.tell_cargo("finish")
-            await eventually(lambda: node.has_switched, "the node reports the switch")
+            await wait_until(lambda: node.has_switched, "the node reports the switch")
             await anna.join(node.livekit_url, node.demo_token("anna"))
             await ben.join(node.livekit_url, node.demo_token("ben"))
             await anna.run("publish")
@@ -154,10 +155,10 @@ async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_e
             reply = await ask(url, body=offer)
             assert (reply.status, reply.headers["Retry-After"]) == (503, "240")
             assert re.search(BEING_BUILT, reply.text)
-        await eventually(lambda: bool(node.logged("refused a client: WHIP encoders need")), "the terminal shows why")
+        await wait_until(lambda: bool(node.logged("refused a client: WHIP encoders need")), "the terminal shows why")
 
         clone.tell_cargo("finish")
-        await eventually(lambda: node.has_switched, "the node reports the switch")
+        await wait_until(lambda: node.has_switched, "the node reports the switch")
         async with player(whep) as watching:
             with encoder(whip, "", clone.root):
                 await watching.wait_for_playback()
@@ -183,14 +184,14 @@ async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_eng
     clone: FreshClone,
 ) -> None:
     with clone.node(*ON_LOOPBACK) as first, clone.node(*ON_LOOPBACK, "--join", first.where["gossip"]) as second:
-        await eventually(lambda: len(first.cluster_nodes) == 2, "the nodes form a cluster")
+        await wait_until(lambda: len(first.cluster_nodes) == 2, "the nodes form a cluster")
         clone.show_progress(0, 103)
         clone.show_progress(100, 103)
         for node in (first, second):
             assert int((await refusal(node, "65% done")).headers["Retry-After"]) < 240
         async with call(first, second) as running:
             clone.tell_cargo("finish")
-            await eventually(lambda: first.has_switched and second.has_switched, "both nodes report the switch")
+            await wait_until(lambda: first.has_switched and second.has_switched, "both nodes report the switch")
             await running.continues_on_new_connections()
         assert not [
             issue for node in first.cluster_nodes for issue in node.get("attention", ()) if issue["kind"] == "media"
@@ -206,10 +207,10 @@ async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to
         async with connect(owner.url, owner.demo_token("host")) as host:
             await host.join("demo", call="node")
             with clone.node(*ON_LOOPBACK, "--join", owner.where["gossip"]) as media:
-                await eventually(lambda: len(owner.cluster_nodes) == 2, "the nodes form a cluster")
+                await wait_until(lambda: len(owner.cluster_nodes) == 2, "the nodes form a cluster")
                 async with call(owner, owner) as running:
                     clone.tell_cargo("finish")
-                    await eventually(lambda: media.has_switched, "the node reports the switch")
+                    await wait_until(lambda: media.has_switched, "the node reports the switch")
                     await running.continues_on_new_connections()
                     assert metrics(media.http)["palaver_media_consumers"] == 2
 
@@ -222,13 +223,13 @@ async def test_failed_build_of_the_native_media_engine_is_reported_and_a_manual_
         reply = await refusal(node, "could not be built (see .venv/engine.log); correct that and run `make engine`")
         assert "Retry-After" not in reply.headers
         assert "linker cc not found" in (clone.root / ".venv/engine.log").read_text()
-        await eventually(
+        await wait_until(
             lambda: bool(node.logged("the native media engine could not be built")), "the terminal shows why"
         )
         with clone.make_engine():
             await refusal(node, "still being built")
             clone.tell_cargo("finish")
-        await eventually(lambda: node.has_switched, "the node reports the switch")
+        await wait_until(lambda: node.has_switched, "the node reports the switch")
         assert (await ask(node.where["whip"], body=OBS)).status == 201
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from harness.clock import Clock
+from harness.waiting import wait_until
 from unit.gateway.raw_websocket import (
     BINARY,
     CLOSE,
@@ -83,7 +84,7 @@ async def test_websocket_protocol_violation_closes_the_connection_with_the_match
             client.send(sent, frame(TEXT, b"never seen"))
             assert await client.close_code() == code
             await client.ended()
-        await handler.until(lambda: bool(handler.ended))
+        await wait_until(lambda: bool(handler.ended))
         assert handler.ended == [code]
         assert b"never seen" not in handler.messages
         assert gateway.counters.closes == {code: 1}
@@ -242,7 +243,7 @@ async def test_websocket_disconnect_without_a_close_frame_is_reported_as_1006() 
         async with RawWebSocket.open(gateway) as client:
             client.send(frame(TEXT, b"hello"))
             await client.message()
-        await handler.until(lambda: bool(handler.ended))
+        await wait_until(lambda: bool(handler.ended))
         assert handler.ended == [1006]
         assert gateway.counters.connections_open == 0
 
@@ -272,7 +273,7 @@ async def test_closing_a_websocket_flushes_queued_messages_and_drops_later_ones(
 async def test_gateway_disconnects_a_client_that_does_not_answer_its_close_frame_in_time() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, close_seconds=3.0) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         handler.connections[0].close(4001)
         assert await client.close_code() == 4001
         clock.now += 3.5
@@ -283,6 +284,6 @@ async def test_gateway_disconnects_a_client_that_does_not_answer_its_close_frame
 async def test_gateway_sends_1011_instead_of_a_reserved_websocket_close_code() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         handler.connections[0].close(1006, "never on the wire")
         assert await client.close_code() == 1011

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from harness.waiting import wait_until
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame, frame, serving
 
 pytestmark = pytest.mark.uvloop
@@ -119,7 +120,7 @@ async def test_gateway_accept_returns_none_when_the_gateway_closes() -> None:
 async def test_gateway_receive_and_accept_raise_if_a_handler_is_set() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway):
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         with pytest.raises(RuntimeError, match="without a handler"):
             await handler.connections[0].receive()
         with pytest.raises(RuntimeError, match="without a handler"):

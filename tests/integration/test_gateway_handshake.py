@@ -11,11 +11,12 @@ import trustme
 
 from harness.clock import Clock
 from harness.tls import certificate, trusting
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.errors import SettingsError, StartError
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import MAX_HEAD_BYTES
 from palaver.settings.groups import GatewaySettings
-from unit.gateway.raw_websocket import PATIENCE, PING, TEXT, RawWebSocket, Recorder, ask, frame, request, serving, until
+from unit.gateway.raw_websocket import PING, TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -58,7 +59,7 @@ async def test_gateway_closes_a_silent_socket_after_the_handshake_timeout() -> N
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         clock.now += 4.9
         gateway.table.tick()
         assert gateway.counters.half_open == 1
@@ -66,7 +67,7 @@ async def test_gateway_closes_a_silent_socket_after_the_handshake_timeout() -> N
         gateway.table.tick()
         with contextlib.suppress(ConnectionResetError):
             assert await reader.read() == b""
-        await until(lambda: gateway.counters.half_open == 0)
+        await wait_until(lambda: gateway.counters.half_open == 0)
         writer.close()
 
 
@@ -76,7 +77,7 @@ async def test_slowly_sent_upgrade_request_does_not_extend_the_websocket_handsha
         reader, writer = await asyncio.open_connection(*gateway.address)
         for byte in request()[:8]:
             writer.write(bytes((byte,)))
-            await until(lambda: gateway.counters.half_open == 1)
+            await wait_until(lambda: gateway.counters.half_open == 1)
             clock.now += 0.7
             gateway.table.tick()
         with contextlib.suppress(ConnectionResetError):
@@ -90,7 +91,7 @@ async def test_gateway_accepts_a_websocket_upgrade_request_that_arrives_byte_by_
         for byte in request():
             writer.write(bytes((byte,)))
             await asyncio.sleep(0)
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
         writer.close()
 
@@ -107,7 +108,7 @@ async def test_websocket_handshake_selects_the_subprotocol_and_passes_the_bearer
     raw = request(extra=[("Sec-WebSocket-Protocol", "palaver.v1, bearer.aaa.bbb.ccc")])
     async with serving(handler) as gateway, RawWebSocket.open(gateway, raw) as client:
         assert client.answer.headers["sec-websocket-protocol"] == "palaver.v1"
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         assert handler.connections[0].bearer == "aaa.bbb.ccc"
         assert handler.connections[0].address == "127.0.0.1"
 
@@ -129,7 +130,7 @@ async def test_forwarded_addresses_are_accepted_only_from_trusted_proxies() -> N
     for proxies, address in (((), "127.0.0.1"), (("127.0.0.0/8",), "203.0.113.9")):
         handler = Recorder()
         async with serving(handler, trusted_proxies=proxies) as gateway, RawWebSocket.open(gateway, raw):
-            await handler.until(lambda handler=handler: bool(handler.connections))  # type: ignore[misc]
+            await wait_until(lambda handler=handler: bool(handler.connections))  # type: ignore[misc]
             assert handler.connections[0].address == address
 
 
@@ -139,10 +140,10 @@ async def test_forwarded_addresses_are_accepted_only_from_trusted_proxies() -> N
 async def test_gateway_closes_new_sockets_at_once_at_its_limit_of_pending_handshakes() -> None:
     async with serving(Recorder(), max_half_open=2) as gateway:
         waiting = [await asyncio.open_connection(*gateway.address) for _ in range(2)]
-        await until(lambda: gateway.counters.half_open == 2)
+        await wait_until(lambda: gateway.counters.half_open == 2)
         assert (await ask(gateway, request())).status == 0
         waiting[0][1].close()
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         async with RawWebSocket.open(gateway):
             pass
         waiting[1][1].close()
@@ -151,7 +152,7 @@ async def test_gateway_closes_new_sockets_at_once_at_its_limit_of_pending_handsh
 async def test_gateway_limits_the_pending_handshakes_of_one_ip_address() -> None:
     async with serving(Recorder(), max_half_open_per_address=1) as gateway:
         _, writer = await asyncio.open_connection(*gateway.address)
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         assert (await ask(gateway, request())).status == 0
         writer.close()
 
@@ -166,7 +167,7 @@ async def test_gateway_answers_429_to_an_ip_address_at_its_connection_limit() ->
     async with serving(Recorder(), max_connections_per_address=1) as gateway:
         async with RawWebSocket.open(gateway):
             assert (await ask(gateway, request())).status == 429
-        await until(lambda: gateway.counters.connections_open == 0)
+        await wait_until(lambda: gateway.counters.connections_open == 0)
         async with RawWebSocket.open(gateway):
             pass
 

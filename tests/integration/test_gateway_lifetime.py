@@ -13,20 +13,9 @@ from typing import Any
 import pytest
 
 from harness.clock import Clock
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
-from unit.gateway.raw_websocket import (
-    PATIENCE,
-    PING,
-    PONG,
-    TEXT,
-    RawWebSocket,
-    Recorder,
-    close_frame,
-    frame,
-    request,
-    serving,
-    until,
-)
+from unit.gateway.raw_websocket import PING, PONG, TEXT, RawWebSocket, Recorder, close_frame, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -83,7 +72,7 @@ async def fill(connection: Any, droppable: bool, count: int, size: int = 8 * KIB
 async def test_gateway_sheds_droppable_messages_and_keeps_memory_bounded_for_a_client_that_never_reads() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, NeverReads(gateway):
-        await handler.until(lambda: bool(handler.messages))
+        await wait_until(lambda: bool(handler.messages))
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         most = await fill(handler.connections[0], droppable=True, count=5_000)  # 40 MiB
         after = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
@@ -96,22 +85,22 @@ async def test_gateway_sheds_droppable_messages_and_keeps_memory_bounded_for_a_c
 async def test_gateway_closes_a_client_that_never_reads_with_code_4002() -> None:
     handler, clock = Recorder(echo=False), Clock()
     async with serving(handler, clock) as gateway, NeverReads(gateway):
-        await handler.until(lambda: bool(handler.messages))
+        await wait_until(lambda: bool(handler.messages))
         connection = handler.connections[0]
         most = await fill(connection, droppable=False, count=1_000)
         assert most < 1024 * KIB + 16 * KIB
-        await handler.until(lambda: bool(handler.ended))
+        await wait_until(lambda: bool(handler.ended))
         assert handler.ended == [4002]
         assert connection.queued_bytes < 300 * KIB, "the queue is dropped at once"
         await pass_time(gateway, clock, 1.0)
-        await until(lambda: gateway.counters.connections_open == 0)
+        await wait_until(lambda: gateway.counters.connections_open == 0)
         assert connection.queued_bytes == 0
 
 
 async def test_gateway_resumes_reading_from_a_slow_client_when_it_catches_up() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, NeverReads(gateway) as client:
-        await handler.until(lambda: bool(handler.messages))
+        await wait_until(lambda: bool(handler.messages))
         connection = handler.connections[0]
         while not gateway.counters.slow_readers:
             await fill(connection, droppable=True, count=10)
@@ -130,7 +119,7 @@ async def test_slow_websocket_client_gets_only_complete_frames_and_then_the_clos
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.writer.transport.pause_reading()  # type: ignore[attr-defined]
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         await fill(handler.connections[0], droppable=False, count=4_000)
         client.writer.transport.resume_reading()  # type: ignore[attr-defined]
         assert await client.close_code() == 4002
@@ -139,7 +128,7 @@ async def test_slow_websocket_client_gets_only_complete_frames_and_then_the_clos
 async def test_large_outgoing_burst_does_not_make_the_gateway_close_a_client_as_too_slow() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         for _ in range(3):
             handler.connections[0].send(b"x" * 200 * KIB)
         assert [len(await client.message()) for _ in range(3)] == [200 * KIB] * 3
@@ -149,7 +138,7 @@ async def test_large_outgoing_burst_does_not_make_the_gateway_close_a_client_as_
 async def test_gateway_batches_the_messages_of_one_event_loop_iteration_into_one_write() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         connection, before = handler.connections[0], gateway.counters.bytes_out
         for number in range(100):
             connection.send(b"%d" % number)
@@ -165,7 +154,7 @@ async def test_gateway_batches_the_messages_of_one_event_loop_iteration_into_one
 async def test_gateway_closes_a_connection_with_4501_if_no_token_arrives_in_time() -> None:
     handler, clock = Recorder(trusting=False), Clock()
     async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         await pass_time(gateway, clock, 4.5)
         await turns()
         assert handler.ended == []
@@ -178,7 +167,7 @@ async def test_gateway_closes_a_connection_with_4501_if_no_token_arrives_in_time
 async def test_authentication_timeout_is_suspended_while_the_gateway_pauses_reading_from_the_client() -> None:
     handler, clock = Recorder(trusting=False), Clock()
     async with serving(handler, clock, handshake_seconds=5.0) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         (connection,) = gateway.table.sockets
         connection.pause_reading()
         await pass_time(gateway, clock, 7.0)
@@ -192,7 +181,7 @@ async def test_authentication_timeout_is_suspended_while_the_gateway_pauses_read
 async def test_authenticated_connection_has_no_authentication_timeout() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         await pass_time(gateway, clock, 20.0)
         client.send(frame(TEXT, b"hello"))
         assert await client.next_frame() == (PING, b"")
@@ -201,13 +190,13 @@ async def test_authenticated_connection_has_no_authentication_timeout() -> None:
 async def test_gateway_keeps_an_idle_client_connected_while_it_answers_pings() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         for answered in range(1, 6):
             while gateway.counters.pings_out < answered:
                 await pass_time(gateway, clock, 0.5)
             assert await client.next_frame() == (PING, b"")
             client.send(frame(PONG))
-            await until(lambda answered=answered: gateway.counters.pongs_in == answered)  # type: ignore[misc]
+            await wait_until(lambda answered=answered: gateway.counters.pongs_in == answered)  # type: ignore[misc]
         assert clock.now > 1000 + 5 * 10
         assert gateway.counters.pongs_unsolicited == 0
         assert handler.ended == []
@@ -216,7 +205,7 @@ async def test_gateway_keeps_an_idle_client_connected_while_it_answers_pings() -
 async def test_gateway_closes_a_client_with_4003_after_two_and_a_half_ping_intervals_of_silence() -> None:
     handler, clock = Recorder(), Clock()
     async with serving(handler, clock, ping_ms=10_000) as gateway, RawWebSocket.open(gateway) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         await pass_time(gateway, clock, 25.0)
         await turns()
         assert handler.ended == []
@@ -234,9 +223,9 @@ async def test_partially_received_websocket_frame_resets_the_idle_timeout() -> N
         for byte in frame(TEXT, b"x" * 100):
             reader.take_activity()
             client.send(bytes((byte,)))
-            await until(lambda: reader._has_activity)
+            await wait_until(lambda: reader._has_activity)
             await pass_time(gateway, clock, 2.0)
-        await handler.until(lambda: len(handler.messages) == 2)
+        await wait_until(lambda: len(handler.messages) == 2)
         assert handler.ended == []
 
 
@@ -245,9 +234,9 @@ async def test_partially_received_websocket_frame_resets_the_idle_timeout() -> N
 
 async def test_gateway_shutdown_sends_a_close_frame_to_every_client_and_waits_for_the_replies() -> None:
     handler = Recorder()
-    async with serving(handler, close_seconds=PATIENCE) as gateway:
+    async with serving(handler, close_seconds=TIMEOUT_SECONDS) as gateway:
         async with RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as two:
-            await handler.until(lambda: len(handler.connections) == 2)
+            await wait_until(lambda: len(handler.connections) == 2)
             closing = asyncio.ensure_future(gateway.close(reason="see node-b"))
             for client in (one, two):
                 assert await client.close_code() == 4001
@@ -264,7 +253,7 @@ async def test_gateway_shutdown_sends_a_close_frame_to_every_client_and_waits_fo
 async def test_gateway_shutdown_stops_waiting_for_clients_after_a_timeout() -> None:
     handler = Recorder()
     async with serving(handler, close_seconds=0.1) as gateway, RawWebSocket.open(gateway):
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         await gateway.close()
         assert gateway.counters.connections_open == 0
 
@@ -273,7 +262,7 @@ async def test_gateway_shutdown_can_spread_the_closing_of_connections_over_time(
     handler = Recorder()
     async with serving(handler) as gateway, AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(RawWebSocket.open(gateway)) for _ in range(4)]
-        await handler.until(lambda: len(handler.connections) == 4)
+        await wait_until(lambda: len(handler.connections) == 4)
         closing = asyncio.ensure_future(gateway.close(spread_seconds=0.2))
         await turns()
         assert len(handler.ended) < 4
@@ -286,7 +275,7 @@ async def test_gateway_shutdown_can_spread_the_closing_of_connections_over_time(
 async def test_second_gateway_shutdown_closes_all_clients_without_waiting_for_a_gradual_first_one() -> None:
     handler = Recorder()
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as one, RawWebSocket.open(gateway) as two:
-        await handler.until(lambda: len(handler.connections) == 2)
+        await wait_until(lambda: len(handler.connections) == 2)
         first = asyncio.ensure_future(gateway.close(spread_seconds=3600.0))
         await turns()
         assert len(handler.ended) == 1
@@ -303,7 +292,7 @@ async def test_gateway_run_method_serves_clients_until_the_gateway_is_closed() -
         host, _ = other.address
     gateway = ClientGateway(other.settings, handler, close_seconds=0.2)
     running = asyncio.ensure_future(gateway.run(host, 0))
-    await until(lambda: gateway.is_serving)
+    await wait_until(lambda: gateway.is_serving)
     async with RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"hello"))
         assert await client.message() == b"hello"
@@ -320,11 +309,11 @@ async def test_closed_gateway_connection_leaves_no_timer_and_is_garbage_collecte
             async with RawWebSocket.open(gateway) as client:
                 client.send(frame(TEXT, b"hello"), ending)
                 await client.message()
-            await until(lambda: gateway.counters.connections_open == 0)
+            await wait_until(lambda: gateway.counters.connections_open == 0)
         assert len(gateway.table.wheel) == 0
         remains = [weakref.ref(connection) for connection in handler.connections]
         handler.connections.clear()
-        await until(lambda: not gc.collect() and not any(reference() for reference in remains))
+        await wait_until(lambda: not gc.collect() and not any(reference() for reference in remains))
 
 
 async def test_gateway_counts_its_connections_and_gives_each_a_unique_id() -> None:
@@ -333,8 +322,8 @@ async def test_gateway_counts_its_connections_and_gives_each_a_unique_id() -> No
         async with AsyncExitStack() as stack:
             for _ in range(50):
                 await stack.enter_async_context(RawWebSocket.open(gateway))
-            await handler.until(lambda: len(handler.connections) == 50)
+            await wait_until(lambda: len(handler.connections) == 50)
             assert len({connection.id for connection in handler.connections}) == 50
             assert gateway.counters.connections_open == gateway.counters.connections_total == 50
-        await handler.until(lambda: len(handler.ended) == 50)
+        await wait_until(lambda: len(handler.ended) == 50)
         assert gateway.counters.connections_open == 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from harness.waiting import wait_until
 from unit.gateway.raw_websocket import BINARY, CLOSE, PING, TEXT, RawWebSocket, Recorder, close_frame, frame, serving
 
 pytestmark = pytest.mark.uvloop
@@ -78,9 +79,9 @@ async def test_gateway_reads_a_small_message_intact_after_a_large_one() -> None:
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 200_000))
-        await handler.until(lambda: len(handler.messages) == 1)
+        await wait_until(lambda: len(handler.messages) == 1)
         client.send(frame(TEXT, b"next"))
-        await handler.until(lambda: len(handler.messages) == 2)
+        await wait_until(lambda: len(handler.messages) == 2)
         assert handler.messages[1] == b"next"
 
 
@@ -88,4 +89,4 @@ async def test_gateway_delivers_all_of_20000_small_messages_sent_in_one_burst() 
     handler = Recorder(echo=False)
     async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
         client.send(frame(TEXT, b"x" * 100) * 20_000)
-        await handler.until(lambda: len(handler.messages) == 20_000)
+        await wait_until(lambda: len(handler.messages) == 20_000)

@@ -15,11 +15,12 @@ import msgspec
 import pytest
 
 from harness.clock import Clock
+from harness.waiting import wait_until
 from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
 from palaver.node.worker_handoff import MAX_CLIENTS_PER_TURN, WorkerHandoff
 from palaver.settings import Worker
-from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving, until
+from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -54,7 +55,7 @@ async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncItera
             gateway.steer_by_room(partial(handoff.steer, lambda room: SECOND if room == "far" else FIRST))
             workers.gateways.append(gateway)
             workers.handoffs.append(handoff)
-        await until(lambda: all(handoff._workers for handoff in workers.handoffs))
+        await wait_until(lambda: all(handoff._workers for handoff in workers.handoffs))
         yield workers
 
 
@@ -74,14 +75,14 @@ async def test_burst_of_sockets_is_passed_to_the_worker_process_that_owns_their_
         count = MAX_CLIENTS_PER_TURN + 10
         for _ in range(count):  # blocking, so that all requests wait before the first is accepted
             stack.enter_context(socket.create_connection(workers.gateways[0].address)).sendall(request("/v1?room=far"))
-        await until(lambda: workers.upgrades == [0, count])
+        await wait_until(lambda: workers.upgrades == [0, count])
 
 
 async def test_socket_counts_as_a_pending_handshake_until_it_is_passed_to_the_worker_that_owns_its_room() -> None:
     async with two_workers(max_half_open=1) as workers:
         first = workers.gateways[0]
         reader, writer = await asyncio.open_connection(*first.address)
-        await until(lambda: first.counters.half_open == 1)
+        await wait_until(lambda: first.counters.half_open == 1)
         assert (await ask(first, b"")).status == 0
         writer.write(request("/v1?room=far"))
         assert await reader.readline() == b"HTTP/1.1 101 Switching Protocols\r\n"
@@ -94,7 +95,7 @@ async def test_gateway_with_several_workers_closes_a_silent_socket_after_the_han
     async with two_workers(clock) as workers:
         first = workers.gateways[0]
         answer = asyncio.ensure_future(ask(first, b""))
-        await until(lambda: first.counters.half_open == 1)
+        await wait_until(lambda: first.counters.half_open == 1)
         clock.now += first.settings.handshake_seconds + 1
         first.table.tick()
         assert ((await answer).status, first.counters.half_open) == (0, 0)
@@ -105,7 +106,7 @@ async def test_worker_applies_its_pending_handshake_limit_to_sockets_passed_by_a
         first, second = workers.gateways
         _, writer = await asyncio.open_connection(*first.address)
         writer.write(request("/v1?room=far")[:-2])
-        await until(lambda: second.counters.half_open == 1)
+        await wait_until(lambda: second.counters.half_open == 1)
         assert (await ask(first, request("/v1?room=far"))).status == 0
         assert (first.counters.refused[0], second.counters.refused[0]) == (0, 1)
         writer.close()
@@ -133,6 +134,6 @@ async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_
 async def test_no_client_socket_is_passed_to_a_worker_process_of_an_earlier_release() -> None:
     async with two_workers() as workers:
         workers.handoffs[1]._inboxes[1].send(msgspec.msgpack.encode(["Hello", 2, SECOND, True]))
-        await until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)
+        await wait_until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)
         async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
             assert workers.upgrades == [1, 0]

@@ -12,8 +12,9 @@ import trustme
 
 from harness.clock import Clock
 from harness.tls import certificate, trusting
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
-from unit.gateway.raw_websocket import PATIENCE, TEXT, RawWebSocket, Recorder, ask, frame, request, serving, until
+from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -40,7 +41,7 @@ def client_hello() -> bytes:
 
 
 async def read_to_the_end(reader: asyncio.StreamReader) -> None:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         with contextlib.suppress(ConnectionResetError):
             await reader.read()
 
@@ -54,7 +55,7 @@ async def test_unfinished_tls_handshake_counts_as_pending_and_is_closed_after_th
     async with serving(Recorder(), clock, handshake_seconds=5.0, **tls) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
         writer.write(words)
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         if said == "a hello and no more":
             assert await reader.read(1), "the server has answered: only the client's part is missing"
         clock.now += 4.9
@@ -63,7 +64,7 @@ async def test_unfinished_tls_handshake_counts_as_pending_and_is_closed_after_th
         clock.now += 0.5
         gateway.table.tick()
         await read_to_the_end(reader)
-        await until(lambda: gateway.counters.half_open == 0)
+        await wait_until(lambda: gateway.counters.half_open == 0)
         assert gateway.counters.refused == {0: 1}
         writer.close()
 
@@ -72,7 +73,7 @@ async def test_tls_and_websocket_upgrade_share_one_handshake_timeout(tls: dict[s
     clock = Clock()
     async with serving(Recorder(), clock, handshake_seconds=5.0, **tls) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         clock.now += 4.0
         gateway.table.tick()
         await writer.start_tls(trusting_anybody(), server_hostname="127.0.0.1")
@@ -91,10 +92,10 @@ async def test_unfinished_tls_handshakes_count_against_the_gateway_limits_on_pen
 ) -> None:
     async with serving(Recorder(), **{cap: 2}, **tls) as gateway:
         waiting = [await asyncio.open_connection(*gateway.address) for _ in range(2)]
-        await until(lambda: gateway.counters.half_open == 2)
+        await wait_until(lambda: gateway.counters.half_open == 2)
         assert (await ask(gateway, client_hello())).status == 0
         waiting[0][1].close()
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         async with RawWebSocket.open(gateway, ssl=trusting_anybody()) as client:
             client.send(frame(TEXT, b"hello"))
             assert await client.message() == b"hello"
@@ -108,18 +109,18 @@ async def test_failed_tls_handshake_leaves_no_pending_socket_or_timer_in_the_gat
         assert (await ask(gateway, request())).status == 0
         _, writer = await asyncio.open_connection(*gateway.address)
         writer.write(client_hello()[:40])
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         writer.transport.abort()
-        await until(lambda: gateway.counters.half_open == 0)
+        await wait_until(lambda: gateway.counters.half_open == 0)
         assert len(gateway.table.wheel) == 0
     (told,) = [each.message for each in caplog.records if each.levelname != "DEBUG"]
     assert "a client uses ws://, but this port requires TLS" in told
 
 
 async def test_a_closing_node_does_not_wait_for_tls_handshakes(tls: dict[str, str]) -> None:
-    async with serving(Recorder(), close_seconds=PATIENCE, **tls) as gateway:
+    async with serving(Recorder(), close_seconds=TIMEOUT_SECONDS, **tls) as gateway:
         reader, writer = await asyncio.open_connection(*gateway.address)
-        await until(lambda: gateway.counters.half_open == 1)
+        await wait_until(lambda: gateway.counters.half_open == 1)
         await gateway.close()
         await read_to_the_end(reader)
         assert gateway.counters.half_open == 0
@@ -146,7 +147,7 @@ async def test_gateway_replaces_its_tls_certificate_under_load_without_failing_a
 async def test_receive_only_tls_client_gets_messages_without_delay(tls: dict[str, str]) -> None:
     handler = Recorder()
     async with serving(handler, **tls) as gateway, RawWebSocket.open(gateway, ssl=trusting_anybody()) as client:
-        await handler.until(lambda: bool(handler.connections))
+        await wait_until(lambda: bool(handler.connections))
         for number in range(5):
             handler.connections[0].send(b"%d" % number)
             assert await client.message() == b"%d" % number

@@ -13,20 +13,11 @@ from typing import Any
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.connection import ConnectionState
 from palaver.gateway.connection_table import WRITE_BYTES
-from unit.gateway.raw_websocket import (
-    PATIENCE,
-    TEXT,
-    RawWebSocket,
-    Recorder,
-    close_frame,
-    frame,
-    request,
-    serving,
-    until,
-)
+from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -48,7 +39,7 @@ class Peer:
         arrival.register(self.connection._transport.get_extra_info("socket"), 0)  # POLLERR and POLLHUP come unasked
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.socket.close()
-        assert arrival.poll(PATIENCE * 1000)
+        assert arrival.poll(TIMEOUT_SECONDS * 1000)
 
 
 @contextlib.asynccontextmanager
@@ -59,7 +50,7 @@ async def peer(gateway: ClientGateway, handler: Recorder) -> AsyncIterator[Peer]
         plain.setblocking(False)
         await loop.sock_connect(plain, gateway.address)
         await loop.sock_sendall(plain, request())
-        await handler.until(lambda: len(handler.connections) > before)
+        await wait_until(lambda: len(handler.connections) > before)
         yield Peer(plain, handler)
 
 
@@ -75,7 +66,7 @@ async def two_that_fail_and_two_others(
         RawWebSocket.open(gateway) as three,
         RawWebSocket.open(gateway) as four,
     ):
-        await handler.until(lambda: len(handler.connections) == 4)
+        await wait_until(lambda: len(handler.connections) == 4)
         yield gateway, (one, two), (three, four)
 
 
@@ -108,7 +99,7 @@ async def test_gateway_write_error_closes_only_the_failing_connection(
         for connection in handler.connections:
             connection.send(message)
         assert [await other.message() for other in others] == [message, message]
-        await until(lambda: gateway.counters.connections_open == 2)
+        await wait_until(lambda: gateway.counters.connections_open == 2)
         assert handler.ended == [1006, 1006]
     assert failures(caplog) == [f"writing failed; connection {one.connection.id} is torn down" for one in failing]
 
@@ -119,7 +110,7 @@ async def scene_of_a_byte_that_the_socket_did_not_take() -> None:
     async with serving(handler) as gateway, peer(gateway, handler) as slow:
         answer = b""
         while not answer.endswith(b"\r\n\r\n"):
-            answer += await asyncio.wait_for(loop.sock_recv(slow.socket, 1 << 16), PATIENCE)
+            answer += await asyncio.wait_for(loop.sock_recv(slow.socket, 1 << 16), TIMEOUT_SECONDS)
         filled = 0
         with contextlib.suppress(BlockingIOError):
             while True:
@@ -128,12 +119,12 @@ async def scene_of_a_byte_that_the_socket_did_not_take() -> None:
         readable = select.poll()
         readable.register(slow.socket, select.POLLIN)
         while filled:
-            assert readable.poll(PATIENCE * 1000)
+            assert readable.poll(TIMEOUT_SECONDS * 1000)
             filled -= len(slow.socket.recv(filled))
         assert slow.connection.send(b"2")
         rest = b""
         while len(rest) < 4:
-            rest += await asyncio.wait_for(loop.sock_recv(slow.socket, 4), PATIENCE)
+            rest += await asyncio.wait_for(loop.sock_recv(slow.socket, 4), TIMEOUT_SECONDS)
         assert rest == b"1\x81\x012"
 
 
@@ -155,7 +146,7 @@ async def test_reset_sockets_do_not_block_writes_to_other_clients(
         for connection, message in zip(handler.connections, (SHORT, LONG, SHORT, LONG), strict=True):
             assert connection.send(message), "the loop has not looked yet, so nobody knows"
         assert [await other.message() for other in others] == [SHORT, LONG]
-        await until(lambda: gateway.counters.connections_open == 2)
+        await wait_until(lambda: gateway.counters.connections_open == 2)
         assert handler.ended == [1006, 1006]
     assert failures(caplog) == []
 
@@ -169,17 +160,17 @@ def test_gateway_logs_no_error_if_a_client_answers_the_close_frame_and_resets_th
     async def scene() -> None:
         handler = Recorder(echo=False)
         async with serving(handler) as gateway, peer(gateway, handler) as leaving, RawWebSocket.open(gateway) as other:
-            await handler.until(lambda: len(handler.connections) == 2)
+            await wait_until(lambda: len(handler.connections) == 2)
             leaving.connection.close(1000)
-            await handler.until(lambda: handler.ended == [1000])
+            await wait_until(lambda: handler.ended == [1000])
             await asyncio.get_running_loop().sock_sendall(leaving.socket, close_frame(1000))
             leaving.reset()  # its CLOSE can still be read, and the socket cannot be shut down any more
-            await until(lambda: leaving.connection._state is not ConnectionState.CLOSING)
+            await wait_until(lambda: leaving.connection._state is not ConnectionState.CLOSING)
             handler.connections[1].send(message)
             assert await other.message() == message
-            await until(lambda: gateway.counters.connections_open == 1)
+            await wait_until(lambda: gateway.counters.connections_open == 1)
             other.send(frame(TEXT, b"and on it goes"))
-            await handler.until(lambda: handler.messages == [b"and on it goes"])
+            await wait_until(lambda: handler.messages == [b"and on it goes"])
 
     asyncio.run(scene())
     assert failures(caplog) == []

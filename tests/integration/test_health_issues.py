@@ -23,12 +23,13 @@ from aiohttp import WSServerHandshakeError
 from harness import tls
 from harness.alerts import RULES, firing_alerts, needs_promtool
 from harness.doctor import doctor
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import wait_until
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
 from palaver.cluster import ClusterMember

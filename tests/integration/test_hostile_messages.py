@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from harness.node import RunningNode, running_node
+from harness.waiting import wait_until
 from palaver.protocol.types import Role
 from unit.gateway.raw_websocket import BINARY, TEXT, RawWebSocket, ask, frame, request
 
@@ -152,9 +153,7 @@ async def test_flood_of_joins_to_random_rooms_stops_at_the_room_limit_and_leaks_
                     assert (await alice.ask("heartbeat", t=1))["t"] == 1
                 assert len(rooms) == limits["rooms"]
             assert (outcomes.count("joined"), set(outcomes)) == (limits["rooms"] - 1, {"joined", "limit"})
-            async with asyncio.timeout(10):
-                while len(rooms) > 1:
-                    await asyncio.sleep(0)
+            await wait_until(lambda: len(rooms) <= 1)
             assert (await alice.ask("roomInfo"))["counts"]["peers"] == 1
 
 

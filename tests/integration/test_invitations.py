@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, poll_until, process_cluster
+from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
+from harness.waiting import poll_until
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError
 

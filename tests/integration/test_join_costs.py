@@ -8,7 +8,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from harness.cycles import ROOM_CLASSES, no_reference_cycles
-from harness.node import running_node, wait_until
+from harness.node import running_node
+from harness.waiting import wait_until
 from palaver.client import connect
 
 

@@ -11,9 +11,10 @@ import pytest
 from harness.application import Application, application
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.raw_client import joined_client
 from harness.settings import KEY_ID, node_settings
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, RequestRefused, connect
 
 
@@ -98,7 +99,7 @@ async def test_join_hook_is_not_called_again_after_another_node_takes_over_the_r
                 assert {each["node"] for each in hook.questions} == {owner.name}
                 other, client = (second, bob) if owner.running is first else (first, alice)
                 owner.running.kill()
-                until = time.monotonic() + 30
+                until = time.monotonic() + TIMEOUT_SECONDS
                 while time.monotonic() < until:
                     if (await client.call("roomInfo"))["room"]["id"] == "hall":
                         break

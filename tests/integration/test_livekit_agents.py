@@ -15,7 +15,7 @@ from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse, Migrate
 from livekit.protocol.models import ParticipantInfo
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.livekit.agent_calls import BUSY_MACHINE, DEADLINE, Call, count_workers, voice_call
+from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS, BUSY_MACHINE, Call, count_workers, voice_call
 from harness.livekit.agent_tones import HUM, LOUD, RATE, Recognizer, synthesize
 from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
 from harness.livekit.balancer import Balancer, balancer
@@ -24,11 +24,12 @@ from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
 from harness.manual import code_blocks
 from harness.media import LOOPBACK, Sink
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.operator import ask
-from harness.process import NodeProcess, poll_until
+from harness.process import NodeProcess
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
+from harness.waiting import poll_until, wait_until
 from harness.whip import endpoint_url, player
 from palaver.client import Client, connect
 from palaver.server import make_token
@@ -55,7 +56,9 @@ async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_wo
             nodes = [("owner",), ("media-1", *media), ("media-2", *media)]
             await asyncio.gather(*(asyncio.to_thread(cluster.start, *node) for node in nodes))
             await asyncio.to_thread(poll_until, cluster.is_settled)
-            await asyncio.to_thread(poll_until, lambda: count_workers(entry.running, "tone") == 2, DEADLINE)
+            await asyncio.to_thread(
+                poll_until, lambda: count_workers(entry.running, "tone") == 2, seconds=AGENT_TIMEOUT_SECONDS
+            )
             await check_other_listeners(entry.running)
             await check_early_word(entry.running)
 
@@ -95,13 +98,13 @@ async def check_other_listeners(node: NodeProcess) -> None:
     """Check that a Palaver client and a WHEP player make the agent speak, each as the only subscriber in its room."""
     greeting = " ".join([HUM] * 200)
     async with (
-        asyncio.timeout(DEADLINE),
+        asyncio.timeout(AGENT_TIMEOUT_SECONDS),
         connect(node.url, caller_token("ours", greeting), addresses=LOOPBACK) as alice,
     ):
         await alice.join("ours")
         await wait_for_sound(Sink((await alice.subscribe(await wait_for_voice(alice))).track))
         await end_call(node, "ours")
-    async with asyncio.timeout(DEADLINE), connect(node.url, caller_token("whep", greeting)) as alice:
+    async with asyncio.timeout(AGENT_TIMEOUT_SECONDS), connect(node.url, caller_token("whep", greeting)) as alice:
         await alice.join("whep")
         await wait_for_voice(alice)
         async with player(endpoint_url(node, "/whep/whep"), make_token(KEY_ID, SECRET, "viewer", "whep")) as viewer:
@@ -115,8 +118,7 @@ async def end_call(node: NodeProcess, room: str) -> None:
 
 
 async def wait_for_voice(client: Client) -> str:
-    while not client.room.producers:
-        await asyncio.sleep(0.05)
+    await wait_until(lambda: client.room.producers, seconds=AGENT_TIMEOUT_SECONDS)
     return next(iter(client.room.producers))
 
 
@@ -155,7 +157,7 @@ async def check_lost_workers(call: Call, workers: set[int], proxy: Balancer, own
     await call.converse("two")
     successor = await call.agent_process()
     os.killpg(first, signal.SIGCONT)
-    await asyncio.to_thread(poll_until, lambda: not Path(f"/proc/{frozen}").exists(), DEADLINE)
+    await asyncio.to_thread(poll_until, lambda: not Path(f"/proc/{frozen}").exists(), seconds=AGENT_TIMEOUT_SECONDS)
 
     killed = await call.agent_process()
     assert killed == successor, "the thawed process has ended without getting the seat back"
@@ -173,7 +175,7 @@ async def check_lost_nodes(call: Call, cluster: ProcessCluster, room: str, proxy
     media_node = entry.get(f"/v1/rooms/{room}")["mediaNode"]
     owner.process.send_signal(signal.SIGSTOP)
     proxy.use(entry.running.url)  # as a health check would
-    await asyncio.to_thread(poll_until, lambda: room in entry.rooms(), DEADLINE)
+    await asyncio.to_thread(poll_until, lambda: room in entry.rooms(), seconds=AGENT_TIMEOUT_SECONDS)
     await call.converse("four")
 
     (media,) = (node for node in cluster.alive if media_node in (node.name, node.node_id))
@@ -186,7 +188,7 @@ async def check_hang_up(call: Call, node: ClusterNode, room: str) -> None:
     async with connect(node.running.url, make_token(KEY_ID, SECRET, "sam", room, hidden=True)) as supervisor:
         await supervisor.join(room)
         await call.caller.run("leave")
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(AGENT_TIMEOUT_SECONDS):
             async for event in supervisor.events():
                 if event.name == "peerUpdated" and "closed" in event["attributes"]:
                     assert event["attributes"]["closed"] == "participant_disconnected"

@@ -19,12 +19,13 @@ from livekit import api
 from harness.livekit.client import python_client
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
 from harness.livekit.server_sdks import http_url
-from harness.media import LOOPBACK, eventually
+from harness.media import LOOPBACK
 from harness.mp4 import BLUE, GREEN, RED, Mp4
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from palaver.client import TestTone, connect
 from palaver.protocol.mixes import Mix, Mp4Options
@@ -48,7 +49,7 @@ def composite(filepath: str = "", **fields: Any) -> api.RoomCompositeEgressReque
 
 async def wait_for(egress: Any, id: str, condition: Callable[[api.EgressInfo], bool]) -> api.EgressInfo:
     """Poll an egress as an application does, until a condition holds."""
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(2 * TIMEOUT_SECONDS):
         while True:
             (info,) = (await egress.list_egress(api.ListEgressRequest(egress_id=id))).items
             if condition(info):
@@ -111,11 +112,11 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
                     index.exists() and sum(bool(file["codec"]) for file in json.loads(index.read_text())["files"]) >= 4
                 )
 
-            await eventually(has_four_videos, "each camera has a file")
+            await wait_until(has_four_videos, "each camera has a file")
             stopped = await server.egress.stop_egress(api.StopEgressRequest(egress_id=started.egress_id))
         await server.room.delete_room(api.DeleteRoomRequest(room="room"))
         info = await wait_for(server.egress, started.egress_id, has_ended)
-        await eventually(lambda: len(events) == 4, "all webhooks have arrived")
+        await wait_until(lambda: len(events) == 4, "all webhooks have arrived")
 
     assert (started.status, stopped.status) == (api.EGRESS_STARTING, api.EGRESS_ENDING)
     assert (info.status, info.error) == (api.EGRESS_COMPLETE, "")
@@ -148,7 +149,7 @@ async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) 
         create = api.CreateRoomRequest(name="room", egress=api.RoomEgress(room=composite("first")))
         assert (await call_api(nodes[0], server_token(roomCreate=True), "CreateRoom", create)).code == "ok"
         owner, other = owner_and_other(nodes, "room")
-        await eventually(lambda: owner.node.plane.sessions.rooms["room"].recording.requested_id, "it is requested")
+        await wait_until(lambda: owner.node.plane.sessions.rooms["room"].recording.requested_id, "it is requested")
         async with egress_client(other) as egress:
 
             async def listed(**filters: Any) -> list[str]:
@@ -203,7 +204,7 @@ async def test_composite_recording_cannot_escape_the_recording_folder_through_a_
     (folder / "mix.json").write_bytes(msgspec.json.encode(mix))
     parts: dict[str, Any] = {"doors": {"livekit": True}, "media": {"embedded": False}}
     async with running_node(recording={"folder": str(folder.parent)}, **parts) as node, egress_client(node) as egress:
-        await eventually(node.node.recorders.mixes.current, "the node has found the recording")
+        await wait_until(node.node.recorders.mixes.current, "the node has found the recording")
         info = await wait_for(egress, "EG_monday", has_ended)
     assert (info.status, info.error_code) == (api.EGRESS_FAILED, 500)
     assert info.error == "out/call.mp4 leads out of recording.folder through a symbolic link"
@@ -219,7 +220,7 @@ async def test_composite_recording_survives_a_node_restart_and_a_killed_mixer_pr
     }
 
     async def final_status(node: RunningNode) -> dict[str, Any]:
-        await eventually(lambda: any(mix.is_final for mix in node.node.recorders.mixes.current()), "the mix has ended")
+        await wait_until(lambda: any(mix.is_final for mix in node.node.recorders.mixes.current()), "the mix has ended")
         admin = Admin("http://{}:{}".format(*node.node.http_address), ADMIN_TOKEN)
         (status,) = await asyncio.to_thread(admin.mixes, room="r")
         return status
@@ -231,7 +232,7 @@ async def test_composite_recording_survives_a_node_restart_and_a_killed_mixer_pr
         await alice.join("r")
         await alice.publish(TestTone())
         await alice.call("startRecording")
-        await eventually(lambda: any(tmp_path.glob("*/alice.webm")), "a file is begun")
+        await wait_until(lambda: any(tmp_path.glob("*/alice.webm")), "a file is begun")
     (stored,) = tmp_path.glob("*/mix.json")
     unfinished = stored.read_bytes()
 

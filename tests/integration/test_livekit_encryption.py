@@ -15,8 +15,9 @@ from livekit.protocol.rtc import LeaveRequest, RequestResponse
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.offers import media, offer
+from harness.waiting import wait_until
 from harness.whip import endpoint_url, player
 from palaver.client import MediaEnded, connect
 from palaver.doors.client import InProcessClient

@@ -11,7 +11,8 @@ import pytest
 from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
+from harness.waiting import wait_until
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
 from palaver.rtc.patterns import TestPicture, TestTone

@@ -18,9 +18,10 @@ from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, join
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.raw_client import connected_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from harness.whip import ENCODER, ask, endpoint_url
 from palaver.doors.livekit import ingress_service
@@ -59,7 +60,7 @@ async def test_livekit_ingress_from_ffmpeg_reaches_a_subscriber_and_sends_webhoo
                 (listed,) = (await ingress.list_ingress(api.ListIngressRequest(room_name=ROOM))).items
                 assert (listed.state.status, len(listed.state.tracks)) == (IngressState.ENDPOINT_PUBLISHING, 2)
             for name in ("ingress_started", "ingress_ended"):
-                event = await asyncio.wait_for(events.get(), 30)
+                event = await asyncio.wait_for(events.get(), TIMEOUT_SECONDS)
                 assert (event.event, event.ingress_info.ingress_id) == (name, info.ingress_id)
                 assert event.ingress_info.state.started_at == listed.state.started_at > 0
             (listed,) = (await ingress.list_ingress(api.ListIngressRequest())).items

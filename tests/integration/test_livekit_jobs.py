@@ -18,8 +18,9 @@ from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.rooms.jobs import Job
 from palaver.server import make_token
@@ -45,7 +46,7 @@ class Worker:
 
     async def receive(self, kind: str) -> Any:
         """Return the next message of a kind, and skip others."""
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not (message := await self._messages.get()).HasField(kind):
                 pass
         return getattr(message, kind)

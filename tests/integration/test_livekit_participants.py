@@ -21,8 +21,9 @@ from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.livekit.server_api import call_api, server_token
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import wait_until
 
 
 @pytest.fixture

@@ -13,9 +13,10 @@ from livekit.protocol.models import ParticipantInfo, TrackType, VideoQuality
 from livekit.protocol.rtc import SignalResponse
 
 from harness.livekit.raw_client import joined, send
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.offers import media, offer
 from harness.operator import ADMIN_TOKEN
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.doors.livekit.ids import producer_of
 from palaver.rooms.participant import Participant
@@ -58,7 +59,7 @@ class Ann:
         await send(self.socket, **request)
 
     async def receive(self, kind: str) -> SignalResponse:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while True:
                 message = SignalResponse.FromString(await self.socket.receive_bytes())
                 self.token = message.refresh_token or self.token

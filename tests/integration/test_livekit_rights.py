@@ -33,8 +33,9 @@ from harness.entrances import (
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import join, ours
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.raw_client import joined_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import endpoint_url, player
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol import events
@@ -154,7 +155,7 @@ async def test_livekit_track_that_cannot_be_published_is_refused_and_not_confirm
         await send(ann, ping=1)
         answers = {}
         while "pong" not in answers:
-            message = SignalResponse.FromString(await ann.receive_bytes(timeout=30))
+            message = SignalResponse.FromString(await ann.receive_bytes(timeout=TIMEOUT_SECONDS))
             answers[message.WhichOneof("message")] = message
         refusal = answers["request_response"].request_response
         assert (refusal.reason, refusal.add_track.cid, "track_published" in answers) == (reason, "c", False)
@@ -201,7 +202,7 @@ async def test_rate_limiter_charges_a_livekit_message_one_request_for_every_twen
                 await send(ann, subscription_permission={"track_permissions": allowed})
                 await receive(ann, "refresh_token")
             await send(ann, ping=1)
-            async with asyncio.timeout(30):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 assert not [message async for message in ann if SignalResponse.FromString(message.data).pong]
             assert ann.close_code == CloseCode.RATE_LIMITED
         async with entered(node.url, LIVEKIT, LIVEKIT.token()) as mallory:

@@ -11,7 +11,8 @@ from livekit.protocol.models import DisconnectReason
 from livekit.protocol.rtc import LeaveRequest, Ping, SignalRequest, UpdateParticipantMetadata
 
 from harness.livekit.raw_client import joined, receive, send
-from harness.node import running_node, wait_until
+from harness.node import running_node
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import endpoint_url
 from palaver.client import connect
 from palaver.doors import websocket
@@ -127,7 +128,7 @@ async def test_livekit_client_is_subscribed_to_more_tracks_than_fit_in_one_subsc
 async def test_silent_livekit_client_is_disconnected_but_keeps_its_session(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(websocket, "HEARTBEAT_SECONDS", 0.2)
     async with running_node(doors=LIVEKIT) as node, joined(node, node.token("ann", "r"), autoping=False) as ann:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while (await ann.receive()).type not in (WSMsgType.CLOSE, WSMsgType.CLOSED):
                 pass
         (silent,) = node.node.plane.sessions.rooms["r"].participants.values()

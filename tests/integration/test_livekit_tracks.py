@@ -17,6 +17,7 @@ from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.node import RunningNode, running_node
 from harness.offers import CODECS, media, offer
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.doors.livekit.ids import producer_of
 from palaver.rooms.room import Room
 
@@ -246,7 +247,7 @@ async def test_livekit_audio_track_gets_no_quality_updates_and_is_unpublished_wh
         await otto.call("createConsumer", producer=producer_of(sid), transport="t", paused=False)
         await receive(ann, "track_subscribed")
         await otto.call("setRole", peer=room_of(node).peer_of["ann"], role="observer")
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not (message := SignalResponse.FromString(await ann.receive_bytes())).HasField("track_unpublished"):
                 assert not message.HasField("subscribed_quality_update")
         assert message.track_unpublished.track_sid == sid

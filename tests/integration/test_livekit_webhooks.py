@@ -10,6 +10,7 @@ from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
 from harness.node import running_node
 from harness.raw_client import CALL_EVENTS, connected_client, joined_client
 from harness.settings import KEY_ID
+from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 
 
@@ -35,7 +36,9 @@ async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str)
                 await alice.call("updatePeer", name="Alice")  # LiveKit has no webhook for this
                 await call("updateRoomMetadata", "room", "after")
                 await alice.call("leave")
-            events = [await call("receive", *await asyncio.wait_for(deliveries.get(), 10)) for _ in CALL_EVENTS]
+            events = [
+                await call("receive", *await asyncio.wait_for(deliveries.get(), TIMEOUT_SECONDS)) for _ in CALL_EVENTS
+            ]
     assert [(event["event"], event["room"]["name"]) for event in events] == [(name, "room") for name in CALL_EVENTS]
     assert {event["room"]["sid"] for event in events} == {room["sid"]}
     assert {event["room"]["creationTime"] for event in events} == {room["creationTime"]}

@@ -6,10 +6,11 @@ import signal
 import threading
 from pathlib import Path
 
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, metrics
-from harness.process import poll_until, serving_process
+from harness.process import serving_process
 from harness.raw_client import joined_client
+from harness.waiting import poll_until, wait_until
 from palaver.sharing import wire
 
 
@@ -18,11 +19,11 @@ def test_cpu_starved_node_reports_high_load_although_it_uses_little_cpu_time(tmp
 
         def starve() -> bool:
             node.process.send_signal(signal.SIGSTOP)
-            threading.Event().wait(0.9)  # `poll_until` then lets the process run for a tenth of a second
+            threading.Event().wait(0.9)
             node.process.send_signal(signal.SIGCONT)
             return metrics(node.http)['palaver_node_resource_ratio{resource="event_loop"}'] > 0.5
 
-        poll_until(starve)
+        poll_until(starve, pause=0.1)  # the process runs for a tenth of the time
 
 
 async def test_other_nodes_learn_when_a_node_becomes_full_and_available_again() -> None:

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.media import eventually
 from harness.media_room import room_with_clients, wait_for_producer
+from harness.waiting import wait_until
 from palaver.client import Client, Event, RequestRefused
 from palaver.rtc.patterns import TestTone
 
@@ -32,7 +32,7 @@ async def channels(*clients: Client) -> None:
         found = [client._session.unreliable_channel._channel for client in clients]
         return all(each is not None and each.readyState == "open" for each in found)
 
-    await eventually(are_open, "the data channels open")
+    await wait_until(are_open, "the data channels open")
 
 
 async def test_lossy_messages_use_data_channels_and_fall_back_to_the_websocket() -> None:
@@ -40,10 +40,10 @@ async def test_lossy_messages_use_data_channels_and_fall_back_to_the_websocket()
         await talk(alice, bob)
         await channels(alice, bob)
         room = node.node.plane.sessions.rooms["r"]
-        await eventually(lambda: len(room.media.data_channels("lossy")) == 2, "the room knows of them")
+        await wait_until(lambda: len(room.media.data_channels("lossy")) == 2, "the room knows of them")
         heard = [listen(client) for client in (alice, bob, carol)]
         said = [await alice.say({"x": x}, topic="cursor", lossy=True) for x in range(5)]
-        await eventually(lambda: len(heard[1]) == len(heard[2]) == 5, "all arrive")
+        await wait_until(lambda: len(heard[1]) == len(heard[2]) == 5, "all arrive")
         assert heard[0] == []
         for there in heard[1:]:
             assert sorted(each["id"] for each in there) == sorted(said)
@@ -53,7 +53,7 @@ async def test_lossy_messages_use_data_channels_and_fall_back_to_the_websocket()
 
         await carol.say("hello", lossy=True, to=[bob.room.you.id])
         await alice.say("and for good")
-        await eventually(lambda: (len(heard[1]), len(heard[2])) == (7, 6), "all others arrive, too")
+        await wait_until(lambda: (len(heard[1]), len(heard[2])) == (7, 6), "all others arrive, too")
         assert [each["data"] for each in heard[2][5:]] == ["and for good"]
 
 
@@ -71,7 +71,7 @@ async def test_lossy_message_to_an_unknown_recipient_is_refused() -> None:
         await refuse()
         heard = listen(bob)
         await alice.say("x", lossy=True, to=["p_nobody", bob.room.you.id])
-        await eventually(lambda: len(heard) == 1, "bob has it")
+        await wait_until(lambda: len(heard) == 1, "bob has it")
         assert heard[0].seq is None, "by the data channel"
 
 
@@ -88,7 +88,7 @@ async def test_data_channel_message_is_refused_like_a_websocket_message() -> Non
         lossy._channel.send(b"\xff\x00")
         lossy.send({"topic": "x", "data": 1, "lossy": False})
         await asyncio.gather(*(alice.say(n, lossy=True) for n in range(3)))
-        await eventually(lambda: len(heard) == 3, "the channel goes on")
+        await wait_until(lambda: len(heard) == 3, "the channel goes on")
         assert {each["data"] for each in heard} == {0, 1, 2}
 
 
@@ -101,9 +101,9 @@ async def test_recreated_client_transport_restores_its_sdp_sections_and_data_cha
         sent = node.node.plane.sessions.rooms["r"].media.producers.find("alice", second.id)
         before = sent.mid
         alice.media._restart(fresh=False)
-        await eventually(lambda: second._outlet is not None, "it is sent again")
+        await wait_until(lambda: second._outlet is not None, "it is sent again")
         assert alice.media._send.mid_of(second._outlet) == before
         await channels(alice, bob)
         heard = listen(bob)
         await alice.say("back", lossy=True)
-        await eventually(lambda: [each["data"] for each in heard] == ["back"], "it arrives")
+        await wait_until(lambda: [each["data"] for each in heard] == ["back"], "it arrives")

@@ -14,17 +14,18 @@ from typing import Any
 import av
 import numpy as np
 
-from harness.cluster import ClusterNode, poll_until, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, wait_until_clients_know_all_nodes
 from harness.encoder import encoder
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, python_client
-from harness.media import Sink, eventually
+from harness.media import Sink
 from harness.media_room import subscribe_and_wait
 from harness.settings import KEY_ID, SECRET
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, room_in_regions, wait_for_video
 from harness.video_measurements import NATIVE, ROOM, joined_client, without_congestion, without_ice_timeout
+from harness.waiting import poll_until, wait_until
 from harness.whip import Player, endpoint_url, player
 from palaver.client import Client, Event
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
@@ -45,7 +46,7 @@ def note_failure(failures: list[str], name: str, event: Event) -> None:
 async def wait_for_sound(sink: Sink) -> None:
     """Wait until a further audio frame is louder than silence."""
     await sink.wait_for_frames()
-    await eventually(lambda: np.max(sink.last.to_ndarray()) > 1_000, "a tone is heard")
+    await wait_until(lambda: np.max(sink.last.to_ndarray()) > 1_000, "a tone is heard")
 
 
 @without_congestion
@@ -59,7 +60,7 @@ async def test_call_across_three_media_nodes_survives_the_loss_of_the_room_owner
         clients["c"].on("activeSpeakers", lambda event: speakers.append({*event["peers"]}))
         microphones = [await clients[name].publish(TestTone(), source="microphone") for name in "ab"]
         both = {clients[name].room.you.id for name in "ab"}
-        await eventually(lambda: both in speakers, "the speakers of two nodes are announced together")
+        await wait_until(lambda: both in speakers, "the speakers of two nodes are announced together")
         await microphones[1].close()
         sound = await subscribe_and_wait(clients["c"], microphones[0])
         await wait_for_sound(sound)
@@ -193,7 +194,7 @@ async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the
 
     async def wait_for_growth() -> None:
         goals = {identity: size(identity) + 60_000 for identity in ("bob", "carol")}
-        await eventually(lambda: all(size(identity) > goal for identity, goal in goals.items()), "the files grow")
+        await wait_until(lambda: all(size(identity) > goal for identity, goal in goals.items()), "the files grow")
 
     async with (
         room_in_regions(tmp_path, "abc", "--set", f"recording.folder={folder}") as cluster,
@@ -213,7 +214,7 @@ async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the
         await wait_for_growth()
         await wait_for_growth()
         await asyncio.to_thread(owner.delete, f"/v1/rooms/{ROOM}/recording")
-        await eventually(lambda: '"ended": "stopped"' in index.read_text(), "the files are complete")
+        await wait_until(lambda: '"ended": "stopped"' in index.read_text(), "the files are complete")
         assert len(owner.running.logged("recording")) == 1, "the recorder was not replaced"
 
     files = json.loads(index.read_text())["files"]

@@ -7,7 +7,8 @@ import random
 
 import pytest
 
-from harness.media import LOOPBACK, count_decoders, eventually, no_tasks_left, open_sockets
+from harness.media import LOOPBACK, count_decoders, no_tasks_left, open_sockets
+from harness.waiting import wait_until
 from palaver.rtc import apply_description, close_connection, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.sdp import Description
@@ -32,7 +33,7 @@ async def test_peer_connection_finishes_closing_after_the_caller_is_cancelled() 
         await asyncio.sleep(0)
         closing.cancel()
         await asyncio.wait([closing])
-        await eventually(lambda: pc.connectionState == "closed", "the connection closes")
+        await wait_until(lambda: pc.connectionState == "closed", "the connection closes")
         await close_connection(pc)
 
 
@@ -51,4 +52,4 @@ async def test_peer_connection_closed_while_connecting_leaks_no_tasks_sockets_or
         await asyncio.sleep(chance.random() * 0.1)  # the moment is the point
         await asyncio.gather(close_connection(a), close_connection(b))
     assert count_decoders() == 0
-    await eventually(lambda: open_sockets() <= sockets, "sockets are closed")
+    await wait_until(lambda: open_sockets() <= sockets, "sockets are closed")

@@ -7,9 +7,9 @@ import logging
 
 import pytest
 
-from harness.media import eventually
 from harness.media_room import room_with_clients, subscribe_and_wait
 from harness.node import running_node
+from harness.waiting import wait_until
 from palaver.rtc.patterns import TestTone
 
 
@@ -20,7 +20,7 @@ async def test_call_reconnects_after_a_crash_of_the_native_media_engine(caplog: 
         media = node.node.media
         port = media.port
         media._engine.engine.fail("a test of it")
-        await eventually(lambda: media._engine.crashed_at is not None, "the node hears of it")
+        await wait_until(lambda: media._engine.crashed_at is not None, "the node hears of it")
         assert "the media engine has crashed and was restarted; all calls reconnect: a test of it" in [
             record.getMessage() for record in caplog.records if record.levelno == logging.ERROR
         ]
@@ -33,6 +33,7 @@ async def test_call_reconnects_after_a_crash_of_the_native_media_engine(caplog: 
 
 
 async def test_media_tcp_port_closes_a_connection_that_sends_http() -> None:
+    # The port closes any idle connection after 30 s.
     async with running_node(media={"engine": "native"}) as node, asyncio.timeout(10):
         reader, writer = await asyncio.open_connection("127.0.0.1", node.node.media.port)
         writer.write(b"GET / HTTP/1.1\r\n\r\n")

@@ -14,7 +14,8 @@ from aioice import stun
 from aiortc import RTCDataChannel, rtcsctptransport
 
 from harness import media
-from harness.media import DEADLINE, LOOPBACK, Peer, RecordedMediaEvents, connected_peers, eventually
+from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.media import native
 from palaver.rtc.patterns import TestTone
 
@@ -41,8 +42,8 @@ async def open_chat() -> AsyncIterator[Chat]:
         for peer in peers:
             peer.sending.addTransceiver("audio", "sendonly")
             await peer.offer(peer.send)
-        await eventually(lambda: [channel.readyState for channel in channels] == ["open"] * 2, "both are open")
-        await eventually(lambda: len(events.channels) == 2, "the node knows both")
+        await wait_until(lambda: [channel.readyState for channel in channels] == ["open"] * 2, "both are open")
+        await wait_until(lambda: len(events.channels) == 2, "the node knows both")
         yield Chat(node, events, peers, channels)
 
 
@@ -58,7 +59,7 @@ async def send_in_one_batch(channel: RTCDataChannel, messages: list[bytes]) -> N
         patch.setattr(dtls, "_send_data", hold)
         for message in messages:
             channel.send(message)
-        await eventually(lambda: len(packets) >= len(messages), "SCTP has made the packets")
+        await wait_until(lambda: len(packets) >= len(messages), "SCTP has made the packets")
     for packet in reversed(packets):
         await dtls._send_data(packet)
 
@@ -77,7 +78,7 @@ async def test_exception_while_handling_one_media_engine_event_drops_no_other_ev
         chat.events.data = handle
         await send_in_one_batch(chat.channels[0], [b"1", b"bad", b"2", b"bad", b"3"])
         chat.channels[0].send(b"last")
-        await eventually(lambda: b"last" in handled, "the last message arrives")
+        await wait_until(lambda: b"last" in handled, "the last message arrives")
         assert handled == [b"1", b"2", b"3", b"last"]
         errors = [record for record in caplog.records if record.levelno == logging.ERROR]
         assert [(record.exc_info[0], record.peer) for record in errors] == [(RecursionError, "alice")] * 2
@@ -98,7 +99,7 @@ async def test_media_node_yields_to_the_event_loop_when_engine_events_exceed_the
         chat.events.data = handle
         messages = [bytes([number]) for number in range(100)]
         await send_in_one_batch(chat.channels[0], messages)
-        await eventually(lambda: len(order) == 2 * len(messages), "all messages arrive")
+        await wait_until(lambda: len(order) == 2 * len(messages), "all messages arrive")
         assert order == [entry for message in messages for entry in (message, None)]
 
 
@@ -109,9 +110,9 @@ async def test_data_channel_flood_of_one_client_does_not_delay_the_message_of_an
         loop.remove_reader(wrapper.engine.fileno())  # the event loop is busy
         await send_in_one_batch(chat.channels[0], flood)
         chat.channels[1].send(b"hello")
-        await eventually(lambda: not any(each.transport._sent_queue for each in chat.channels), "the engine has all")
+        await wait_until(lambda: not any(each.transport._sent_queue for each in chat.channels), "the engine has all")
         loop.add_reader(wrapper.engine.fileno(), wrapper._on_readable)
-        await eventually(lambda: len(chat.events.said) == len(flood) + 1, "all messages arrive")
+        await wait_until(lambda: len(chat.events.said) == len(flood) + 1, "all messages arrive")
         assert [peer for peer, *_ in chat.events.said].index("bob") <= 16
         assert [data for peer, _, data, _ in chat.events.said if peer == "alice"] == flood
 
@@ -125,9 +126,9 @@ async def test_media_node_drops_only_the_data_channel_message_that_exceeds_the_s
         chat.channels[0].on("message", lambda message: sizes.append(len(message)))
         for size in 65_536, 65_537, 1:
             chat.node.send_data("r", [alice.send], "chat", bytes(size), False)
-        await eventually(lambda: len(sizes) == 2 or chat.channels[0].readyState != "open", "the last message arrives")
+        await wait_until(lambda: len(sizes) == 2 or chat.channels[0].readyState != "open", "the last message arrives")
         assert sizes == [65_536, 1]
-        await eventually(lambda: "dropped a data channel message of 65537 bytes" in caplog.text, "the drop is logged")
+        await wait_until(lambda: "dropped a data channel message of 65537 bytes" in caplog.text, "the drop is logged")
         assert chat.events.states_of(alice.send)[-1] == "connected"
 
 
@@ -136,7 +137,7 @@ async def test_overflow_of_a_reliable_data_channel_fails_only_the_transport_of_t
         alice, bob = chat.peers
         for _ in range(200):  # 12.5 MiB, of which Alice reads nothing meanwhile
             chat.node.send_data("r", [alice.send], "chat", bytes(64 << 10), False)
-        await eventually(lambda: "failed" in chat.events.states_of(alice.send), "Alice is told to reconnect")
+        await wait_until(lambda: "failed" in chat.events.states_of(alice.send), "Alice is told to reconnect")
         assert chat.events.states_of(bob.send)[-1] == "connected"
 
 
@@ -159,7 +160,7 @@ async def test_an_exception_for_one_producer_does_not_stop_the_forwarding_of_ano
 
 
 async def test_zero_bytes_close_a_media_tcp_connection_unless_it_has_passed_an_ice_check() -> None:
-    async with open_chat() as chat, asyncio.timeout(DEADLINE):
+    async with open_chat() as chat, asyncio.timeout(TIMEOUT_SECONDS):
         pc = chat.peers[0].sending
         local, remote = (
             dict(re.findall(r"a=ice-(ufrag|pwd):(\S+)", description.sdp)[1::-1])

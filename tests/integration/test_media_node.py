@@ -16,11 +16,11 @@ from harness.media import (
     RecordedMediaEvents,
     Sink,
     connected_peers,
-    eventually,
     media_node,
     send_video,
     wait_until_connected,
 )
+from harness.waiting import wait_until
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
@@ -96,7 +96,7 @@ async def test_resumed_consumer_gets_no_stale_frame_from_the_time_of_its_pause()
         await alice.publish(camera=picture)
         sink = await bob.subscribe("video", "camera", "c1", paused=True)
         await wait_until_connected(bob.receiving)
-        await eventually(lambda: picture.frames > 20, "frames are produced")
+        await wait_until(lambda: picture.frames > 20, "frames are produced")
         assert sink.frames == 0
         resumed_at = picture.frames
         node.pause_consumer("r", "c1", False)
@@ -125,7 +125,7 @@ async def test_sdp_section_of_a_closed_consumer_is_reused_by_the_next_consumer_o
         node.close_consumer("r", "c1")
         assert node.consume(bob.recv, "c2", "unknown-sound", "audio", False) is None
         assert node.consume(bob.recv, "c3", "screen", "video", False) == mid
-        await eventually(lambda: bob.sinks[mid].last.width == 160, "the section shows the other picture")
+        await wait_until(lambda: bob.sinks[mid].last.width == 160, "the section shows the other picture")
         await bob.sinks[mid].wait_for_frames()
         assert bob.sinks[mid].times == sorted(set(bob.sinks[mid].times))
 
@@ -134,7 +134,7 @@ async def test_closing_a_producer_ends_its_consumers_and_frees_its_sdp_section()
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         sink = await send_video(alice, bob)
         node.close_producer("r", "camera")
-        await eventually(lambda: node.stats()["consumers"] == node.stats()["producers"] == 0, "both are closed")
+        await wait_until(lambda: node.stats()["consumers"] == node.stats()["producers"] == 0, "both are closed")
         node.produce(alice.send, "camera2", "video", None, False)
         assert (await bob.subscribe("video", "camera2", "c2")) is sink
         await sink.wait_for_frames()
@@ -260,8 +260,8 @@ async def test_media_node_keeps_the_media_that_a_new_room_owner_adopts_and_close
         lost = SfuTransportId(node.node, "r", "dave", "send")
         before = len(states.states_of(bob.recv))
         node.keep_only("r", [alice.send, bob.recv, lost], ["camera"], ["c1"])
-        await eventually(lambda: states.states_of(lost) == ["failed"], "what is not there has failed")
-        await eventually(lambda: states.states_of(bob.recv)[before:] == ["connected"], "the state is told")
+        await wait_until(lambda: states.states_of(lost) == ["failed"], "what is not there has failed")
+        await wait_until(lambda: states.states_of(bob.recv)[before:] == ["connected"], "the state is told")
         counts = node.stats()
         assert (counts["transports"], counts["producers"], counts["consumers"]) == (2, 1, 1)
         await sink.wait_for_frames()
@@ -271,9 +271,9 @@ async def test_media_node_reports_transport_states_in_order() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", states=states) as (node, (alice,)):
         await alice.publish(camera=TestPicture())
-        await eventually(lambda: "connected" in states.states_of(alice.send), "the transport connects")
+        await wait_until(lambda: "connected" in states.states_of(alice.send), "the transport connects")
         node.close_transport(alice.send)
-        await eventually(lambda: "closed" in states.states_of(alice.send), "the end is told")
+        await wait_until(lambda: "closed" in states.states_of(alice.send), "the end is told")
         assert states.states_of(alice.send) == ["new", "connecting", "connected", "closed"]
 
 
@@ -282,7 +282,7 @@ async def test_media_node_closes_the_transport_of_a_client_that_closes_its_peer_
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         await send_video(alice, bob)
         await bob.receiving.close()
-        await eventually(lambda: states.states_of(bob.recv)[-1] == "closed", "the end is told")
+        await wait_until(lambda: states.states_of(bob.recv)[-1] == "closed", "the end is told")
         assert node.stats()["transports"] == 1
 
 
@@ -293,9 +293,9 @@ async def test_media_node_reports_active_speakers() -> None:
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         await alice.publish(microphone=TestTone())
         await (await bob.subscribe("audio", "microphone", "c1")).wait_for_frames()
-        await eventually(lambda: states.spoken == [["alice"]], "alice is heard")
+        await wait_until(lambda: states.spoken == [["alice"]], "alice is heard")
         node.pause_producer("r", "microphone", True)
-        await eventually(lambda: states.spoken == [["alice"], []], "a muted microphone is not")
+        await wait_until(lambda: states.spoken == [["alice"], []], "a muted microphone is not")
 
 
 async def test_messages_go_through_data_channels_in_both_directions() -> None:
@@ -308,21 +308,21 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
         bob.receiving.createDataChannel("notes").on("message", heard.append)
         await alice.publish(microphone=TestTone())
         await (await bob.subscribe("audio", "microphone", "c1")).wait_for_frames()
-        await eventually(lambda: len(states.channels) == 2, "both are open")
+        await wait_until(lambda: len(states.channels) == 2, "both are open")
         sent.send("hello")
         sent.send(b"\0\1")
-        await eventually(lambda: len(states.said) == 2, "both messages arrive")
+        await wait_until(lambda: len(states.said) == 2, "both messages arrive")
         assert states.said == [("alice", "notes", b"hello", True), ("alice", "notes", b"\0\1", False)]
         for _, label, data, is_text in states.said:
             node.send_data("r", [alice.recv, bob.recv], label, data, is_text)
             node.send_data("r", [bob.recv], "others", data, is_text)
-        await eventually(lambda: heard == ["hello", b"\0\1"], "they come back to who has the channel")
+        await wait_until(lambda: heard == ["hello", b"\0\1"], "they come back to who has the channel")
         states.channels.clear()
         node.keep_only("r", [alice.send, bob.recv], ["microphone"], ["c1"])
-        await eventually(lambda: len(states.channels) == 2, "the next owner of the room learns of both")
+        await wait_until(lambda: len(states.channels) == 2, "the next owner of the room learns of both")
         assert set(states.channels) == {("alice", "notes", True), ("bob", "notes", True)}
         sent.close()
-        await eventually(lambda: ("alice", "notes", False) in states.channels, "its end is told")
+        await wait_until(lambda: ("alice", "notes", False) in states.channels, "its end is told")
 
 
 async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
@@ -335,14 +335,14 @@ async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely(
         bob.receiving.createDataChannel("file").on("message", heard.append)
         await alice.publish(microphone=TestTone())
         await bob.subscribe("audio", "microphone", "c1")
-        await eventually(lambda: len(states.channels) == 2, "both are open")
+        await wait_until(lambda: len(states.channels) == 2, "both are open")
         chunks = [number.to_bytes(2) * 7_500 for number in range(334)]
         states.data = lambda sender, *message: node.send_data("r", [bob.recv], *message, sender)  # type: ignore[method-assign]
         for chunk in chunks:
             sent.send(chunk)
         while len(heard) < len(chunks):
             before = len(heard)
-            await eventually(lambda before=before: len(heard) > before, "more arrives")
+            await wait_until(lambda before=before: len(heard) > before, "more arrives")
         assert heard == chunks
 
 
@@ -394,7 +394,7 @@ async def test_closing_a_transport_during_its_sdp_offer_fails_the_offer_and_leak
         node.close_transport(alice.send)
         with pytest.raises(MediaUnavailable):
             await offer
-        await eventually(lambda: node.stats()["transports"] == 0, "nothing is left")
+        await wait_until(lambda: node.stats()["transports"] == 0, "nothing is left")
 
 
 async def test_closing_a_transport_during_renegotiation_leaks_nothing() -> None:

@@ -12,7 +12,8 @@ from collections.abc import AsyncIterator
 
 from aiortc import RTCRtpSender, RTCRtpTransceiver
 
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, eventually, send_video
+from harness.media import LOOPBACK, Peer, RecordedMediaEvents, send_video
+from harness.waiting import wait_until
 from palaver.media.native import NativeMediaNode
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -71,7 +72,7 @@ async def test_inter_node_media_pipes_carry_video_and_audio_through_a_pause_and_
         edge.keep_only("r", [bob.recv], ["camera"], ["c1"])
         nodes.open_pipe(3, "camera", "video")
         origin.close_pipe("r", 2)
-        await eventually(lambda: nodes.pipe_counts() == (1, 1), "the new pipe has replaced the old one")
+        await wait_until(lambda: nodes.pipe_counts() == (1, 1), "the new pipe has replaced the old one")
         await picture.wait_for_frames()
         assert nodes.events.spoken == []
 
@@ -117,9 +118,9 @@ async def test_consumer_without_the_main_codec_gets_the_backup_codec_through_a_s
 async def test_inter_node_media_pipe_is_reported_as_silent_when_its_sending_node_stops() -> None:
     async with two_nodes() as nodes:
         nodes.open_pipe(7, "camera", "video")
-        await eventually(lambda: nodes.origin.stats()["pipeBytesReceived"] > 0, "the pipe is established")
+        await wait_until(lambda: nodes.origin.stats()["pipeBytesReceived"] > 0, "the pipe is established")
         await nodes.origin.close()
-        await eventually(lambda: nodes.events.silent_pipes == [("r", 7)], "the silence is reported")
+        await wait_until(lambda: nodes.events.silent_pipes == [("r", 7)], "the silence is reported")
 
 
 async def test_inter_node_media_pipes_are_reported_as_lost_after_an_engine_crash_and_can_be_replaced() -> None:
@@ -127,7 +128,7 @@ async def test_inter_node_media_pipes_are_reported_as_lost_after_an_engine_crash
         await nodes.alice.publish(camera=TestPicture())
         nodes.open_pipe(7, "camera", "video")
         nodes.edge._engine.engine.fail("a test")
-        await eventually(lambda: nodes.events.lost_pipes == [("r", 7)], "the loss is reported")
+        await wait_until(lambda: nodes.events.lost_pipes == [("r", 7)], "the loss is reported")
         nodes.open_pipe(8, "camera", "video")
         picture = await nodes.bob.subscribe("video", "camera", "c1")
         await picture.wait_for_frames()
@@ -143,15 +144,15 @@ async def test_data_channel_backlog_at_one_node_can_throttle_the_sender_at_anoth
         await alice.publish(microphone=TestTone())
         sound = await bob.subscribe("audio", "microphone", "c1")
         nodes.open_pipe(1, "microphone", "audio")
-        await eventually(lambda: nodes.events.channels and sent.readyState == "open", "both channels are open")
+        await wait_until(lambda: nodes.events.channels and sent.readyState == "open", "both channels are open")
         chunks = [number.to_bytes(2) * 30_000 for number in range(10)]
         for chunk in chunks:
             nodes.edge.send_data("r", [bob.recv], "file", chunk, False, alice.send)
-        await eventually(lambda: received == chunks, "the file has arrived")
+        await wait_until(lambda: received == chunks, "the file has arrived")
         assert {sender for sender, _ in nodes.events.backpressure} == {alice.send}
 
         sent.send(b"before")
-        await eventually(lambda: len(origin._events.said) == 1, "the first message has arrived")
+        await wait_until(lambda: len(origin._events.said) == 1, "the first message has arrived")
         origin.throttle_data("r", alice.send, 1 << 32)
         await sound.wait_for_frames()
         sent.send(b"held back")

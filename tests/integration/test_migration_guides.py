@@ -15,6 +15,7 @@ from harness.node import running_node
 from harness.npm import link_client, needs_websocket
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 
 
@@ -41,7 +42,10 @@ async def test_mediasoup_migration_example_issues_tokens(monkeypatch: pytest.Mon
     settings = {"auth": {"keys": {"app": SECRET}}, "http": {"admin_token": ADMIN_TOKEN}}
     async with running_node(**settings) as node, aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http:
         places = {"8000": port, "http://127.0.0.1:7881": node.http}
-        async with run_example(program, folder=tmp_path, language="js", places=places), asyncio.timeout(30):
+        async with (
+            run_example(program, folder=tmp_path, language="js", places=places),
+            asyncio.timeout(TIMEOUT_SECONDS),
+        ):
             while True:
                 try:
                     token = await (await http.get("/ada")).text()

@@ -10,7 +10,7 @@ import pytest
 
 from harness.links import RecordingListener
 from harness.nats import NatsServer, nats_server, needs_nats
-from harness.node import wait_until
+from harness.waiting import wait_until
 from palaver.cluster import Authority, NoticeError
 from palaver.core import KeyManager, sign_ban
 from palaver.links.nats.discovery import NatsDiscovery

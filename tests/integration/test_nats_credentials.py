@@ -17,8 +17,8 @@ import uvloop
 
 from harness.links import RecordingListener
 from harness.nats import nats_server, needs_nats
-from harness.node import wait_until
 from harness.tls import certificate
+from harness.waiting import wait_until
 from palaver.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
 

@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 
 from harness.nats import NatsServer, nats_server, needs_nats
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN, metrics
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, joined_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.cluster import IdentityStore
 
@@ -55,7 +56,7 @@ async def test_rooms_bans_and_admin_views_span_nodes_connected_only_by_nats(tmp_
             assert has(a, "room") != has(b, "room")
             await bob.call("createProducer", id="cam", transport="t", kind="video", source="camera")
             while not any(event["params"].get("id") == "cam" for event in alice.events):
-                alice.events.append(await alice.socket.receive_json(timeout=30))
+                alice.events.append(await alice.socket.receive_json(timeout=TIMEOUT_SECONDS))
             for node in (a, b):
                 seen = (await node.ask("/v1/rooms?cluster=true")).json
                 assert [each["participants"] for each in seen["rooms"]] == [2]
@@ -153,7 +154,7 @@ def example(server: NatsServer, keys: list[str]) -> str:
 
 async def names_both(node: NodeProcess) -> None:
     """Waits until the node tells newcomers of the other one."""
-    async with connect(node.url, node.token("visitor")) as visitor, asyncio.timeout(30):
+    async with connect(node.url, node.token("visitor")) as visitor, asyncio.timeout(TIMEOUT_SECONDS):
         await visitor.join("lobby")
         while len((await visitor.call("join", room="lobby", token=node.token("visitor"))).get("nodes", ())) < 2:
             await asyncio.sleep(0.05)

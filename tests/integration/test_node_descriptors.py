@@ -9,9 +9,9 @@ from pathlib import Path
 
 import aiohttp
 
-from harness.media import eventually
 from harness.operator import operator_of
 from harness.process import NodeProcess, serving_process
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from unit.gateway.raw_websocket import request
@@ -45,18 +45,18 @@ async def test_file_descriptor_exhaustion_delays_new_clients_and_keeps_calls(tmp
             for _, writer in crowd:
                 writer.write(request())
             answers = [asyncio.create_task(reader.readuntil(b"\r\n\r\n")) for reader, _ in crowd]
-            await eventually(lambda: "out of file desc" in str(node.logs), "it says so")
+            await wait_until(lambda: "out of file desc" in str(node.logs), "it says so")
             assert (await alice.call("roomInfo"))["counts"]["peers"] == 1, "calls go on"
             assert await operator.readiness() == (503, "the node is out of file descriptors\n")
             assert await metric(operator.http, "palaver_gateway_accept_pauses_total") >= 1
             assert await metric(operator.http, 'palaver_node_attention{kind="descriptors"}') == 1
-            await eventually(lambda: sum(task.done() for task in answers) >= SEATS - 5, "some were served")
+            await wait_until(lambda: sum(task.done() for task in answers) >= SEATS - 5, "some were served")
             assert sum(task.done() for task in answers) <= SEATS + 1, "the others wait"
             assert [task for task in answers if task.done() and task.exception()] == []
             pid = node.process.pid
             _, most = resource.prlimit(pid, resource.RLIMIT_NOFILE)
             resource.prlimit(pid, resource.RLIMIT_NOFILE, (most, most))
-            async with asyncio.timeout(30):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 heads = await asyncio.gather(*answers)
             assert all(head.startswith(b"HTTP/1.1 101 ") for head in heads), "nobody who waited was dropped"
             assert await operator.readiness() == (200, "ok\n")

@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from harness.failing_disk import FailingDisk
-from harness.media import eventually
 from harness.operator import ADMIN_SETTINGS, Operator, operator_of
 from harness.process import NodeProcess, serving_process, write_settings
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
@@ -45,13 +45,13 @@ async def goes_on_without_durable_rulings(node: NodeProcess, alice: Client, oper
     def errors() -> list[str]:
         return [each["event"] for each in node.logs if each["level"] not in ("info", "debug")]
 
-    await eventually(lambda: "bans and revocations cannot be stored" in errors(), "it says so")
+    await wait_until(lambda: "bans and revocations cannot be stored" in errors(), "it says so")
     assert errors().count("bans and revocations cannot be stored") == 1, "one line, however often it fails"
     assert set(errors()) <= {"bans and revocations cannot be stored", "events cannot be stored"}
 
 
 async def is_ready_again(operator: Operator) -> None:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while (await operator.readiness())[0] != 200:
             pass
 
@@ -101,7 +101,7 @@ def test_read_only_disk_is_reported_in_one_sentence_at_startup(tmp_path: Path) -
         capture_output=True,
         text=True,
         check=False,
-        timeout=60,
+        timeout=TIMEOUT_SECONDS,
     )
     assert done.returncode == 1
     assert f"{state}: the state directory cannot be used: Read-only file system; set node.state_dir to a" in done.stderr

@@ -11,6 +11,7 @@ from aiohttp import WSMsgType
 
 from harness.node import RunningNode, running_node
 from harness.raw_client import RawClient, connected_client, joined_client
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.protocol.errors import ProtocolError
 from unit.gateway.raw_websocket import ask, request
 
@@ -32,7 +33,7 @@ async def guests(node: RunningNode, *identities: str) -> AsyncIterator[list[RawC
 
 async def goodbye(one: RawClient) -> tuple[int, str]:
     """With what the node closes."""
-    while (message := await one.socket.receive(timeout=30)).type is not WSMsgType.CLOSE:
+    while (message := await one.socket.receive(timeout=TIMEOUT_SECONDS)).type is not WSMsgType.CLOSE:
         pass
     return message.data, message.extra
 

@@ -14,6 +14,7 @@ import msgspec
 
 from harness.node import RunningNode, running_node
 from harness.raw_client import connected_client
+from harness.waiting import TIMEOUT_SECONDS
 
 SDP = "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=audio 9 UDP/TLS/RTP/SAVPF 111\r\n"
 
@@ -51,7 +52,7 @@ class Client:
             self.events.append(await self.receive())
 
     async def receive(self) -> dict[str, Any]:
-        message = await self.socket.receive(timeout=10)
+        message = await self.socket.receive(timeout=TIMEOUT_SECONDS)
         assert message.type in (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY), message
         decode = msgspec.msgpack.decode if self._binary else json.loads
         decoded: dict[str, Any] = decode(message.data)
@@ -60,7 +61,7 @@ class Client:
     async def closed(self) -> int | None:
         """Reads to the end and returns the close code."""
         while not self.socket.closed:
-            await self.socket.receive(timeout=10)
+            await self.socket.receive(timeout=TIMEOUT_SECONDS)
         return self.socket.close_code
 
 

@@ -20,6 +20,7 @@ from harness.operator import ask
 from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 from palaver.media import EmbeddedMediaNode
 from palaver.rtc import peer_connection
@@ -120,7 +121,7 @@ class Listener:
         await self.socket.send_json({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
 
     async def result(self) -> Any:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return (await self._replies.get())["result"]
 
     async def close(self) -> None:
@@ -174,7 +175,7 @@ async def test_reconnect_storm_after_a_restart_admits_all_clients(tmp_path: Path
 
 async def storm(port: int, count: int) -> list[bool]:
     """So many clients, all at once, five to a room; whether each took its seat."""
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(2 * TIMEOUT_SECONDS):
         return await asyncio.gather(*(come_back(port, number) for number in range(count)))
 
 
@@ -212,6 +213,6 @@ os.execvp(sys.argv[1], sys.argv[1:])
 
 async def test_blocked_log_pipe_does_not_stop_calls(tmp_path: Path) -> None:
     with serving_process(tmp_path, before=(sys.executable, "-c", NOBODY_READS)) as node:
-        async with asyncio.timeout(60), connect(node.url, node.token("ada")) as ada:
+        async with asyncio.timeout(TIMEOUT_SECONDS), connect(node.url, node.token("ada")) as ada:
             await ada.join("demo")
             assert ask(node.http, "/livez").status == 200

@@ -15,12 +15,13 @@ import trustme
 from aiohttp import web
 
 from harness.doctor import VALID_SETTINGS, doctor
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
 from harness.tls import certificate, trusting
+from harness.waiting import wait_until
 from palaver.client import ConnectionLost, connect
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed

@@ -12,11 +12,12 @@ from livekit.protocol.rtc import LeaveRequest
 
 from harness.livekit.raw_client import joined, receive
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
-from harness.media import LOOPBACK, Sink, eventually
-from harness.node import RunningNode, running_node, wait_until
+from harness.media import LOOPBACK, Sink
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import wait_until
 from harness.whip import ENCODER, PLAYER, ask, endpoint_url
 from palaver.client import connect
 from palaver.client.subscription import Subscription
@@ -188,7 +189,7 @@ async def test_the_python_client_receives_the_tracks_that_the_server_assigns() -
         tone = await ada.publish(TestTone())
         assert await administer(node, "assign", "hall", peer, subscribe=["unknown"]) == "not_found"
         await administer(node, "assign", "hall", peer, subscribe=[tone.id])
-        await eventually(lambda: assigned, "Bob has a subscription")
+        await wait_until(lambda: assigned, "Bob has a subscription")
         await Sink(assigned[0].track).wait_for_frames()
         await administer(node, "assign", "hall", peer, unsubscribe=[tone.id])
         consumers = node.node.plane.sessions.rooms["hall"].participants[peer].consumers

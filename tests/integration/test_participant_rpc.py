@@ -15,10 +15,10 @@ import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.npm import needs_websocket, node_command
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, Peer, PeerRefused, RequestTimeout, connect
 
 ROBOT = Path(__file__).parents[1] / "harness/js_robot.mjs"
-PATIENCE = 60.0
 
 
 class Robot:
@@ -27,7 +27,7 @@ class Robot:
 
     async def says(self) -> list[Any]:
         assert self.process.stdout is not None
-        said: list[Any] = json.loads(await asyncio.wait_for(self.process.stdout.readline(), PATIENCE))
+        said: list[Any] = json.loads(await asyncio.wait_for(self.process.stdout.readline(), TIMEOUT_SECONDS))
         return said
 
 
@@ -51,7 +51,7 @@ def greet(params: Any, peer: Peer) -> dict[str, Any]:
 
 async def refused(client: Client, robot: str, method: str, params: Any = None) -> tuple[str, str]:
     with pytest.raises(PeerRefused) as found:
-        await client.ask(robot, method, params, seconds=PATIENCE)
+        await client.ask(robot, method, params, seconds=TIMEOUT_SECONDS)
     return found.value.reason, str(found.value)
 
 
@@ -71,7 +71,7 @@ async def test_rpc_between_participants_runs_once_although_a_node_is_killed(tmp_
             assert await robot.says() == ["greeted", {"hello": "robot"}]
 
             number = (await ada.call("claim", name="wheel"))["number"]
-            assert await ada.ask(peer, "step", {"number": number, "step": -1}, seconds=PATIENCE) == 1
+            assert await ada.ask(peer, "step", {"number": number, "step": -1}, seconds=TIMEOUT_SECONDS) == 1
             assert await refused(ada, peer, "dance") == (
                 "method_not_found",
                 "dance: the peer has no handler for this method",
@@ -84,14 +84,14 @@ async def test_rpc_between_participants_runs_once_although_a_node_is_killed(tmp_
 
             async def step(step: int) -> None:
                 await asyncio.sleep(step * 0.05)
-                await ada.ask(peer, "step", {"number": 2**53, "step": step}, seconds=PATIENCE)
+                await ada.ask(peer, "step", {"number": 2**53, "step": step}, seconds=TIMEOUT_SECONDS)
 
             steps = [asyncio.create_task(step(each)) for each in range(40)]
             await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
             (owner,) = await asyncio.to_thread(cluster.owners, "hall")
             owner.process.send_signal(signal.SIGKILL)
             await asyncio.gather(*steps)
-            assert sorted(await ada.ask(peer, "steps", seconds=PATIENCE)) == [-1, *range(40)]
+            assert sorted(await ada.ask(peer, "steps", seconds=TIMEOUT_SECONDS)) == [-1, *range(40)]
 
             await ada.call("release", name="wheel")
             at = cluster.alive[0].running

@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.command import palaver
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
 from harness.process import serving_process
+from harness.waiting import poll_until
 from palaver.client import ConnectionLost, RequestRefused, connect
 from palaver.server import Admin
 

@@ -24,6 +24,7 @@ from harness.raw_client import RawClient
 from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting
 from harness.video_measurements import NATIVE
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, ask
 from palaver.client import Client, connect
 from palaver.doors.websocket import HEARTBEAT_SECONDS
@@ -59,7 +60,7 @@ class Proxied:
 
         Wait for a list with all the identities, because a room that moves between nodes can be missing from a list.
         """
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while True:
                 sessions = await self.sessions()
                 if all("node" in sessions.get(identity, ()) for identity in identities):
@@ -121,7 +122,7 @@ async def test_reverse_proxy_refuses_no_client_while_a_node_drains(proxied: Prox
             now = await proxied.homes(*earlier, *newcomers)
             assert {now[each] for each in newcomers} == {"b"}
             assert "a" in {now[each] for each in earlier}
-            async with proxied.draining("a", 0), asyncio.timeout(20):
+            async with proxied.draining("a", 0), asyncio.timeout(TIMEOUT_SECONDS):
                 while set((await proxied.homes(*earlier, *newcomers)).values()) != {"b"}:
                     await asyncio.sleep(0.05)
         assert all(each.state == "joined" for each in old)
@@ -135,7 +136,7 @@ async def test_whip_encoders_publish_through_the_reverse_proxy_while_a_node_drai
         tag = {"content_type": FRAGMENT, "If_Match": begun.headers["ETag"]}
         assert (await ask(session, "PATCH", CREDENTIALS, tls=proxied.tls, **tag)).status == 204
         assert (await ask(session, "DELETE", tls=proxied.tls)).status == 200
-    async with proxied.draining("a", LONG), asyncio.timeout(20):
+    async with proxied.draining("a", LONG), asyncio.timeout(TIMEOUT_SECONDS):
         while (await ask(url, body=ENCODER, token=token, tls=proxied.tls)).status != 201:
             await asyncio.sleep(0.1)
 
@@ -148,12 +149,12 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
         grants = api.VideoGrants(room_join=True, room="garden")
         token = api.AccessToken(KEY_ID, SECRET).with_identity("ada").with_grants(grants).to_jwt()
         async with http.ws_connect(f"{url}/rtc/v1", params={"access_token": token}) as socket:
-            response = SignalResponse.FromString(await socket.receive_bytes(timeout=10))
+            response = SignalResponse.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS))
             assert response.join.room.name == "garden"
         headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, 'worker', agent=True)}"}
         async with http.ws_connect(f"{url}/agent", headers=headers) as socket:
             await socket.send_bytes(WorkerMessage(register=RegisterWorkerRequest()).SerializeToString())
-            assert ServerMessage.FromString(await socket.receive_bytes(timeout=10)).register.worker_id
+            assert ServerMessage.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS)).register.worker_id
 
 
 def test_nginx_worker_limits_allow_as_many_clients_as_a_node() -> None:

@@ -40,6 +40,7 @@ from harness.raw_client import RawClient
 from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting
 from harness.video_measurements import NATIVE, ROOM, media_node_of
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER
 from palaver.client import connect
 from palaver.server import make_token
@@ -234,7 +235,7 @@ async def test_reverse_proxy_allows_slow_joins_never_retries_a_slow_rpc_and_keep
         with ExitStack() as stack:
             place = ProxyAddresses(0, port, port, certificate, 2)
             urls = await asyncio.to_thread(start_proxies, stack, place, tmp_path)
-            async with http_session(trusting(authority)) as http, asyncio.timeout(60):
+            async with http_session(trusting(authority)) as http, asyncio.timeout(TIMEOUT_SECONDS):
                 await asyncio.gather(*(check(name, url) for name, url in urls.items()))
     assert nodes.calls == dict.fromkeys(urls, 1)
 

@@ -6,9 +6,10 @@ import asyncio
 import re
 from pathlib import Path
 
-from harness.media import LOOPBACK, eventually
+from harness.media import LOOPBACK
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.video_measurements import send_video
+from harness.waiting import wait_until
 from palaver.client import connect
 from palaver.server import make_token
 
@@ -32,7 +33,7 @@ async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_kill
             seat = alice.room.you.id
 
             await asyncio.to_thread(second_terminal.run, kill)
-            await eventually(lambda: alice.state == "joined" and alice.url == first["gateway"], "alice has moved")
+            await wait_until(lambda: alice.state == "joined" and alice.url == first["gateway"], "alice has moved")
             for video in videos:
                 await video.wait_for_frames(30)
             assert alice.room.you.id == seat

@@ -6,9 +6,9 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from harness.cluster import poll_until, process_cluster, wait_until_clients_know_all_nodes
-from harness.media import eventually
+from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.video_measurements import NATIVE
+from harness.waiting import poll_until, wait_until
 from harness.whip import ENCODER, ask, endpoint_url
 from palaver.client import connect
 
@@ -33,7 +33,7 @@ async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_
                 view = poll_until(lambda room=room: "successor" in (view := near.get(f"/v1/rooms/{room}")) and view)
                 assert {view["node"]["name"], view["successor"]["name"]} == {"a", "b"}
             other_zone.process.kill()
-            await eventually(lambda: {*rooms} <= {*near.rooms()}, "the other zone of the region owns all its rooms")
+            await wait_until(lambda: {*rooms} <= {*near.rooms()}, "the other zone of the region owns all its rooms")
             assert [near.get(f"/v1/rooms/{room}")["participants"] for room in rooms] == [1] * len(rooms)
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
 from harness.operator import ADMIN_SETTINGS, ask
 from harness.process import serving_process
 from harness.video_measurements import (
@@ -26,6 +26,7 @@ from harness.video_measurements import (
     send_video,
     without_ice_timeout,
 )
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
@@ -37,7 +38,7 @@ async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_me
         joined_client(other, "bob") as bob,
     ):
         bob.answer_calls(lambda call: [TestPicture()])
-        await eventually(lambda: bob.room.you.id in alice.room.peers, "alice hears of bob")
+        await wait_until(lambda: bob.room.you.id in alice.room.peers, "alice hears of bob")
         direct = await alice.call_peer(bob.room.you.id, [TestPicture()])
         await direct.connected()
         sink = await send_numbered_video(alice, bob)
@@ -74,7 +75,7 @@ async def test_data_channels_continue_after_the_room_owner_node_was_killed(tmp_p
                 await alice.say(data, lossy=True)
                 await asyncio.sleep(0.05)
 
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await send_by_data_channel("before")
             owner.process.kill()
             await send_by_data_channel("after")
@@ -108,7 +109,7 @@ async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_
         peer, connection = alice.room.you.id, alice.media._send
         other.process.kill()
         assert await sink.missing_frames() == []
-        await eventually(lambda: alice.state == "joined" and alice.url != other.running.url, "she is back")
+        await wait_until(lambda: alice.state == "joined" and alice.url != other.running.url, "she is back")
         assert (alice.room.you.id, alice.media._send) == (peer, connection)
         assert await asyncio.to_thread(media_node_of, owner) == one.name
 
@@ -145,7 +146,7 @@ async def test_worker_processes_share_the_media_engine_of_the_first_worker_even_
             sink = await send_video(alice, bob)
             connection = bob.media._recv[0]
             os.kill(first["pid"], signal.SIGKILL)
-            await eventually(lambda: bob.media._recv and bob.media._recv[0] is not connection, "it begins anew")
+            await wait_until(lambda: bob.media._recv and bob.media._recv[0] is not connection, "it begins anew")
             await sink.wait_for_frames(30)
 
 

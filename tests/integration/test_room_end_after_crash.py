@@ -10,9 +10,10 @@ from typing import Any
 
 import msgspec
 
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.node import SignalingNode
 
 
@@ -36,7 +37,7 @@ async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended
     tmp_path: Path,
 ) -> None:
     before, after = tmp_path / "before", tmp_path / "after"
-    async with asyncio.timeout(60), member(before) as first:
+    async with asyncio.timeout(TIMEOUT_SECONDS), member(before) as first:
         assert first.node.cluster is not None
         async with member(tmp_path / "other", first.node.cluster.address) as other:
             assert other.node.cluster is not None

@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
-from harness.media import eventually
+from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.operator import ask
-from harness.process import TIMEOUT_SECONDS
 from harness.raw_client import connected_client
 from harness.video_measurements import ROOM, joined_client
+from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import Event, RequestRefused, connect
 from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings
@@ -86,6 +85,6 @@ async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_th
                 owner.process.kill()
                 await alice.say("to bob")
                 await bob.say("to alice")
-                await eventually(lambda: len(read) == 2, "each reads the other")
+                await wait_until(lambda: len(read) == 2, "each reads the other")
         finally:
             await old.close()

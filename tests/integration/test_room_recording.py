@@ -18,15 +18,16 @@ import av
 import pytest
 from aiortc import RTCPeerConnection, RTCRtpSender, RTCRtpTransceiver
 
-from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.failing_disk import FailingDisk
 from harness.host_cluster import HostNode, host_cluster
 from harness.host_network import needs_hosts
-from harness.media import LOOPBACK, Reports, eventually, no_tasks_left
+from harness.media import LOOPBACK, Reports, no_tasks_left
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
 from harness.video_measurements import NATIVE
+from harness.waiting import poll_until, wait_until
 from palaver.client import Client, Event, connect, recording_folder, room_recorder, stream_recorder
 from palaver.client.recording import RecordingError
 from palaver.client.room_recorder import RoomRecorder
@@ -102,9 +103,9 @@ async def test_recording_contains_the_media_of_a_participant_unchanged(node: Run
         picture = TestPicture()
         await alice.publish(TestTone())
         await alice.publish(picture)
-        await eventually(lambda: reports.count("file") == 1, "a file is begun")
+        await wait_until(lambda: reports.count("file") == 1, "a file is begun")
         begun = picture.frames
-        await eventually(lambda: picture.frames > begun + 45, "three seconds")
+        await wait_until(lambda: picture.frames > begun + 45, "three seconds")
     index = json.loads((tmp_path / "call" / "recording.json").read_text())
     (file,) = index["files"]
     assert (index["room"], index["ended"], file["identity"]) == ("r", "stopped", "alice")
@@ -125,13 +126,13 @@ async def test_recording_keeps_timestamps_across_a_camera_pause(node: RunningNod
     async with participant(node, "alice") as alice, recorder(node, tmp_path) as reports:
         picture = TestPicture()
         camera = await alice.publish(picture)
-        await eventually(lambda: reports.count("file") == 1, "a file is begun")
+        await wait_until(lambda: reports.count("file") == 1, "a file is begun")
         for step in camera.pause, camera.resume:
             begun = picture.frames
-            await eventually(lambda begun=begun: picture.frames > begun + 25, "it goes on")
+            await wait_until(lambda begun=begun: picture.frames > begun + 25, "it goes on")
             await step()
         begun = picture.frames
-        await eventually(lambda: picture.frames > begun + 25, "it is on again")
+        await wait_until(lambda: picture.frames > begun + 25, "it is on again")
     seen = {number: time for time, number, _ in reversed(pictures(tmp_path / "alice.webm"))}
     before, after = next((a, b) for a, b in pairwise(sorted(seen)) if b - a > 10)
     if node.node.settings.media.engine == "native":
@@ -149,8 +150,8 @@ async def test_recorder_writes_a_separate_file_for_each_participant_and_screen_s
         async with recorder(node, tmp_path) as reports:
             await bob.publish(TestTone())
             await bob.publish(TestPicture(width=160, height=120), source="screen")
-            await eventually(lambda: reports.count("file") == 3, "three files")
-            await eventually(lambda: reports.count("progress") > 1, "they have some length")
+            await wait_until(lambda: reports.count("file") == 3, "three files")
+            await wait_until(lambda: reports.count("progress") > 1, "they have some length")
     index = json.loads((tmp_path / "recording.json").read_text())
     files = {each["file"]: each["sources"] for each in index["files"]}
     assert files == {
@@ -168,14 +169,14 @@ async def test_recorder_writes_separate_files_for_two_cameras_and_microphones_of
         small, large = TestPicture(width=160, height=120), TestPicture()
         front = await robot.publish(small)
         await robot.publish(TestTone())
-        await eventually(lambda: reports.count("file") == 1, "a file is begun")
+        await wait_until(lambda: reports.count("file") == 1, "a file is begun")
         await robot.publish(large)
         await robot.publish(TestTone())
-        await eventually(lambda: reports.count("file") == 2, "so is that of the other camera")
+        await wait_until(lambda: reports.count("file") == 2, "so is that of the other camera")
         await front.close()
         await robot.publish(small)  # continues in the first file
         begun = small.frames
-        await eventually(lambda: small.frames > begun + 30, "two seconds")
+        await wait_until(lambda: small.frames > begun + 30, "two seconds")
     assert reports.count("file") == 2
     index = json.loads((tmp_path / "recording.json").read_text())
     assert {each["file"]: each["width"] for each in index["files"]} == {"robot.webm": 160, "robot-2.webm": 320}
@@ -208,7 +209,7 @@ async def test_recording_index_lists_tracks_with_unsupported_codecs(tmp_path: Pa
             await alice.publish(TestPicture())
         with only_codec("VP8"):
             async with recorder(node, tmp_path) as reports:
-                await eventually(lambda: "problem" in reports, "the recorder reports it")
+                await wait_until(lambda: "problem" in reports, "the recorder reports it")
     index = json.loads((tmp_path / "recording.json").read_text())
     assert index["missing"] == ["the codec of alice's camera cannot be recorded"]
 
@@ -218,9 +219,9 @@ async def test_audio_in_the_pcmu_codec_is_recorded(node: RunningNode, tmp_path: 
         with only_codec("PCMU"):
             await telephone.publish(TestTone())
         async with recorder(node, tmp_path) as reports:
-            await eventually(lambda: reports.count("file") == 1, "a file is begun")
+            await wait_until(lambda: reports.count("file") == 1, "a file is begun")
             file = tmp_path / "telephone.webm"
-            await eventually(lambda: file.stat().st_size > 10_000, "it grows")
+            await wait_until(lambda: file.stat().st_size > 10_000, "it grows")
     with av.open(str(file)) as recorded:
         loudest = max(abs(frame.to_ndarray()).max() for frame in recorded.decode(audio=0))
     assert loudest > 0.01, "it is no silence"
@@ -235,12 +236,12 @@ async def test_restarted_node_finalizes_the_recording_files_that_its_crash_left_
             env=os.environ | {"PALAVER_TOKEN": node.token("recorder", "r", hidden=True, recorder=True)},
         )
         file = folder / "alice.webm"
-        await eventually(lambda: file.exists() and file.stat().st_size > 20_000, "it grows")
+        await wait_until(lambda: file.exists() and file.stat().st_size > 20_000, "it grows")
         process.kill()
         await process.wait()
     assert duration(file) is None
     async with running_node(recording={"folder": str(folder.parent)}):
-        await eventually(lambda: duration(file) is not None, "the node has finished the file")
+        await wait_until(lambda: duration(file) is not None, "the node has finished the file")
     assert duration(file) == pytest.approx(pictures(file)[-1][0], abs=0.2)
 
 
@@ -279,7 +280,7 @@ async def test_a_stalled_recorder_keeps_the_audio_that_arrives_meanwhile(tmp_pat
 
         async def seconds(count: int) -> None:
             begun = picture.frames
-            await eventually(lambda: picture.frames > begun + 15 * count, f"{count} s of pictures")
+            await wait_until(lambda: picture.frames > begun + 15 * count, f"{count} s of pictures")
 
         command = "record", "--room", "r", "--to", str(tmp_path), "--url", node.url
         process = await asyncio.create_subprocess_exec(
@@ -287,7 +288,7 @@ async def test_a_stalled_recorder_keeps_the_audio_that_arrives_meanwhile(tmp_pat
             env=os.environ | {"PALAVER_TOKEN": node.token("recorder", "r", hidden=True, recorder=True)},
         )
         file = tmp_path / "alice.webm"
-        await eventually(lambda: file.exists() and file.stat().st_size > 20_000, "it grows")
+        await wait_until(lambda: file.exists() and file.stat().st_size > 20_000, "it grows")
         process.send_signal(signal.SIGSTOP)
         await seconds(3)
         process.send_signal(signal.SIGCONT)
@@ -327,7 +328,7 @@ async def test_a_full_disk_ends_the_recording_and_not_the_call(tmp_path: Path, m
         )
         reports = Reports()
         recording = asyncio.create_task(RoomRecorder(client, tmp_path, report=reports).run("r"))
-        await eventually(lambda: reports.count("file") == 1, "a file is begun")
+        await wait_until(lambda: reports.count("file") == 1, "a file is begun")
         monkeypatch.setattr(recording_folder, "RESERVED_BYTES", 10**18)
         with pytest.raises(RecordingError, match="the disk is full"):
             await recording
@@ -347,14 +348,14 @@ async def test_participant_with_the_owner_role_starts_a_recording_and_participan
         await alice.join("r")
         await alice.publish(TestPicture())
         assert await alice.call("startRecording") == {"changed": True}
-        await eventually(lambda: bob.room.recorded, "the recorder is there")
-        await eventually(lambda: any(tmp_path.glob("*/alice.webm")), "a file is begun")
+        await wait_until(lambda: bob.room.recorded, "the recorder is there")
+        await wait_until(lambda: any(tmp_path.glob("*/alice.webm")), "a file is begun")
         (file,) = tmp_path.glob("*/alice.webm")
-        await eventually(lambda: file.stat().st_size > 20_000, "it grows")
+        await wait_until(lambda: file.stat().st_size > 20_000, "it grows")
         assert await alice.call("stopRecording") == {"changed": True}
-        await eventually(lambda: not bob.room.recorded, "it has ended")
+        await wait_until(lambda: not bob.room.recorded, "it has ended")
         index = file.with_name("recording.json")
-        await eventually(lambda: '"ended": "stopped"' in index.read_text(), "files are whole")
+        await wait_until(lambda: '"ended": "stopped"' in index.read_text(), "files are whole")
     assert len(pictures(file)) > 15
 
 
@@ -368,18 +369,18 @@ async def test_operator_starts_and_stops_a_recording_and_sees_its_location(tmp_p
     ):
         assert (await node.ask("/v1/rooms/nobody/recording", "POST")).status == 404
         assert (await node.ask("/v1/rooms/r/recording", "POST")).json == {"changed": True}
-        await eventually(lambda: alice.room.recorded, "it has begun")
+        await wait_until(lambda: alice.room.recorded, "it has begun")
         room = (await node.ask("/v1/rooms/r")).json
         assert room["recorded"]
         index = tmp_path / "disk" / room["recording"] / "recording.json"
-        await eventually(index.exists, "it is there")
+        await wait_until(index.exists, "it is there")
         assert (await node.ask("/v1/rooms/r/recording", "DELETE")).json == {"changed": True}
-        await eventually(lambda: not alice.room.recorded, "it has ended")
-        await eventually(lambda: '"ended": "stopped"' in index.read_text(), "files are whole")
+        await wait_until(lambda: not alice.room.recorded, "it has ended")
+        await wait_until(lambda: '"ended": "stopped"' in index.read_text(), "files are whole")
         # In one step: the node makes the folder again as soon as it is missing.
         (tmp_path / "elsewhere").symlink_to("nowhere")
         (tmp_path / "elsewhere").replace(tmp_path / "calls")
-        await eventually(lambda: node.node.recorders.storage_problem, "the node has seen it")
+        await wait_until(lambda: node.node.recorders.storage_problem, "the node has seen it")
         refused = await node.ask("/v1/rooms/r/recording", "POST")
         assert refused.status == 503
         assert "the node cannot record right now: recording.folder cannot be used (" in refused.text
@@ -401,7 +402,7 @@ async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_r
 
     async def it_goes_on() -> None:
         before = seconds()
-        await eventually(lambda: seconds() > before + 2, "there is more of it")
+        await wait_until(lambda: seconds() > before + 2, "there is more of it")
 
     with process_cluster(tmp_path, "abc", *flags, *long_drain, "--set", f"recording.folder={folder}") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
@@ -417,24 +418,24 @@ async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_r
             (recorder,) = recorders(first)
 
             first.running.kill()
-            await eventually(lambda: cluster.owners("r"), "another node takes over")
+            await wait_until(lambda: cluster.owners("r"), "another node takes over")
             await it_goes_on()
             (second,) = cluster.owners("r")
             assert recorders(second) == [], "the same recorder goes on"
 
             os.kill(recorder, signal.SIGKILL)
-            await eventually(lambda: len(recorders(second)) == 1, "the node has started another")
+            await wait_until(lambda: len(recorders(second)) == 1, "the node has started another")
             await it_goes_on()
 
             second.process.send_signal(signal.SIGTERM)
             (third,) = (each for each in cluster.alive if each is not second)
-            await eventually(lambda: len(recorders(third)) == 1, "the last node does so while the recorder still runs")
-            await eventually(lambda: not Path(f"/proc/{recorders(second)[0]}").exists(), "the replaced recorder ends")
+            await wait_until(lambda: len(recorders(third)) == 1, "the last node does so while the recorder still runs")
+            await wait_until(lambda: not Path(f"/proc/{recorders(second)[0]}").exists(), "the replaced recorder ends")
             await asyncio.to_thread(second.running.stop)
             await it_goes_on()
             assert (alice.room.recorded, ends) == (True, [])
             await alice.call("stopRecording")
-            await eventually(lambda: third.running.logged("a mix has ended"), "the last owner has mixed the files")
+            await wait_until(lambda: third.running.logged("a mix has ended"), "the last owner has mixed the files")
             assert not alice.room.recorded
             (mix,) = third.get("/v1/mixes")["mixes"]
             assert (mix["state"], mix["seconds"] > 8) == ("complete", True)
@@ -449,7 +450,7 @@ async def wait_for_more_video(folder: Path) -> None:
         return sum(file.stat().st_size for file in folder.glob("*/alice*.webm"))
 
     for _ in range(3):
-        await eventually(partial(lambda before: size() > before + 1_500, size()), "the recording goes on")
+        await wait_until(partial(lambda before: size() > before + 1_500, size()), "the recording goes on")
 
 
 async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -> None:
@@ -460,7 +461,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
             node.post("/v1/drain", {"deadlineS": 3600})
         return condition()
 
-    await asyncio.to_thread(poll_until, drain)
+    await asyncio.to_thread(poll_until, drain, pause=0.1)
     for node in nodes:
         node.post("/v1/undrain")
 
@@ -487,12 +488,12 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
                 "the same recorder goes on"
             )
             await drain_until(others, lambda: cluster.owners("r") == [owner])
-            await eventually(lambda: "successor" in owner.get("/v1/rooms/r"), "the room has a replica")
+            await wait_until(lambda: "successor" in owner.get("/v1/rooms/r"), "the room has a replica")
             os.kill(owner.running.process.pid, signal.SIGSTOP)
-            await eventually(lambda: any("r" in node.rooms() for node in others), "another node takes over")
+            await wait_until(lambda: any("r" in node.rooms() for node in others), "another node takes over")
             os.kill(owner.running.process.pid, signal.SIGCONT)
             given_up = "one of both has given the room up"
-            await eventually(lambda: len(cluster.owners("r")) == 1, given_up)
+            await wait_until(lambda: len(cluster.owners("r")) == 1, given_up)
             await wait_for_more_video(folder)
             assert (alice.room.recorded, ends) == (True, [])
 
@@ -516,7 +517,7 @@ async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) 
         def owners() -> list[HostNode]:
             return [node for node in cluster.alive if "r" in node.rooms()]
 
-        await eventually(cluster.is_settled, "the nodes know each other")
+        await wait_until(cluster.is_settled, "the nodes know each other")
         with network.inside(people):
             await wait_until_clients_know_all_nodes(cluster)
             home = cluster.nodes[1].running
@@ -529,17 +530,17 @@ async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) 
                 await wait_for_more_video(folder)
                 (owner,) = owners()
                 network.isolate(owner.host, people, *(node.host for node in cluster.others(owner)))
-                await eventually(lambda: len(owners()) == 2, "each side has an owner")
+                await wait_until(lambda: len(owners()) == 2, "each side has an owner")
                 (other,) = (node for node in owners() if node is not owner)
-                await eventually(lambda: other.running.logged("recording"), "the other side starts a recorder")
+                await wait_until(lambda: other.running.logged("recording"), "the other side starts a recorder")
                 assert not other.running.logged("a member is dead"), "it does not wait until the owner counts as dead"
                 await wait_for_more_video(folder)
                 network.remove_faults()
-                await eventually(lambda: len(owners()) == 1, "the two halves are merged")
+                await wait_until(lambda: len(owners()) == 1, "the two halves are merged")
                 await wait_for_more_video(folder)
                 assert (alice.room.recorded, ends) == (True, [])
                 await alice.call("stopRecording")
-                await eventually(lambda: not alice.room.recorded, "no recorder of either side is left")
+                await wait_until(lambda: not alice.room.recorded, "no recorder of either side is left")
         (index,) = folder.glob("*/recording.json")
         listed = {file["file"] for file in json.loads(index.read_text())["files"]}
         assert listed >= {"alice.webm", "alice-2.webm"}
@@ -550,11 +551,11 @@ async def test_recording_index_has_the_final_duration_of_the_files_of_a_replaced
         picture = TestPicture()
         await alice.publish(picture)
         async with recorder(node, tmp_path) as first:
-            await eventually(lambda: "file" in first, "a file is begun")
+            await wait_until(lambda: "file" in first, "a file is begun")
             begun = picture.frames
-            await eventually(lambda: picture.frames > begun + 15, "a second of video")
+            await wait_until(lambda: picture.frames > begun + 15, "a second of video")
             async with recorder(node, tmp_path) as second:
-                await eventually(lambda: "ended" in first and "file" in second, "the second recorder has taken over")
+                await wait_until(lambda: "ended" in first and "file" in second, "the second recorder has taken over")
     index = json.loads((tmp_path / "recording.json").read_text())
     assert [file["file"] for file in index["files"]] == ["alice.webm", "alice-2.webm"]
     assert index["files"][0]["seconds"] == pytest.approx(duration(tmp_path / "alice.webm"), abs=0.2)
@@ -581,7 +582,7 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
 
         async with connect(node.url, token) as replacement, asyncio.TaskGroup() as group:
             running = group.create_task(recording.run("r"))
-            await eventually(lambda: "progress" in reports, "the recorder runs")
+            await wait_until(lambda: "progress" in reports, "the recorder runs")
             monkeypatch.setattr(stale, "call", call_after_replacement)
             recording.stop("everybody has left")
             await running
@@ -604,13 +605,13 @@ async def test_participants_get_the_reason_why_a_recording_ended(tmp_path: Path,
             await bob.join("r")
             await alice.publish(TestPicture())
             await alice.call("startRecording")
-            await eventually(lambda: any(disk.files.glob("*/alice.webm")), "a file is begun")
+            await wait_until(lambda: any(disk.files.glob("*/alice.webm")), "a file is begun")
             disk.start_failing("write")
-            await eventually(lambda: ends, "it has ended")
+            await wait_until(lambda: ends, "it has ended")
             assert ends[0]["reason"] == "the disk does not accept more data: Input/output error"
             assert (alice.state, alice.room.recorded) == ("joined", False)
             disk.stop_failing("write")
             assert await alice.call("startRecording") == {"changed": True}
-            await eventually(lambda: bob.room.recorded, "it is recorded again")
+            await wait_until(lambda: bob.room.recorded, "it is recorded again")
             await alice.call("stopRecording")
-            await eventually(lambda: not bob.room.recorded, "and not any more")
+            await wait_until(lambda: not bob.room.recorded, "and not any more")

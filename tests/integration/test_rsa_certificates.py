@@ -10,8 +10,9 @@ from aiortc import RTCCertificate, RTCSessionDescription
 from aiortc.rtcdtlstransport import generate_certificate
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from harness.media import LOOPBACK, eventually
+from harness.media import LOOPBACK
 from harness.node import running_node
+from harness.waiting import wait_until
 from harness.whip import WHIP_ENABLED, ask, endpoint_url
 from palaver.rtc import peer_connection
 
@@ -41,10 +42,10 @@ async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_
             reply = await ask(endpoint_url(node, "/whip"), body=offer, token=node.token("camera", "studio"))
             await connection.setRemoteDescription(RTCSessionDescription(reply.text, "answer"))
             if fault is None:
-                await eventually(lambda: connection.connectionState == "connected", "the client connects")
+                await wait_until(lambda: connection.connectionState == "connected", "the client connects")
             else:
                 reason = {"fingerprint": "fingerprint no match", "key": "signature verification failed"}[fault]
-                await eventually(lambda: reason in caplog.text, "the node refuses the certificate")
+                await wait_until(lambda: reason in caplog.text, "the node refuses the certificate")
                 assert connection.connectionState != "connected"
         finally:
             await connection.close()

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import poll_until
 from harness.host_cluster import host_cluster
 from harness.host_network import HostNetwork, needs_hosts
 from harness.media_room import subscribe_and_wait
 from harness.process import NodeProcess, serving_process
+from harness.waiting import poll_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 

@@ -13,6 +13,7 @@ import trustme
 
 from harness.node import RunningNode, running_node
 from harness.tls import trusting
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 from palaver.node import reload as node_reload
 from palaver.settings import Source, load
@@ -102,7 +103,7 @@ async def test_node_reloads_secrets_that_kubernetes_has_replaced(
         serving_on = asyncio.create_task(node.node.run_until_stopped(heeds_signals=False))
         assert await shown_to(node, trusting(old))
         secrets.hold(auth__keys__prod=NEW.encode(), http__admin_token=NEW.encode(), **pair(new))
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while not await shown_to(node, trusting(new)):
                 pass
         token = mint("prod", NEW, identity="alice", now=time.time())

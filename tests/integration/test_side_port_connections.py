@@ -14,15 +14,14 @@ import pytest
 from msgspec.structs import replace
 
 from harness.event_reader import event_stream
-from harness.media import eventually
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.http import connections
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
 
-PATIENCE = 30
 DEMO = "[http]\ndemo = true\n"
 
 
@@ -45,7 +44,7 @@ class Silent(NamedTuple):
 
     async def ended(self) -> None:
         """Waits until the other side ends it, without a word."""
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             with contextlib.suppress(ConnectionResetError):
                 assert await self.reader.read() == b""
         self.writer.close()
@@ -56,7 +55,7 @@ async def test_idle_sockets_on_the_admin_http_port_block_neither_clients_nor_hea
         limit_files(node, 512)
         host, port = node.http.split("/")[2].rsplit(":", 1)
         crowd = [await Silent.come((host, int(port))) for _ in range(600)]
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             for probe in ("/livez", "/readyz"):
                 assert await asyncio.to_thread(ask, node.http, probe) == (200, "ok\n")
             async with connect(node.url, node.token("alice")) as alice:
@@ -80,7 +79,7 @@ async def test_admin_http_port_closes_a_socket_without_a_first_request_after_the
 
         async def ask() -> None:
             writer.write(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 assert await reader.readuntil(b"ok\n")
 
         await ask()
@@ -102,7 +101,7 @@ async def test_health_probe_is_answered_during_a_flood_of_idle_sockets(tmp_path:
         probe = await Silent.come(address, b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
         crowd += [await Silent.come(address) for _ in range(300)]
         node.process.send_signal(signal.SIGCONT)
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             assert await probe.reader.readuntil(b"ok\n")
         for each in (*crowd, probe):
             each.writer.close()
@@ -128,6 +127,6 @@ async def test_admin_http_port_disconnects_a_client_that_reads_no_responses(monk
         writer.write(b"GET /palaver.js HTTP/1.1\r\nHost: a\r\n\r\n" * 1000)
         here = node.node.side_port._acceptor
         assert here is not None
-        await eventually(lambda: len(here._idle) + len(here._busy) == 1, "it is here")
-        await eventually(lambda: not here._idle and not here._busy, "it is cut off")
+        await wait_until(lambda: len(here._idle) + len(here._busy) == 1, "it is here")
+        await wait_until(lambda: not here._idle and not here._busy, "it is cut off")
         transport.abort()

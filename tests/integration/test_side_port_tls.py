@@ -14,12 +14,12 @@ import trustme
 from harness.node import RunningNode, running_node
 from harness.raw_client import connected_client
 from harness.tls import certificate, trusting
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.cli.local_node import CONNECTION_FILE, LocalNodeClient, NodeError, find_admin_node, store_connection_info
 from palaver.errors import SettingsError
 from palaver.settings.tls import read_certificate
 
 ADMIN = "a token for the admin API, of 32 bytes"
-PATIENCE = 10
 
 
 async def joins(node: RunningNode, gateway: str, trust: ssl.SSLContext | bool = True) -> None:
@@ -97,7 +97,7 @@ async def test_cli_pins_the_tls_certificate_of_the_local_node(tmp_path: Path) ->
             assert "PRIVATE KEY" not in (tmp_path / CONNECTION_FILE).read_text()
             local = find_admin_node(tmp_path)
         assert local is not None
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             assert (await asyncio.to_thread(local.get, "/v1/rooms"))["rooms"] == []
             with pytest.raises(NodeError, match="its certificate is not trusted here"):
                 await asyncio.to_thread(LocalNodeClient(node.http, ADMIN, other).get, "/v1/rooms")

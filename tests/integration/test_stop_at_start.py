@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness.process import write_settings
+from harness.waiting import TIMEOUT_SECONDS
 
 CONTAINER = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
 
@@ -35,7 +36,7 @@ def test_node_exits_with_code_0_on_a_stop_signal_during_startup(
     if not may(before):
         pytest.skip("needs to make a namespace of processes")
     with socket.create_server(("127.0.0.1", 0)) as issuer:  # asked for its keys, it does not answer
-        issuer.settimeout(60)
+        issuer.settimeout(TIMEOUT_SECONDS)
         jwks = f"auth.jwks=http://127.0.0.1:{issuer.getsockname()[1]}/keys"
         serve = (*(sys.executable, "-m", "palaver.cli", "serve", "-c", str(write_settings(tmp_path))), *more)
         process = subprocess.Popen(
@@ -47,5 +48,5 @@ def test_node_exits_with_code_0_on_a_stop_signal_during_startup(
         with issuer.accept()[0]:
             children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
             os.kill(int(children.read_text()) if before else process.pid, number)
-            out, err = process.communicate(timeout=60)
+            out, err = process.communicate(timeout=TIMEOUT_SECONDS)
     assert (process.returncode, out, err) == (0, "", "")

@@ -15,6 +15,7 @@ import pytest
 
 from harness.service import UNITS, ServiceManagerStub, Unit
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import request
@@ -73,7 +74,7 @@ def test_systemd_socket_activation_queues_clients_during_a_restart(service: Serv
         service.wait_for_notification("READY")
         assert service.stop(process) == 0
         service.wait_for_notification("STOPPING")
-    with socket.create_connection(address, timeout=60) as client:
+    with socket.create_connection(address, timeout=TIMEOUT_SECONDS) as client:
         client.sendall(request())
         with service.started():
             assert client.recv(4096).startswith(b"HTTP/1.1 101 ")
@@ -111,7 +112,7 @@ def test_hung_event_loop_misses_the_systemd_watchdog_and_dumps_a_traceback(servi
         process.send_signal(signal.SIGUSR1)
         service.wait_for_silence(WATCHDOG_SECONDS)
         process.send_signal(signal.SIGABRT)  # as systemd does then
-        _, log = process.communicate(timeout=60)
+        _, log = process.communicate(timeout=TIMEOUT_SECONDS)
     assert process.returncode == -signal.SIGABRT
     assert "most recent call first" in log
     assert "uvloop" in log or "running.py" in log

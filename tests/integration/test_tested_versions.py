@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
+
 PAGE = (Path(__file__).parents[2] / "docs/deploying.md").read_text()
 ROWS = re.findall(r"^\| (\w+) \| ([\d.]+) \| ([\d.]+) \|$", PAGE, re.MULTILINE)
 ASKED = {
@@ -37,7 +39,7 @@ def test_installed_third_party_program_is_not_older_than_the_version_documented_
         pytest.skip(f"{program} is not installed")
     if programs == "newest" and "newest" not in where:
         pytest.skip(f"there is one release of {program} here")
-    said = subprocess.run([program, flag], capture_output=True, text=True, timeout=60)
+    said = subprocess.run([program, flag], capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     found = re.search(r"\d+\.\d+", said.stdout + said.stderr)
     assert found is not None, said
     shown = newest if programs == "newest" else installed

@@ -15,6 +15,7 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span
 from harness.node import running_node
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 from palaver.client import Client
 from palaver.observe.opentelemetry import SHUTDOWN_THREAD
@@ -60,7 +61,7 @@ async def test_tracing_spans_are_exported_while_the_node_runs_and_flushed_at_shu
             joined_client(node, "alice") as alice,
         ):
             await alice.call("heartbeat", t=1)
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 await one.changed.wait()
             assert "palaver_tracing_spans_exported_total" in (await node.ask("/metrics")).text
             await alice.call("roomInfo")

@@ -14,9 +14,10 @@ from livekit.protocol.rtc import SignalResponse
 from harness.coturn import FIXED_USER, SECRET, coturn, fixed_user_options, needs_coturn, relay_settings
 from harness.doctor import VALID_SETTINGS, doctor
 from harness.entrances import DOORS, LIVEKIT, WHEP, WHIP, exchange, raw_connection
-from harness.media import LOOPBACK, eventually
+from harness.media import LOOPBACK
 from harness.node import running_node
 from harness.settings import node_settings
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.client.transport import new_connection
 from palaver.protocol.types import IceServer
@@ -47,7 +48,7 @@ def minted(
 
 async def allocate(address: tuple[str, int], server: IceServer) -> tuple[str, int]:
     """Allocates a relay address (RFC 8656 § 7), and gives it back."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         transport, _ = await turn.create_turn_endpoint(
             asyncio.DatagramProtocol, address, server.username, server.credential
         )
@@ -94,7 +95,7 @@ async def test_peer_connection_created_after_the_first_turn_credentials_expired_
         (first,) = (await client.join("r")).ice_servers
         end = int(first["username"].partition(":")[0])
         # coturn counts whole seconds by a clock that may be a tick behind ours, so one more second has to begin.
-        await eventually(lambda: time.time() > end + 1.5, "the credentials of the join have ended")
+        await wait_until(lambda: time.time() > end + 1.5, "the credentials of the join have ended")
         with pytest.raises(stun.TransactionFailed):
             await allocate(address, IceServer(**first))
         connection = new_connection(client)

@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.webhook_receiver import WebhookReceiver, webhook_receiver
 from palaver.webhooks.journal import Journal
 
@@ -31,7 +32,7 @@ async def telling(
 
 async def is_told(node: RunningNode, away: dict[str, str]) -> None:
     """Waits until that is what `palaver doctor` hears of receivers."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while (await node.ask("/v1/node")).json.get("away", {}) != away:
             pass
 

@@ -12,11 +12,12 @@ import pytest
 
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.encoder import encoder
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
 from harness.node import RunningNode, running_node
 from harness.offers import media, offer
 from harness.process import serving_process
 from harness.video_measurements import NATIVE
+from harness.waiting import wait_until
 from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, H264, OBS, PLAYER, WHIP_ENABLED, ask, endpoint_url, player
 from palaver.client import connect
 from palaver.doors.publisher_choice import select_producers
@@ -43,12 +44,12 @@ async def test_connected_whep_player_gets_the_whip_stream_when_ffmpeg_starts_and
         ):
             await anna.join("studio")
             with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
-                await eventually(lambda: len(anna.room.producers) == 2, "both tracks are announced")
+                await wait_until(lambda: len(anna.room.producers) == 2, "both tracks are announced")
                 assert "Stage" in [peer.name for peer in anna.room.peers.values()]
                 video = next(each for each in anna.room.producers.values() if each.kind == "video")
                 await Sink((await anna.subscribe(video.id)).track).wait_for_frames()
                 await watching.wait_for_playback()
-            await eventually(lambda: not anna.room.producers, "the encoder leaves the room")
+            await wait_until(lambda: not anna.room.producers, "the encoder leaves the room")
             with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
                 await watching.wait_for_playback()
 
@@ -146,7 +147,7 @@ async def test_whip_and_whep_error_responses_name_their_cause() -> None:
             assert reply.headers["Access-Control-Allow-Origin"] == "*"
             assert not people(node)
         assert (await ask(endpoint_url(node, "/whip"), "PUT")).status == 405
-        await eventually(lambda: not node.node.gateway.table.sockets, "no connection is left")
+        await wait_until(lambda: not node.node.gateway.table.sockets, "no connection is left")
 
         assert (await ask(endpoint_url(node, "/whip"), body=ENCODER, token=token)).status == 201
         full = await ask(endpoint_url(node, "/whep"), body=PLAYER, token=token)
@@ -224,7 +225,7 @@ async def test_revoking_an_invitation_ends_only_the_whip_and_whep_sessions_that_
             for path, body in (("/whip/", ENCODER), ("/whep/", PLAYER)):
                 assert (await ask(endpoint_url(node, path + invitation.code), body=body)).status == 201
         administration.revoke_invitation("studio", revoked.id, OPERATOR)
-        await eventually(lambda: [person.name for person in people(node)] == ["b", "b"], "two sessions end")
+        await wait_until(lambda: [person.name for person in people(node)] == ["b", "b"], "two sessions end")
 
 
 @pytest.mark.parametrize(
@@ -259,7 +260,7 @@ async def wait_until_players_show(node: RunningNode, *names: str) -> None:
         players = [person for person in people(node) if person.role == "observer"]
         return [[name_of[each.source.peer] for each in player.consumers.values() if each.mid] for player in players]
 
-    await eventually(lambda: shown() == [[name, name] if name else [] for name in names], f"players show {names}")
+    await wait_until(lambda: shown() == [[name, name] if name else [] for name in names], f"players show {names}")
 
 
 async def test_early_and_late_whep_players_show_the_same_participant() -> None:
@@ -301,7 +302,7 @@ async def test_draining_the_only_node_ends_its_whip_sessions() -> None:
     async with running_node(doors=WHIP_ENABLED, rooms={"grace_ms": 1000}) as node:
         await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
         await node.node.drain(0)
-        await eventually(lambda: not people(node), "the session ends")
+        await wait_until(lambda: not people(node), "the session ends")
 
 
 async def test_any_node_serves_requests_for_a_whip_session_until_its_media_node_stops(tmp_path: Path) -> None:
@@ -319,9 +320,9 @@ async def test_any_node_serves_requests_for_a_whip_session_until_its_media_node_
             assert (await ask(session, "DELETE")).status == 200
             assert (await ask(session, "PATCH", CREDENTIALS, **tag)).status == 404
         async with player(endpoint_url(first, "/whep/garden"), token) as watching:
-            await eventually(lambda: watching.connection.connectionState == "connected", "it connects")
+            await wait_until(lambda: watching.connection.connectionState == "connected", "it connects")
             first.process.terminate()
-            await eventually(lambda: watching.connection.connectionState == "closed", "the media connection ends")
+            await wait_until(lambda: watching.connection.connectionState == "closed", "the media connection ends")
         assert (await ask(session, "DELETE")).status == 200
 
 

@@ -13,9 +13,9 @@ import pytest
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.encoder import encoder
 from harness.livekit.server_api import owner_and_other, two_nodes
-from harness.media import eventually
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.video_measurements import NATIVE
+from harness.waiting import wait_until
 from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, WHIP_ENABLED, ask, endpoint_url, player
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.ingress_store import IngressStore, new_ingress
@@ -64,9 +64,9 @@ async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_wher
                 for lost, successor, number in ((home, owner, first), (owner, media, second)):
                     lost.process.send_signal(number)
                     await asyncio.to_thread(lost.process.wait, 30)
-                    await eventually(partial(has_sessions, successor, room, "viewer", "spare"), "both are adopted")
+                    await wait_until(partial(has_sessions, successor, room, "viewer", "spare"), "both are adopted")
                     await watching.wait_for_playback()
-            await eventually(lambda: not has_sessions(media, room, "spare"), "the encoder's session ends")
+            await wait_until(lambda: not has_sessions(media, room, "spare"), "the encoder's session ends")
             with encoder(endpoint_url(media.running, f"/whip/{room}"), token("main"), tmp_path) as ffmpeg:
                 await watching.wait_for_playback()
                 media.process.send_signal(first)

@@ -16,13 +16,12 @@ from typing import Any
 import pytest
 import trustme
 
-from harness.cluster import poll_until
 from harness.command import palaver
-from harness.media import eventually
 from harness.operator import ADMIN_SETTINGS, ask, metrics
 from harness.process import NodeProcess, serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate
+from harness.waiting import poll_until, wait_until
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.signaling.tokens import mint
 
@@ -54,7 +53,7 @@ async def joined_through_each(stack: AsyncExitStack, node: NodeProcess, room: st
     """One client of a room at each worker's own port, and one at the port of all. They meet."""
     urls = [node.url, *(worker["ownGateway"] for worker in node.where["workers"])]
     clients = [await joined(stack, node, room, f"{room}-{number}", url) for number, url in enumerate(urls)]
-    await eventually(lambda: all(len(client.room.peers) == len(urls) - 1 for client in clients), "all of them meet")
+    await wait_until(lambda: all(len(client.room.peers) == len(urls) - 1 for client in clients), "all of them meet")
     assert [client.url for client in clients] == urls, "nobody has to go anywhere else"
     return clients
 
@@ -102,7 +101,7 @@ async def test_clients_join_the_same_room_through_any_worker_process_over_tls(tm
                 client = connect(worker["ownGateway"], node.token(f"{number}"), tls=anybody)
                 clients.append(await stack.enter_async_context(client))
                 await client.join("room")
-            await eventually(lambda: all(len(each.room.peers) == 1 for each in clients), "they meet")
+            await wait_until(lambda: all(len(each.room.peers) == 1 for each in clients), "they meet")
             assert sum(metrics(each["http"])["palaver_rooms_visitors"] for each in node.where["workers"]) == 1
 
 
@@ -123,10 +122,10 @@ async def test_global_ban_applies_at_all_workers_and_survives_a_restart(tmp_path
             owners = [await joined(stack, node, room, "owner-" + room, role="owner") for room in ROOMS]
             guests = [await joined(stack, node, room, "guest") for room in ROOMS]
             assert set(homes(node, ROOMS).values()) == {0, 1}
-            await eventually(lambda: all(len(each.room.peers) == 1 for each in owners), "all see the guest")
+            await wait_until(lambda: all(len(each.room.peers) == 1 for each in owners), "all see the guest")
             kicked = await owners[0].call("kickUser", identity="guest", ban={"scope": "all", "ttlS": 600})
-            await eventually(lambda: all(each.state == "closed" for each in guests), "the guest is out")
-            await eventually(lambda: all(not each.room.peers for each in owners), "everybody is told")
+            await wait_until(lambda: all(each.state == "closed" for each in guests), "the guest is out")
+            await wait_until(lambda: all(not each.room.peers for each in owners), "everybody is told")
             for worker in node.where["workers"]:
                 assert [each["id"] for each in ask(worker["http"], "/v1/bans").json["bans"]] == [kicked["banId"]]
             for room in ROOMS:
@@ -156,10 +155,10 @@ async def test_room_kicks_and_bans_apply_at_all_worker_processes(tmp_path: Path)
             first = node.where["workers"][0]["http"]
             banned = ask(first, "/v1/bans", "POST", {"identity": "guest", "room": room})
             assert (banned.status, banned.json["ended"]) == (201, 0), "its stay is at the other worker"
-            await eventually(lambda: guests[room].state == "closed", "the guest is out of that room")
+            await wait_until(lambda: guests[room].state == "closed", "the guest is out of that room")
             assert {each.state for each in guests.values()} == {"closed", "joined"}
             assert ask(first, "/v1/bans", "POST", {"identity": "guest"}).status == 201
-            await eventually(lambda: all(each.state == "closed" for each in guests.values()), "out of all")
+            await wait_until(lambda: all(each.state == "closed" for each in guests.values()), "out of all")
 
 
 async def test_room_list_includes_the_rooms_of_all_workers(tmp_path: Path) -> None:
@@ -198,7 +197,7 @@ async def test_rooms_and_sessions_survive_the_loss_of_their_worker_process(tmp_p
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
         async with AsyncExitStack() as stack:
             pairs = {room: [await joined(stack, node, room, f"{room}-{n}") for n in range(2)] for room in ROOMS}
-            await eventually(
+            await wait_until(
                 lambda: all(len(one.room.peers) == 1 for pair in pairs.values() for one in pair), "they meet"
             )
             heard: list[Any] = []
@@ -214,7 +213,7 @@ async def test_rooms_and_sessions_survive_the_loss_of_their_worker_process(tmp_p
                     await other.call(
                         "createProducer", id=f"{room}-{times}", transport="words", kind="data", source="data"
                     )
-                await eventually(lambda times=times: len(heard) == times * len(ROOMS), "all are heard")
+                await wait_until(lambda times=times: len(heard) == times * len(ROOMS), "all are heard")
                 await asyncio.to_thread(poll_until, lambda times=times: len(node.logged(AGAIN)) == times)
                 workers[number] = node.logged(AGAIN)[-1]["pid"]
                 assert set(homes(node, ROOMS).values()) == {1 - number}

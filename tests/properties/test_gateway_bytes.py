@@ -11,6 +11,7 @@ from typing import Any
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from harness.waiting import wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.frames import CloseFrame, close_payload, is_sendable, parse_close
 from palaver.gateway.handshake import (
@@ -101,7 +102,7 @@ class Node:
         async with RawWebSocket.open(self.gateway) as client:
             if first:
                 client.send(first)
-                await self.handler.until(lambda: bool(self.handler.messages))
+                await wait_until(lambda: bool(self.handler.messages))
             edges = [0, *sorted(position % (len(stream) + 1) for position in positions), len(stream)]
             for start, end in itertools.pairwise(edges):
                 client.send(stream[start:end])
@@ -109,7 +110,7 @@ class Node:
             client.writer.write_eof()
             with contextlib.suppress(ConnectionResetError):
                 await client.reader.read()
-        await self.handler.until(lambda: bool(self.handler.ended))
+        await wait_until(lambda: bool(self.handler.ended))
         (code,) = self.handler.ended
         assert code in DOCUMENTED or is_sendable(code), code
 

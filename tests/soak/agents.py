@@ -26,7 +26,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from harness.agent_worker import Caller, agent_worker, list_workers
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
-from harness.process import poll_until
+from harness.waiting import poll_until
 from palaver.client import connect
 
 LIMIT_SECONDS = {signal.SIGKILL: 1.5, signal.SIGSTOP: 3.0}

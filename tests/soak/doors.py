@@ -25,6 +25,7 @@ from harness.costly_inputs import INPUTS, cost_of, measured_node, memory_of, war
 from harness.entrances import API_CALLER, LIVEKIT, PARTICIPANT, WHEP, WHIP, WORKER, Client, entered, is_admitted, rpc
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 MIB = 1 << 20
 MAX_TURN_SECONDS = 0.1
@@ -129,9 +130,7 @@ async def abandon(node: NodeProcess, client: Client, numbers: range) -> None:
                 await asyncio.sleep(0.2)
 
     await asyncio.gather(*(open_and_drop() for _ in range(8)))
-    async with asyncio.timeout(120):
-        while participants(node):
-            await asyncio.sleep(0.5)
+    await wait_until(lambda: not participants(node), seconds=2 * TIMEOUT_SECONDS, pause=0.5)
 
 
 CHECKS = {"costs": check_costs, "endings": check_endings, "memory": check_memory}

@@ -14,8 +14,9 @@ import pytest
 from harness.agent_worker import worker_variables
 from harness.command import clean_environ
 from harness.manual import ROOT, code_blocks
-from harness.node import running_node, wait_until
+from harness.node import running_node
 from harness.venvs import python_with
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestTone
 
@@ -34,7 +35,7 @@ def pipecat_worker(python: Path, url: str, folder: Path) -> Iterator[subprocess.
 
 async def wait_for_echo(caller: Client, previous: str = "") -> str:
     """Return the id of a producer other than `previous`, once the caller hears the tone in it."""
-    async with asyncio.timeout(120):
+    async with asyncio.timeout(2 * TIMEOUT_SECONDS):
         while not (producers := caller.room.producers.keys() - {previous}):
             await asyncio.sleep(0.01)
         (producer,) = producers
@@ -63,7 +64,7 @@ async def test_pipecat_agent_echoes_the_caller_and_survives_the_loss_of_its_work
             producer = await wait_for_echo(alice)
             seats = [*alice.room.peers]
             with pipecat_worker(python, node.url, tmp_path):
-                async with asyncio.timeout(120):  # Pipecat is slow to import
+                async with asyncio.timeout(2 * TIMEOUT_SECONDS):  # Pipecat is slow to import
                     while sorted(count_jobs()) != [0, 1]:
                         await asyncio.sleep(0.01)
                 first.kill()

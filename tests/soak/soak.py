@@ -25,6 +25,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.signaling.tokens import mint
 
 GROWTH_ALLOWED = 0.15
@@ -113,7 +114,7 @@ class Session:
     ) -> dict[str, Any]:
         await socket.send_str(json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}))
         while True:
-            message = json.loads(await socket.receive_str(timeout=60))
+            message = json.loads(await socket.receive_str(timeout=TIMEOUT_SECONDS))
             if "id" in message:
                 return message
             if joining:

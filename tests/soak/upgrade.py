@@ -22,11 +22,12 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness import caller
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, run
 from harness.earlier_release import earlier_python, file_of
 from harness.operator import ADMIN_TOKEN
 from harness.video_measurements import joined_client, longest_freeze, send_video
+from harness.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
 
 FROM = os.environ.get("FROM") or "4f86923"

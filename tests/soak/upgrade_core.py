@@ -20,8 +20,9 @@ import pytest
 
 from harness import core_member
 from harness.earlier_release import earlier_python
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager
-from unit.core.conftest import DEADLINE, Make, Node, cluster_of
+from unit.core.conftest import Make, Node, cluster_of
 from unit.core.conftest import node as node
 
 RELEASE_0_2 = "f638f1e6"
@@ -84,10 +85,10 @@ def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_re
     for new_payload, old_payload in zip(ours, theirs, strict=True):
         origin.driver.broadcast(new_payload)
         old.evaluate(f"driver.broadcast({old_payload!r})")
-    assert origin.driver.flush(DEADLINE) == [old.node_id]
+    assert origin.driver.flush(TIMEOUT_SECONDS) == [old.node_id]
     origin.await_(lambda: len(origin.events(BroadcastReceived)) >= 10 and old.evaluate("len(received)") >= 10)
     reader.await_(lambda: len(reader.events(BroadcastReceived)) >= 20)
-    assert origin.driver.leave(DEADLINE)
+    assert origin.driver.leave(TIMEOUT_SECONDS)
     old.await_agreement(reader)
     assert sorted(old.evaluate("received")) == ours
     assert sorted(origin.payloads(BroadcastReceived)) == theirs
@@ -102,7 +103,7 @@ def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_relea
     old, origin = earlier(), node()
     origin.driver.start("127.0.0.1:0", seeds=[old.evaluate("driver.address")])
     origin.driver.broadcast(b"early")
-    assert origin.driver.leave(DEADLINE)
+    assert origin.driver.leave(TIMEOUT_SECONDS)
     origin.await_(lambda: old.evaluate("received") == [b"early"])
 
 
@@ -117,7 +118,7 @@ def test_direct_messages_and_large_broadcasts_are_refused_while_a_member_runs_an
             send(old.node_id, b"")
     with pytest.raises(ArgumentError, match="at most 850 bytes, not 851"):
         origin.driver.broadcast(bytes(851))
-    assert old.evaluate(f"driver.leave({DEADLINE})")
+    assert old.evaluate(f"driver.leave({TIMEOUT_SECONDS})")
     origin.await_(lambda: origin.driver.status(old.node_id) == "left")
     origin.driver.broadcast(bytes(851))
     assert reader.await_event(BroadcastReceived).payload == bytes(851)
@@ -154,4 +155,4 @@ def test_state_directory_with_gossip_tags_opens_after_a_downgrade_and_again_afte
     last_run.await_(lambda: last_run.sees(other) and last_run.known(other).tags == tags)
     other.await_(lambda: other.known(last_run).incarnation >= last_run.driver.incarnation)
     other.driver.send(last_run.driver.node_id, b"upgraded")
-    assert other.driver.flush(DEADLINE) == []
+    assert other.driver.flush(TIMEOUT_SECONDS) == []

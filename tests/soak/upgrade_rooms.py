@@ -15,11 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, poll_until, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.earlier_release import earlier_python
-from harness.media import LOOPBACK, eventually
+from harness.media import LOOPBACK
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
+from harness.waiting import poll_until, wait_until
 from palaver.client import Client, connect
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
@@ -78,7 +79,7 @@ async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
                 if number == MESSAGES // 2:
                     cluster.nodes[owner].process.kill()
                 await asyncio.sleep(0.05)  # keeps the host below its rate limit
-            await eventually(lambda: all(len(numbers) >= MESSAGES for numbers in received), "all messages arrive", 90)
+            await wait_until(lambda: all(len(numbers) >= MESSAGES for numbers in received), "all messages arrive", 90)
             assert received == [[*range(MESSAGES)]] * PEOPLE
 
 
@@ -106,7 +107,7 @@ class Calls:
         await asyncio.gather(*(sender.say(number, topic="chat") for sender, *_ in self.clients.values()))
 
     async def check_received(self, count: int) -> None:
-        await eventually(lambda: all(len(numbers) >= count for numbers in self._received), "all messages arrive", 90)
+        await wait_until(lambda: all(len(numbers) >= count for numbers in self._received), "all messages arrive", 90)
         assert self._received == [[*range(count)]] * len(self._received)
 
 
@@ -217,7 +218,7 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
                 if number == MESSAGES // 2:
                     cluster.nodes["a"].running.kill()
                 await asyncio.sleep(0.05)  # keeps the sender below its rate limit
-            await eventually(lambda: min(len(received[name]) for name in "yc") >= MESSAGES, "all messages arrive")
+            await wait_until(lambda: min(len(received[name]) for name in "yc") >= MESSAGES, "all messages arrive")
             assert received["y"] == received["c"] == [*range(MESSAGES)]
             assert cluster.owners(room) == [cluster.nodes[successor]]
             # Media nodes continue without an owner for a while, and the video must not depend on that.

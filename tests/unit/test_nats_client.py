@@ -11,6 +11,7 @@ from nats import errors
 from nats.aio.client import Client
 
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.links.nats.client import ConnectionEnd, stay_connected
 from palaver.settings import EventSettings
 from unit.gateway.raw_websocket import on_uvloop
@@ -31,7 +32,7 @@ async def test_nats_connection_attempt_can_be_cancelled_at_any_point() -> None:
         for _ in range(turns):
             await asyncio.sleep(0)
         trying.cancel()
-        done, _ = await asyncio.wait({trying}, timeout=10)
+        done, _ = await asyncio.wait({trying}, timeout=TIMEOUT_SECONDS)
         assert done, f"it goes on after {turns} turns"
 
 
@@ -69,7 +70,7 @@ async def test_nats_connection_reset_during_a_write_is_detected() -> None:
         port = server.sockets[0].getsockname()[1]
         access = EventSettings(nats=f"nats://127.0.0.1:{port}")
         trying = asyncio.create_task(stay_connected(access, "test", talk, lambda server, why: told.put_nowait(why)))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             for _ in range(5):
                 await told.get()
         trying.cancel()

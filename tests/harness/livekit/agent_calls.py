@@ -14,8 +14,9 @@ from harness.livekit.agent_tones import BACK, REPLIES
 from harness.livekit.client import LiveKitClient, process_client
 from harness.operator import ask
 from harness.process import NodeProcess
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 
-DEADLINE = 180
+AGENT_TIMEOUT_SECONDS = 3 * TIMEOUT_SECONDS
 """Timeout of each step, in seconds. The SDK takes a minute to start on a busy machine."""
 BUSY_MACHINE = (
     *("--set", "agents.silent_seconds=4", "--set", "agents.connect_seconds=120", "--set", "agents.max_attempts=100"),
@@ -40,15 +41,13 @@ class Call:
 
     async def until(self, condition: Callable[[dict[str, Any]], object], what: str) -> dict[str, Any]:
         """Wait until a condition holds for the caller's state, and return the state."""
-        try:
-            async with asyncio.timeout(DEADLINE):
-                while True:
-                    self._state = await self.caller.run("state")
-                    if condition(self._state):
-                        return self._state
-                    await asyncio.sleep(0.1)
-        except TimeoutError as error:
-            raise AssertionError(f"not {what}: {self._state}") from error
+
+        async def holds() -> object:
+            self._state = await self.caller.run("state")
+            return condition(self._state)
+
+        await wait_until(holds, lambda: f"{what}: {self._state}", AGENT_TIMEOUT_SECONDS)
+        return self._state
 
     async def agent_process(self, after: int = 0) -> int:
         """Return the id of the agent's process, once the agent has a track. Wait for a successor if `after` is a process."""
@@ -88,7 +87,7 @@ class Call:
         self._unheard = set(self._history)
         answers = []
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DEADLINE):
+            async with asyncio.timeout(AGENT_TIMEOUT_SECONDS):
                 await self.until(lambda state: state["quietSeconds"] > PAUSE_SECONDS, "may speak")
                 while True:
                     await self.caller.run("utter", word)

@@ -17,6 +17,7 @@ from harness.livekit.server_sdks import http_url
 from harness.node import RunningNode
 from harness.settings import KEY_ID, SECRET
 from harness.venvs import python_with
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.server import make_token
 
 SDK = "livekit-agents"
@@ -58,7 +59,7 @@ class ManualWorker:
 
     async def receive(self, kind: str) -> Any:
         """Return the next message, which must be of this kind."""
-        message = agent.ServerMessage.FromString(await self._socket.receive_bytes(timeout=10))
+        message = agent.ServerMessage.FromString(await self._socket.receive_bytes(timeout=TIMEOUT_SECONDS))
         assert message.WhichOneof("message") == kind, message
         return getattr(message, kind)
 

@@ -14,8 +14,9 @@ from typing import Any
 
 from playwright.async_api import Browser
 
-from harness.browser import DEADLINE, SMALL_CAMERA
+from harness.browser import SMALL_CAMERA
 from harness.npm import installed
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 HERE = Path(__file__).parent
 
@@ -31,17 +32,21 @@ class LiveKitClient:
         await self.run("join", url, token, self._options | options)
 
     async def run(self, command: str, *arguments: Any) -> Any:
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             return await self._run([command, *arguments])
 
     async def until(self, condition: Callable[[dict[str, Any]], object], what: str) -> dict[str, Any]:
         """Wait until a condition holds for the participant's state, and return the state."""
         state: dict[str, Any] = {}
+
+        async def holds() -> object:
+            nonlocal state
+            state = await self._run(["state"])
+            return condition(state)
+
         try:
-            async with asyncio.timeout(DEADLINE):
-                while not condition(state := await self._run(["state"])):
-                    await asyncio.sleep(0.1)
-        except (TimeoutError, KeyError) as error:
+            await wait_until(holds, lambda: f"{what}: {state}")
+        except KeyError as error:
             raise AssertionError(f"not {what}: {state}") from error
         return state
 

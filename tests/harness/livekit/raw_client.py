@@ -12,6 +12,7 @@ from livekit.protocol.rtc import SignalRequest, SignalResponse
 
 from harness.node import RunningNode
 from harness.process import NodeProcess
+from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import endpoint_url
 
 
@@ -35,7 +36,7 @@ async def receive(
     socket: ClientWebSocketResponse, kind: str, condition: Callable[[SignalResponse], bool] = lambda _: True
 ) -> SignalResponse:
     """Return the next message of a kind that fulfils a condition, and skip others."""
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while True:
             message = SignalResponse.FromString(await socket.receive_bytes())
             if message.WhichOneof("message") == kind and condition(message):

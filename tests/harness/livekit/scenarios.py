@@ -15,15 +15,15 @@ from typing import Any
 from livekit.protocol.room import MoveParticipantRequest, UpdateSubscriptionsRequest
 from playwright.async_api import Error
 
-from harness.browser import DEADLINE
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, Sdk
 from harness.livekit.server_api import call_api, server_token
-from harness.media import LOOPBACK, Sink, eventually
-from harness.node import RunningNode, wait_until
+from harness.media import LOOPBACK, Sink
+from harness.node import RunningNode
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
+from harness.waiting import wait_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.signaling.tokens import mint
@@ -61,7 +61,7 @@ async def exchange_audio_and_video(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto") as otto:
         await join(lena, node, "lena")
         await lena.run("publish")
-        await eventually(lambda: len(otto.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(otto.room.producers) == 2, "both tracks are announced")
         for producer in list(otto.room.producers.values()):
             await Sink((await otto.subscribe(producer.id)).track).wait_for_frames()
         await otto.publish(TestPicture(320, 180, fps=5), source="camera")
@@ -73,18 +73,18 @@ async def see_names_and_mutes(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto") as otto:
         await join(lena, node, "lena")
         await lena.run("publish")
-        await eventually(lambda: len(otto.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(otto.room.producers) == 2, "both tracks are announced")
         tracks = {track.source: track for track in otto.room.producers.values()}
         assert [peer.name for peer in otto.room.peers.values()] == ["Lena"]
         state = await lena.until(lambda state: "otto" in state["participants"], "sees Otto")
         assert state["participants"]["otto"]["name"] == "Otto"
 
         await lena.run("mute", "microphone", True)
-        await eventually(lambda: tracks["microphone"].paused, "Lena's mute is visible")
+        await wait_until(lambda: tracks["microphone"].paused, "Lena's mute is visible")
         await lena.run("mute", "microphone", False)
-        await eventually(lambda: not tracks["microphone"].paused, "she speaks again")
+        await wait_until(lambda: not tracks["microphone"].paused, "she speaks again")
         await lena.run("unpublish", "camera")
-        await eventually(lambda: [*otto.room.producers] == [tracks["microphone"].id], "her camera is off")
+        await wait_until(lambda: [*otto.room.producers] == [tracks["microphone"].id], "her camera is off")
 
         published = await otto.publish(TestTone(), source="microphone")
         await lena.until(lambda state: _tracks("otto")(state) == {"microphone": True}, "sees the track")
@@ -97,7 +97,7 @@ async def change_name_metadata_and_attributes(node: RunningNode, sdk: Sdk) -> No
         await join(lena, node, "lena")
         await lena.run("describe", "Lena L.", "a doctor", {"hand": "raised"})
         peer = next(iter(otto.room.peers.values()))
-        await eventually(lambda: peer.attributes.get("hand") == "raised", "Otto sees the attribute")
+        await wait_until(lambda: peer.attributes.get("hand") == "raised", "Otto sees the attribute")
         assert peer.name == "Lena L."
         assert peer.attributes["lk.metadata"] == "a doctor"
         await otto.call("updatePeer", attributes={"lk.metadata": "a patient", "mood": "fine"})
@@ -111,7 +111,7 @@ async def obey_a_moderator(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto", role="moderator") as otto:
         await join(lena, node, "lena")
         await lena.run("publish")
-        await eventually(lambda: len(otto.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(otto.room.producers) == 2, "both tracks are announced")
         peer = next(iter(otto.room.peers))
         await otto.call("mute", target={"peer": peer, "source": "microphone"})
         await lena.until(lambda state: not _tracks("lena")(state)["microphone"], "is muted")
@@ -123,10 +123,10 @@ async def restrict_who_receives_tracks(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto") as otto, ours(node, "nora") as nora, balancer(node.url) as proxy:
         await join(lena, node, "lena", url=proxy.url)
         await lena.run("publish")
-        await eventually(lambda: len(otto.room.producers) == len(nora.room.producers) == 2, "both see tracks")
+        await wait_until(lambda: len(otto.room.producers) == len(nora.room.producers) == 2, "both see tracks")
         await lena.run("restrict", ["otto"])
-        await eventually(lambda: not nora.room.producers, "Nora sees none")
-        await eventually(lambda: len(otto.room.producers) == 2, "Otto still does")
+        await wait_until(lambda: not nora.room.producers, "Nora sees none")
+        await wait_until(lambda: len(otto.room.producers) == 2, "Otto still does")
         for producer in list(otto.room.producers.values()):
             await Sink((await otto.subscribe(producer.id)).track).wait_for_frames()
 
@@ -135,7 +135,7 @@ async def restrict_who_receives_tracks(node: RunningNode, sdk: Sdk) -> None:
         await lena.until(lambda state: state["log"] == ["reconnecting"], "notices the lost connection")
         await lena.run("restrict", None)
         proxy.gate.set()
-        await eventually(lambda: len(nora.room.producers) == 2, "the resumed session lifts the restriction")
+        await wait_until(lambda: len(nora.room.producers) == 2, "the resumed session lifts the restriction")
 
 
 async def select_a_simulcast_layer(node: RunningNode, sdk: Sdk) -> None:
@@ -182,7 +182,7 @@ async def see_active_speakers(node: RunningNode, sdk: Sdk) -> None:
         await lena.until(lambda state: not state["speakers"], "sees that Otto is silent")
         await lena.run("speak")
         (peer,) = otto.room.peers
-        await eventually(lambda: peer in announced, "Otto sees that Lena speaks")
+        await wait_until(lambda: peer in announced, "Otto sees that Lena speaks")
 
 
 async def receive_a_changing_set_of_tracks(node: RunningNode, sdk: Sdk) -> None:
@@ -208,7 +208,7 @@ async def exchange_messages_with_other_clients(node: RunningNode, sdk: Sdk) -> N
         await _wait_for_data_channels(node, 1)
         await lena.run("say", "hello", "chat", [], True)
         await lena.run("say", '{"x": 1}', "cursor", ["otto"], False)
-        await eventually(lambda: len(heard) == 2, "both messages arrive")
+        await wait_until(lambda: len(heard) == 2, "both messages arrive")
         assert sorted(heard) == [["lena", "chat", "hello"], ["lena", "cursor", {"x": 1}]]
         await otto.say("hi", topic="chat")
         await otto.say([2], topic="cursor")
@@ -240,7 +240,7 @@ async def resume_after_a_lost_connection(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto") as otto, balancer(node.url) as proxy:
         await join(lena, node, "lena", url=proxy.url)
         await lena.run("publish")
-        await eventually(lambda: len(otto.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(otto.room.producers) == 2, "both tracks are announced")
         peers, producers = dict(otto.room.peers), dict(otto.room.producers)
         await otto.publish(TestTone(), source="microphone")
         await lena.receives("otto", "audio")
@@ -261,15 +261,15 @@ async def follow_a_move(node: RunningNode, sdk: Sdk) -> None:
         await join(lena, node, "lena")
         await lena.run("publish")
         await otto.publish(TestTone(), source="microphone")
-        await eventually(lambda: len(otto.room.producers) == 2, "both tracks are announced")
+        await wait_until(lambda: len(otto.room.producers) == 2, "both tracks are announced")
         await lena.receives("otto", "audio")
         await nora.publish(TestPicture(160, 90, fps=5), source="camera")
         token = server_token(roomAdmin=True, room=ROOM, destinationRoom="shed")
         for identity in ("nora", "lena"):
             request = MoveParticipantRequest(room=ROOM, identity=identity, destination_room="shed")
             assert await call_api(node, token, "MoveParticipant", request) == ("ok", b"")
-            await eventually(lambda: nora.room.id == "shed", "our client has followed")
-        await eventually(lambda: len(nora.room.producers) == 2, "Lena's tracks are in the new room")
+            await wait_until(lambda: nora.room.id == "shed", "our client has followed")
+        await wait_until(lambda: len(nora.room.producers) == 2, "Lena's tracks are in the new room")
         for producer in list(nora.room.producers.values()):
             await Sink((await nora.subscribe(producer.id)).track).wait_for_frames()
         await lena.receives("nora", "video")
@@ -277,7 +277,7 @@ async def follow_a_move(node: RunningNode, sdk: Sdk) -> None:
         assert "moved" in state["log"]
         if "participants" in state:  # the Go program does not report them
             assert sorted(state["participants"]) == ["lena", "nora"]
-        await eventually(lambda: not otto.room.peers, "both have left the previous room")
+        await wait_until(lambda: not otto.room.peers, "both have left the previous room")
 
 
 async def receive_what_the_server_assigns(node: RunningNode, sdk: Sdk) -> None:
@@ -344,28 +344,33 @@ async def _talk(lena: LiveKitClient, mike: LiveKitClient) -> None:
     """Wait until both see and hear each other, and one can call the other."""
     await lena.receives("mike", "video", "audio")
     await mike.receives("lena", "video", "audio")
-    async with asyncio.timeout(DEADLINE):
-        while True:  # a call fails while a client reconnects
-            try:
-                assert await lena.run("call", "mike", "hello") == "lena says hello"
-                return
-            except (AssertionError, Error):
-                await asyncio.sleep(0.5)
+
+    async def is_answered() -> bool:
+        try:
+            return await lena.run("call", "mike", "hello") == "lena says hello"
+        except (AssertionError, Error):  # a call fails while a client reconnects
+            return False
+
+    await wait_until(is_answered, pause=0.5)
 
 
 async def deliver_frame(publisher: LiveKitClient, subscriber: LiveKitClient, track: str, size: int) -> None:
     """Send frames on a data track until one arrives, because data tracks are lossy."""
     sent: set[str] = set()
-    async with asyncio.timeout(DEADLINE):
-        while not sent.intersection((await subscriber.run("state"))["dataTracks"].get(track, ())):
-            sent.add(await publisher.run("push_frame", track, size))
-            await asyncio.sleep(0.1)
+
+    async def has_arrived() -> bool:
+        if sent.intersection((await subscriber.run("state"))["dataTracks"].get(track, ())):
+            return True
+        sent.add(await publisher.run("push_frame", track, size))
+        return False
+
+    await wait_until(has_arrived, pause=0.1)
 
 
 async def _wait_for_data_channels(node: RunningNode, number: int) -> None:
     """Wait until LiveKit clients can receive lossy packets."""
     media = node.node.plane.sessions.rooms[ROOM].media
-    await eventually(lambda: len(media.data_channels("_reliable")) == number, "the data channels are open")
+    await wait_until(lambda: len(media.data_channels("_reliable")) == number, "the data channels are open")
 
 
 FEATURES: dict[str, Callable[[RunningNode, Sdk], Awaitable[None]]] = {

@@ -12,8 +12,9 @@ import jwt
 from google.protobuf.message import Message
 
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node, wait_until
+from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import wait_until
 
 
 class Reply(NamedTuple):

@@ -15,6 +15,7 @@ import pytest
 from harness.livekit.server_sdks import Call, ServerRefused
 from harness.node import RunningNode
 from harness.raw_client import RawClient, connected_client, joined_client
+from harness.waiting import TIMEOUT_SECONDS
 
 
 class Scene(NamedTuple):
@@ -32,7 +33,7 @@ async def refusal(call: Awaitable[Any]) -> str:
 
 
 async def next_event(client: RawClient, method: str) -> dict[str, Any]:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while not (found := [event for event in client.events if event["method"] == method]):
             client.events.append(await client.socket.receive_json())
     params: dict[str, Any] = found[-1]["params"]
@@ -108,7 +109,7 @@ async def send_data(scene: Scene) -> None:
         message = await next_event(alice, "message")
         assert (message["topic"], message["data"]) == ("quiz", {"question": 1})
         await alice.call("leave")
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while len([event for event in bob.events if event["method"] == "message"]) < 2:
                 bob.events.append(await bob.socket.receive_json())
         assert [event["params"]["data"] for event in alice.events if event["method"] == "message"] == [{"question": 1}]

@@ -20,6 +20,7 @@ from harness.livekit.client import HERE
 from harness.node import RunningNode
 from harness.npm import installed, needs_npm, needs_websocket, node_command
 from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS
 
 Call = Callable[..., Awaitable[Any]]
 """Function that calls a method, and returns the response as JSON or raises ServerRefused."""
@@ -103,7 +104,7 @@ async def javascript_server(node: RunningNode) -> AsyncIterator[Call]:
 
     async def call(*command: Any) -> Any:
         stdin.write(json.dumps(command).encode() + b"\n")
-        answer = json.loads(await asyncio.wait_for(stdout.readline(), 30))
+        answer = json.loads(await asyncio.wait_for(stdout.readline(), TIMEOUT_SECONDS))
         if "error" in answer:
             raise ServerRefused(answer["error"])
         return answer["result"]

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.cli.service_manager import SystemdNotifier
 
 
@@ -18,7 +19,7 @@ from palaver.cli.service_manager import SystemdNotifier
 def manager(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[socket.socket]:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as here:
         here.bind(str(tmp_path / "notify") if request.param == "path" else "")
-        here.settimeout(10)
+        here.settimeout(TIMEOUT_SECONDS)
         yield here
 
 

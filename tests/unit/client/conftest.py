@@ -21,7 +21,8 @@ from picows import (
     ws_create_server,
 )
 
-from harness.media import eventually, no_tasks_left
+from harness.media import no_tasks_left
+from harness.waiting import wait_until
 from palaver.client import Client
 from palaver.client.websocket import SUBPROTOCOL
 
@@ -130,8 +131,8 @@ class ScriptedNode:
 
     async def socket(self, number: int) -> Socket:
         """The connection of that number, once there is one and it has asked to join."""
-        await eventually(lambda: len(self.sockets) > number, f"connection {number} is made")
-        await eventually(lambda: "join" in self.sockets[number].methods(), "it asks to join")
+        await wait_until(lambda: len(self.sockets) > number, f"connection {number} is made")
+        await wait_until(lambda: "join" in self.sockets[number].methods(), "it asks to join")
         return self.sockets[number]
 
 

@@ -20,6 +20,7 @@ import pytest
 
 from harness.npm import needs_websocket, node_command
 from harness.unreachable_addresses import refusing_address
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, ClientError, ConnectionLost, RequestRefused, SessionLost, race
 
 from .conftest import Answer, NoWait, Params, Refusal, ScriptedNode, scripted_node
@@ -101,7 +102,7 @@ async def typescript_clients() -> AsyncIterator[Driver]:
         yield client
     finally:
         stdin.close()
-        assert await asyncio.wait_for(process.wait(), 10) == 0
+        assert await asyncio.wait_for(process.wait(), TIMEOUT_SECONDS) == 0
 
 
 class Part:
@@ -154,7 +155,7 @@ async def play(case: dict[str, Any], client: Driver) -> None:
         case = json.loads(text)
         parts = [Part(node, case.get(name, [])) for name, node in nodes.items()]
         try:
-            async with asyncio.timeout(20), aclosing(client(nodes["home"].url, "echo" in text)) as told:
+            async with asyncio.timeout(TIMEOUT_SECONDS), aclosing(client(nodes["home"].url, "echo" in text)) as told:
                 for name, params in case["tells"]:
                     seen, detail = await anext(told)
                     assert (seen, {key: detail.get(key) for key in params}) == (name, params)

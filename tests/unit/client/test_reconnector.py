@@ -10,8 +10,8 @@ from itertools import chain
 
 import pytest
 
-from harness.media import eventually
 from harness.unreachable_addresses import refusing_address, silent_address
+from harness.waiting import wait_until
 from palaver.client import ConnectionLost, Event, RequestRefused, race
 from palaver.client.node_selector import NodeSelector
 from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success
@@ -83,7 +83,7 @@ async def test_client_reconnects_without_backoff_after_a_close_without_a_redirec
         await client.join("r")
         node.sockets[0].close(code)
         await node.socket(1)
-        await eventually(lambda: client.state == "joined", "it is back")
+        await wait_until(lambda: client.state == "joined", "it is back")
     assert pauses.longest == [0.1]
 
 
@@ -97,7 +97,7 @@ async def test_client_reconnect_backoff_starts_and_grows_after_all_nodes_were_tr
         await client.join("r")
         node.sockets[0].cut()
         await node.socket(3)
-        await eventually(lambda: client.state == "joined", "it is back")
+        await wait_until(lambda: client.state == "joined", "it is back")
     assert [event["url"] for event in attempts] == [node.url, *others, node.url, *others, node.url]
     assert pauses.longest == [0.1, 0.5, 1.0]
 
@@ -110,11 +110,11 @@ async def test_heartbeat_reply_updates_the_clients_list_of_cluster_nodes(node: S
     async with node.client() as client:
         client.on("reconnecting", attempts.append)
         await client.join("r")
-        await eventually(lambda: client.rtt_seconds is not None, "the first answer")
+        await wait_until(lambda: client.rtt_seconds is not None, "the first answer")
         node.answers["join"] = lambda params: None
         node.sockets[0].cut()
         (await node.socket(1)).cut()
-        await eventually(lambda: len(attempts) > 1, "it goes on")
+        await wait_until(lambda: len(attempts) > 1, "it goes on")
     assert [event["url"] for event in attempts[:2]] == [node.url, other]
 
 
@@ -146,7 +146,7 @@ async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_ne
             await client.join("r")
             node.stop()
             node.sockets[0].cut()
-            await eventually(lambda: (client.url, client.state) == (there.url, "joined"), "it goes on")
+            await wait_until(lambda: (client.url, client.state) == (there.url, "joined"), "it goes on")
     assert [event["url"] for event in attempts] == [node.url, silent, there.url]
 
 

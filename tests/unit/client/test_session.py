@@ -6,15 +6,15 @@ import contextlib
 import pytest
 from picows import WSMsgType
 
-from harness.media import eventually
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, ConnectionLost, Event, RequestRefused, RequestTimeout
 
 from .conftest import Answer, NoWait, Params, Refusal, ScriptedNode
 
 
 async def events(client: Client, count: int) -> list[Event]:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return [await anext(client.events()) for _ in range(count)]
 
 
@@ -166,7 +166,7 @@ async def test_client_request_made_while_reconnecting_waits_until_the_session_ha
     made: list[asyncio.Task[object]] = []
     client.on("reconnecting", lambda event: made.append(asyncio.create_task(client.call("echo", x=2))))
     node.sockets[0].cut()
-    await eventually(lambda: bool(made), "the loss is noticed")
+    await wait_until(lambda: bool(made), "the loss is noticed")
     assert await made[0] == {"x": 2}
     assert client.state == "joined"
     assert node.sockets[1].methods() == ["join", "echo"]
@@ -214,7 +214,7 @@ async def test_client_refreshes_a_token_before_expiry_if_the_node_does_not_renew
         await client.join("r")
         node.sockets[0].event("youToken", 11, expiresAt=0, token="pushed")
         node.sockets[0].event("youToken", 12, expiresAt=0)
-        await eventually(lambda: "refreshToken" in node.sockets[0].methods(), "the client brings another")
+        await wait_until(lambda: "refreshToken" in node.sockets[0].methods(), "the client brings another")
         assert node.sockets[0].methods() == ["join", "refreshToken"]
         assert node.sockets[0].params("refreshToken") == {"token": "b"}
 
@@ -249,7 +249,7 @@ async def test_client_ends_the_session_on_a_close_code_that_forbids_reconnecting
         await client.join("r")
         node.answers["slow"] = lambda params: None
         request = asyncio.create_task(client.call("slow"))
-        await eventually(lambda: "slow" in node.sockets[0].methods(), "the request is sent")
+        await wait_until(lambda: "slow" in node.sockets[0].methods(), "the request is sent")
         node.sockets[0].close(code, reason)
         with pytest.raises(ConnectionLost) as caught:
             await events(client, 1)
@@ -277,7 +277,7 @@ async def test_client_closes_its_socket_and_reconnects_when_heartbeats_go_unansw
         await client.join("r")
         node.answers["heartbeat"] = lambda params: None
         await node.socket(1)
-        await eventually(lambda: node.sockets[0].close_code == 4003, "the socket is closed with the reason")
+        await wait_until(lambda: node.sockets[0].close_code == 4003, "the socket is closed with the reason")
 
 
 async def test_client_heartbeats_report_the_last_seen_event_number_and_the_round_trip_time(node: ScriptedNode) -> None:
@@ -285,9 +285,9 @@ async def test_client_heartbeats_report_the_last_seen_event_number_and_the_round
     async with node.client() as client:
         await client.join("r")
         node.sockets[0].event("peerLeft", 11, peer="bob")
-        await eventually(lambda: client.rtt_seconds is not None, "the first answer")
+        await wait_until(lambda: client.rtt_seconds is not None, "the first answer")
         seen = node.sockets[0].seen
-        await eventually(lambda: any(p.get("seqSeen") == 11 and "rttMs" in p for _, p in seen), "the next beat")
+        await wait_until(lambda: any(p.get("seqSeen") == 11 and "rttMs" in p for _, p in seen), "the next beat")
 
 
 @pytest.mark.parametrize(
@@ -326,12 +326,12 @@ async def test_client_closes_with_1002_on_websocket_fragments_out_of_order(
 ) -> None:
     for kind, fin in frames:
         node.sockets[0].raw(b"{}", kind, fin=fin)
-    await eventually(lambda: node.sockets[0].close_code == 1002, "the client closes")
+    await wait_until(lambda: node.sockets[0].close_code == 1002, "the client closes")
 
 
 async def test_client_disconnects_on_a_websocket_frame_with_reserved_bits(node: ScriptedNode, client: Client) -> None:
     node.sockets[0].raw(b"{}", rsv1=True)
-    await eventually(lambda: node.sockets[0].disconnected.is_set(), "the client closes")
+    await wait_until(lambda: node.sockets[0].disconnected.is_set(), "the client closes")
 
 
 async def test_client_event_listener_is_called_until_removed_even_if_another_listener_raises(
@@ -367,7 +367,7 @@ async def test_leave_during_a_reconnect_closes_the_client(node: ScriptedNode) ->
         await client.join("r")
         node.answers["join"] = lambda params: None
         node.sockets[0].cut()
-        await eventually(lambda: client.state == "reconnecting", "the loss is noticed")
+        await wait_until(lambda: client.state == "reconnecting", "the loss is noticed")
     assert client.state == "closed"
     with contextlib.suppress(StopAsyncIteration):
         assert (await anext(client.events())).name == "reconnecting"

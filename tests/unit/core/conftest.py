@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import select
-import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
 
 import pytest
 
+from harness.waiting import poll_until
 from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
 T = TypeVar("T")
-DEADLINE = 30.0
-"""Seconds; a machine that is busy with other things must fit in."""
 
 
 class Node:
@@ -30,13 +28,16 @@ class Node:
         return self
 
     def await_(self, condition: Callable[[], object]) -> None:
-        """Waits for the descriptor until the condition holds; it is asked again each tenth of a second."""
-        end = time.monotonic() + DEADLINE
-        while not condition():
-            left = end - time.monotonic()
-            assert left > 0, f"this has not come: {str(self.told)[-4000:]}"
-            select.select([self.driver.fd], [], [], min(left, 0.1))
+        """Drain the driver whenever its descriptor is readable, until the condition holds."""
+
+        def holds() -> bool:
+            if condition():
+                return True
+            select.select([self.driver.fd], [], [], 0.1)
             self.told += self.driver.drain()
+            return False
+
+        poll_until(holds, lambda: f"a condition after these events: {str(self.told)[-4000:]}", pause=0)
 
     def await_event(self, kind: type) -> Any:
         def come() -> list[Event]:

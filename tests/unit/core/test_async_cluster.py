@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     AsyncCluster,
@@ -23,13 +24,11 @@ from palaver.core import (
     async_cluster,
 )
 
-from .conftest import DEADLINE
-
 T = TypeVar("T")
 Join = Callable[..., Awaitable[AsyncCluster]]
 LARGEST = bytes(64 << 10)
 
-pytestmark = pytest.mark.timeout(2 * DEADLINE)
+pytestmark = pytest.mark.timeout(120)
 
 
 @pytest.fixture
@@ -38,7 +37,7 @@ async def join() -> AsyncIterator[Join]:
     async with AsyncExitStack() as stack:
 
         async def start(*seeds: AsyncCluster, **options: Any) -> AsyncCluster:
-            member = AsyncCluster(seeds=[seed.address for seed in seeds], join_timeout=DEADLINE, **options)
+            member = AsyncCluster(seeds=[seed.address for seed in seeds], join_timeout=TIMEOUT_SECONDS, **options)
             await stack.enter_async_context(member)
             for seed in seeds:
                 while seed.driver.status(member.node_id) != "alive":
@@ -153,7 +152,7 @@ async def test_leaving_the_cluster_fails_a_broadcast_that_waits_for_buffer_space
 
 async def test_async_cluster_flushes_messages_and_leaves_on_exiting_its_context(join: Join) -> None:
     reader = await join()
-    async with AsyncCluster(seeds=[reader.address], join_timeout=DEADLINE) as sender:
+    async with AsyncCluster(seeds=[reader.address], join_timeout=TIMEOUT_SECONDS) as sender:
         await sender.broadcast(b"to all")
         await sender.send(reader.node_id, b"to one")
     assert reader.driver.status(sender.node_id) == "left"
@@ -193,7 +192,9 @@ async def test_async_cluster_matches_replies_to_concurrent_requests_while_its_ev
         await client.broadcast(b"unread")
         await client.send(server.node_id, b"unread")
     payloads = [LARGEST, *(bytes([number]) for number in range(100))]
-    replies = await asyncio.gather(*(client.request(server.node_id, each, timeout=DEADLINE) for each in payloads))
+    replies = await asyncio.gather(
+        *(client.request(server.node_id, each, timeout=TIMEOUT_SECONDS) for each in payloads)
+    )
     assert replies == payloads
 
 
@@ -207,9 +208,9 @@ async def test_async_cluster_refuses_a_request_and_logs_the_error_if_its_handler
     client = await join(server)
     for payload, error in [(b"unknown", "KeyError"), (b"text", "TypeError"), (b"long", "ArgumentError")]:
         with pytest.raises(RequestError, match=rf"refused \({error}: ") as refusal:
-            await client.request(server.node_id, payload, timeout=DEADLINE)
+            await client.request(server.node_id, payload, timeout=TIMEOUT_SECONDS)
         assert refusal.value.why == "refused"
-    assert await client.request(server.node_id, b"origin", timeout=DEADLINE) == client.node_id.encode()
+    assert await client.request(server.node_id, b"origin", timeout=TIMEOUT_SECONDS) == client.node_id.encode()
     assert caplog.text.count("on_request has failed") == 3
 
 
@@ -217,7 +218,7 @@ async def test_async_cluster_request_fails_for_a_member_without_a_handler_or_an_
     server = await join()
     client = await join(server)
     with pytest.raises(RequestError, match="has no on_request"):
-        await client.request(server.node_id, b"", timeout=DEADLINE)
+        await client.request(server.node_id, b"", timeout=TIMEOUT_SECONDS)
     with pytest.raises(ArgumentError):
         await client.request(KeyManager().node_id, b"")
 
@@ -231,7 +232,7 @@ async def test_stalled_async_cluster_handler_times_out_and_counts_against_the_co
     with pytest.raises(TimeoutError):
         await client.request(server.node_id, b"", timeout=0.01)
     with pytest.raises(RequestError, match="too many requests"):
-        await client.request(server.node_id, b"", timeout=DEADLINE)
+        await client.request(server.node_id, b"", timeout=TIMEOUT_SECONDS)
 
 
 @pytest.mark.parametrize(("leaver", "error"), [("server", RequestError), ("client", StoppedError)])
@@ -241,7 +242,7 @@ async def test_async_cluster_request_fails_when_either_member_leaves(
     handler = StalledHandler()
     server = await join(on_request=handler)
     client = await join(server)
-    request = asyncio.create_task(client.request(server.node_id, b"", timeout=DEADLINE))
+    request = asyncio.create_task(client.request(server.node_id, b"", timeout=TIMEOUT_SECONDS))
     await handler.was_called.wait()
     await {"server": server, "client": client}[leaver].leave()
     with pytest.raises(error):
@@ -261,7 +262,7 @@ async def test_cancelled_async_cluster_start_frees_the_port_and_the_state_direct
     join: Join, silent_seed: str, tmp_path: Path
 ) -> None:
     keys = KeyManager()
-    member = AsyncCluster(seeds=[silent_seed], join_timeout=DEADLINE, keys=keys, state_dir=tmp_path)
+    member = AsyncCluster(seeds=[silent_seed], join_timeout=TIMEOUT_SECONDS, keys=keys, state_dir=tmp_path)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0), member:
             pytest.fail("no seed has answered")

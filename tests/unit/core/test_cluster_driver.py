@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     Alone,
     ArgumentError,
@@ -34,7 +35,7 @@ from palaver.core import (
     sign_ticket,
 )
 
-from .conftest import DEADLINE, Make, Node
+from .conftest import Make, Node
 
 
 def test_cluster_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: Make) -> None:
@@ -52,7 +53,7 @@ def test_cluster_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: M
     reach = third.driver.reachability()
     assert (reach.members, reach.unreachable, reach.dead, reach.partition_suspected) == (3, (), (), False)
     assert (first.driver.reachability().seeds, reach.seeds) == ("none", "joined")
-    assert second.driver.leave(timeout=DEADLINE)
+    assert second.driver.leave(timeout=TIMEOUT_SECONDS)
     assert second.await_event(Stopped) == Stopped(2, "left")
     first.await_(lambda: first.sees(second, status="left"))
     assert first.await_event(ViewChanged).changes
@@ -164,7 +165,7 @@ def test_stalled_event_loop_is_reported_and_finally_makes_the_node_leave_its_clu
 
 def connected(node: Node) -> socket.socket:
     host, _, port = node.driver.address.rpartition(":")
-    return socket.create_connection((host, int(port)), timeout=DEADLINE)
+    return socket.create_connection((host, int(port)), timeout=TIMEOUT_SECONDS)
 
 
 def test_unauthenticated_connections_to_the_gossip_tcp_port_are_bounded(node: Make) -> None:
@@ -282,7 +283,7 @@ def test_closing_the_gossip_driver_closes_an_inter_node_link_that_was_never_acce
     first = node().start()
     first.driver.take_links()
     with knocking(first) as connection:
-        select.select([first.driver.fd], [], [], DEADLINE)
+        select.select([first.driver.fd], [], [], TIMEOUT_SECONDS)
         first.driver.close()
         first.driver = ClusterDriver(first.keys)
         with pytest.raises(ConnectionResetError):

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     BroadcastReceived,
     ClusterDriver,
@@ -25,7 +26,7 @@ from palaver.core import (
     sign_ban,
 )
 
-from .conftest import DEADLINE, Make, cluster_of
+from .conftest import Make, cluster_of
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 
@@ -45,7 +46,7 @@ def forked(action: Callable[[], object]) -> Iterator[Callable[[], str]]:
 
     def run() -> str:
         ours.sendall(b"x")
-        ours.settimeout(DEADLINE)
+        ours.settimeout(TIMEOUT_SECONDS)
         with ours.makefile() as reply:
             return reply.read()
 
@@ -118,12 +119,12 @@ def test_gossip_driver_raises_a_fork_error_in_a_child_process_and_the_parent_kee
         refusal = "StoppedError: the node was started before a fork"
         return [name for name in sorted(names) if not outcome(lambda: use(name)).startswith(refusal)]  # noqa: B023
 
-    assert select.select([driver.fd], [], [], DEADLINE)[0]
+    assert select.select([driver.fd], [], [], TIMEOUT_SECONDS)[0]
     with forked(harmless_names) as run:
         assert run() == repr(["address", "advertised", "close", "node_id"])
     events: list[object] = []
     while Joined() not in events:
-        assert select.select([driver.fd], [], [], DEADLINE)[0]
+        assert select.select([driver.fd], [], [], TIMEOUT_SECONDS)[0]
         events += driver.drain()
 
 
@@ -133,7 +134,7 @@ def test_exiting_the_gossip_driver_context_in_a_forked_child_leaves_the_parent_r
     with forked(lambda: origin.driver.__exit__(None, None, None)) as run:
         assert run() == "None"
     origin.driver.broadcast(b"after")
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     assert reader.payloads(BroadcastReceived) == [b"before", b"after"]
 
 

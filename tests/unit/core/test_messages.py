@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     BroadcastReceived,
@@ -28,7 +29,7 @@ from palaver.core import (
     Writable,
 )
 
-from .conftest import DEADLINE, Make, Node, cluster_of
+from .conftest import Make, Node, cluster_of
 
 MAX_MESSAGE = 64 << 10
 LARGEST = random.Random(1).randbytes(MAX_MESSAGE)
@@ -60,7 +61,7 @@ def test_burst_of_cluster_broadcasts_reaches_every_other_member_once_and_in_orde
     payloads = numbered(3000, 200)
     for payload in payloads:
         origin.driver.broadcast(payload)
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     for reader in readers:
         received = reader.events(BroadcastReceived)
         assert [(event.number, event.payload) for event in received] == list(enumerate(payloads))
@@ -91,7 +92,7 @@ def test_cluster_broadcast_accepts_payloads_from_0_bytes_to_64_kib(node: Make) -
         origin.driver.broadcast(LARGEST + b".")
     for payload in payloads:
         origin.driver.broadcast(payload)
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     assert reader.payloads(BroadcastReceived) == payloads
 
 
@@ -103,7 +104,7 @@ def test_full_send_buffer_refuses_cluster_broadcasts_until_writable_but_urgent_o
     reader.await_(lambda: len(reader.events(BroadcastReceived)) == accepted + 1)
     origin.await_event(Writable)
     origin.driver.broadcast(b"last")
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     received = reader.events(BroadcastReceived)
     assert [event.payload for event in received if not event.urgent] == [LARGEST] * accepted + [b"last"]
     assert [(event.number, at < accepted) for at, event in enumerate(received) if event.urgent] == [(0, True)]
@@ -176,7 +177,7 @@ async def test_large_cluster_broadcasts_arrive_over_a_path_that_drops_large_data
             payloads = [LARGEST[:850], LARGEST, b"short"]
             for payload in payloads:
                 origin.driver.broadcast(payload)
-            assert await asyncio.to_thread(origin.driver.flush, DEADLINE) == []
+            assert await asyncio.to_thread(origin.driver.flush, TIMEOUT_SECONDS) == []
             origin.driver.close()
     assert reader.payloads(BroadcastReceived) == payloads
     assert path.dropped > 0
@@ -192,18 +193,18 @@ def test_broadcasts_sent_before_joining_the_cluster_reach_all_members_after_the_
     with pytest.raises(TimeoutError, match="no seed has answered"):
         origin.driver.flush(0.01)
     origin.driver.join([readers[0].driver.address])
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     assert [reader.payloads(BroadcastReceived) for reader in readers] == [[b"early", LARGEST]] * 2
 
 
 def test_late_joining_cluster_member_gets_neither_earlier_broadcasts_nor_a_loss_event(node: Make) -> None:
     origin, reader = cluster_of(node(), node())
     origin.driver.broadcast(b"before")
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     late = node().start(reader)
     late.await_(lambda: origin.sees(late))
     origin.driver.broadcast(b"after")
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     assert [(event.number, event.payload) for event in late.events(BroadcastReceived)] == [(1, b"after")]
     assert late.events(BroadcastsLost) == []
 
@@ -213,7 +214,7 @@ def test_restarted_cluster_member_numbers_its_broadcasts_from_zero(node: Make, t
     for payload in (b"first run", b"second run"):
         with node(keys, state_dir=tmp_path).start(reader).driver as origin:
             origin.broadcast(payload)
-            assert origin.flush(DEADLINE) == []
+            assert origin.flush(TIMEOUT_SECONDS) == []
     received = reader.events(BroadcastReceived)
     assert [(event.number, event.payload) for event in received] == [(0, b"first run"), (0, b"second run")]
 
@@ -223,7 +224,7 @@ def test_broadcasts_of_a_node_without_saved_state_arrive_after_an_immediate_rest
     for payload in payloads:
         with node(keys).start(reader).driver as origin:
             origin.broadcast(payload)
-            assert origin.flush(DEADLINE) == []
+            assert origin.flush(TIMEOUT_SECONDS) == []
     assert reader.payloads(BroadcastReceived) == payloads
 
 
@@ -234,7 +235,7 @@ def test_broadcast_flush_names_a_member_that_never_acknowledged_and_leave_return
     origin.await_(lambda: origin.driver.flush(0.05) == [closed.driver.node_id])
     assert reader.payloads(BroadcastReceived) == [b"news"]
     origin.driver.broadcast(b"more news")
-    assert not origin.driver.leave(DEADLINE)
+    assert not origin.driver.leave(TIMEOUT_SECONDS)
 
 
 def test_broadcast_of_a_node_that_joins_and_leaves_the_cluster_at_once_still_arrives(node: Make) -> None:
@@ -242,7 +243,7 @@ def test_broadcast_of_a_node_that_joins_and_leaves_the_cluster_at_once_still_arr
     for payload in payloads:
         origin = node().start(reader).driver
         origin.broadcast(payload)
-        assert origin.leave(DEADLINE)
+        assert origin.leave(TIMEOUT_SECONDS)
         with pytest.raises(StoppedError):
             origin.broadcast(b"too late")
     assert reader.payloads(BroadcastReceived) == payloads
@@ -254,7 +255,7 @@ def test_cluster_leave_returns_false_if_a_broadcast_is_unsent_because_no_seed_an
     origin = node(settings={"leave_timeout": 0.1}).driver
     origin.start("127.0.0.1:0", seeds=[silent_seed])
     origin.broadcast(b"news")
-    assert not origin.leave(DEADLINE)
+    assert not origin.leave(TIMEOUT_SECONDS)
 
 
 def test_gossip_driver_flushes_broadcasts_on_exiting_its_context(node: Make) -> None:
@@ -269,7 +270,7 @@ def test_direct_cluster_messages_reach_only_their_receiver_once_and_in_order(nod
     payloads = [b"", LARGEST, *numbered(300, 100)]
     for payload in payloads:
         origin.driver.send(receiver.driver.node_id, payload)
-    assert origin.driver.flush(DEADLINE) == []
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     assert receiver.events(MessageReceived) == [MessageReceived(origin.driver.node_id, payload) for payload in payloads]
     assert other.events(MessageReceived) == []
 
@@ -292,7 +293,7 @@ def test_direct_cluster_message_is_refused_above_64_kib_or_to_self_unknown_or_de
     send = getattr(origin.driver, method)
     with pytest.raises(ArgumentError, match="at most 65536 bytes, not 65537"):
         send(departed.driver.node_id, LARGEST + b".")
-    assert departed.driver.leave(DEADLINE)
+    assert departed.driver.leave(TIMEOUT_SECONDS)
     origin.await_(lambda: origin.sees(departed, status="left"))
     for node_id in (KeyManager().node_id, origin.driver.node_id, departed.driver.node_id):
         with pytest.raises(ArgumentError, match="is this node itself, is unknown, is dead or has left"):
@@ -305,7 +306,7 @@ def test_restart_of_a_cluster_member_fails_the_messages_and_requests_pending_for
     receiver.driver.close()
     origin.driver.send(node_id, b"one")
     origin.driver.send(node_id, b"two")
-    request_id = origin.driver.request(node_id, b"three", timeout=DEADLINE)
+    request_id = origin.driver.request(node_id, b"three", timeout=TIMEOUT_SECONDS)
     restarted = node(receiver.keys, state_dir=tmp_path).start(origin)
     assert origin.await_event(MessagesUnconfirmed) == MessagesUnconfirmed(node_id, 2)
     assert origin.await_event(RequestFailed) == RequestFailed(node_id, request_id, "restarted")
@@ -317,7 +318,7 @@ def test_restart_of_a_cluster_member_fails_the_messages_and_requests_pending_for
 def test_request_between_cluster_members_gets_exactly_one_reply_or_refusal(node: Make) -> None:
     client, server = cluster_of(node(), node())
     client_id, server_id = client.driver.node_id, server.driver.node_id
-    first, second = (client.driver.request(server_id, payload, timeout=DEADLINE) for payload in (LARGEST, b""))
+    first, second = (client.driver.request(server_id, payload, timeout=TIMEOUT_SECONDS) for payload in (LARGEST, b""))
     server.await_(lambda: len(server.events(RequestReceived)) == 2)
     assert server.events(RequestReceived) == [
         RequestReceived(client_id, first, LARGEST),
@@ -326,7 +327,7 @@ def test_request_between_cluster_members_gets_exactly_one_reply_or_refusal(node:
     server.driver.refuse(client_id, second, "not today")
     server.driver.reply(client_id, first, LARGEST[::-1])
     server.driver.reply(client_id, first, b"a second reply")
-    assert server.driver.flush(DEADLINE) == []
+    assert server.driver.flush(TIMEOUT_SECONDS) == []
     assert client.events(RequestFailed) == [RequestFailed(server_id, second, "refused", "not today")]
     assert client.events(ReplyReceived) == [ReplyReceived(server_id, first, LARGEST[::-1])]
 
@@ -336,13 +337,13 @@ def test_request_between_cluster_members_times_out_and_its_late_reply_is_dropped
     request_id = client.driver.request(server.driver.node_id, b"", timeout=0.01)
     assert client.await_event(RequestFailed) == RequestFailed(server.driver.node_id, request_id, "timeout")
     server.driver.reply(client.driver.node_id, server.await_event(RequestReceived).request_id, b"late")
-    assert server.driver.flush(DEADLINE) == []
+    assert server.driver.flush(TIMEOUT_SECONDS) == []
     assert client.events(ReplyReceived) == []
 
 
 def test_request_between_cluster_members_fails_when_its_receiver_leaves(node: Make) -> None:
     client, server = cluster_of(node(), node())
-    request_id = client.driver.request(server.driver.node_id, b"", timeout=10 * DEADLINE)
+    request_id = client.driver.request(server.driver.node_id, b"", timeout=10 * TIMEOUT_SECONDS)
     server.await_event(RequestReceived)
-    assert server.driver.leave(DEADLINE)
+    assert server.driver.leave(TIMEOUT_SECONDS)
     assert client.await_event(RequestFailed) == RequestFailed(server.driver.node_id, request_id, "unreachable")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     BroadcastBuffer,
     FailureDetector,
@@ -164,6 +165,6 @@ def test_batch_calls_into_the_native_core_release_the_gil(what: str, tmp_path: P
         sys.setswitchinterval(before)
         if gate.locked():
             gate.release()
-        other.join(60)
+        other.join(TIMEOUT_SECONDS)
         log.close()
     assert advanced

@@ -13,6 +13,7 @@ from typing import Any, ParamSpec
 
 import uvloop
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.gateway import ClientGateway
 from palaver.gateway.message_handler import Message
 from palaver.settings.groups import GatewaySettings
@@ -20,8 +21,6 @@ from palaver.signaling.ports import Connection
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="
-PATIENCE = 10.0
-"""Seconds until a test gives up; nothing here should take a tenth of it."""
 
 P = ParamSpec("P")
 
@@ -31,21 +30,14 @@ def on_uvloop(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
 
     @functools.wraps(test)
     def run(*args: P.args, **kwargs: P.kwargs) -> None:
-        async def within_patience() -> None:
-            async with asyncio.timeout(3 * PATIENCE):
+        async def within_timeout() -> None:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 await test(*args, **kwargs)
 
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(within_patience())
+            runner.run(within_timeout())
 
     return run
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Lets the loop turn until it holds: for what nobody reports."""
-    async with asyncio.timeout(PATIENCE):
-        while not condition():
-            await asyncio.sleep(0)
 
 
 class Recorder:
@@ -58,12 +50,10 @@ class Recorder:
         self.messages: list[bytes] = []
         self.ended: list[int] = []
         self.on_message: Callable[[Any, bytes], None] | None = None
-        self._news = asyncio.Event()
 
     def connected(self, connection: Connection) -> None:
         connection.authenticated = self.trusting
         self.connections.append(connection)
-        self._news.set()
 
     def received(self, connection: Connection, message: Message) -> None:
         self.messages.append(bytes(message))
@@ -71,18 +61,9 @@ class Recorder:
             self.on_message(connection, bytes(message))
         elif self.echo:
             connection.send(bytes(message))
-        self._news.set()
 
     def disconnected(self, connection: Connection, code: int) -> None:
         self.ended.append(code)
-        self._news.set()
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Waits until something was reported that makes the condition true."""
-        async with asyncio.timeout(PATIENCE):
-            while not condition():
-                self._news.clear()
-                await self._news.wait()
 
 
 @contextlib.asynccontextmanager
@@ -95,6 +76,8 @@ async def serving(
 ) -> AsyncIterator[ClientGateway]:
     """A gateway on a free port, closed afterwards."""
     arguments: dict[str, Any] = {} if clock is None else {"clock": clock}
+    if clock is None:  # otherwise the timer for silent clients could close a connection that a test waits for
+        settings.setdefault("ping_ms", 3_600_000)
     gateway = ClientGateway(
         GatewaySettings(port=0, **settings),
         handler,
@@ -175,7 +158,7 @@ async def ask(gateway: ClientGateway, raw: bytes) -> Answer:
     reader, writer = await asyncio.open_connection(*gateway.address)
     try:
         writer.write(raw)
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             data = b""
             with contextlib.suppress(ConnectionResetError):
                 while piece := await reader.read(65536):
@@ -187,7 +170,7 @@ async def ask(gateway: ClientGateway, raw: bytes) -> Answer:
 
 def knock(address: tuple[str, int], raw: bytes, tls: ssl.SSLContext | None = None) -> tuple[socket.socket, int]:
     """A blocking socket on which a request was sent and the head of the answer read, and its status."""
-    client = socket.create_connection(address, timeout=PATIENCE)
+    client = socket.create_connection(address, timeout=TIMEOUT_SECONDS)
     if tls is not None:
         client = tls.wrap_socket(client, server_hostname=address[0])
     client.sendall(raw)
@@ -216,7 +199,7 @@ class RawWebSocket:
         reader, writer = await asyncio.open_connection(*gateway.address, ssl=ssl)
         try:
             writer.write((request() if raw is None else raw) + then)
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 answer = Answer(await reader.readuntil(b"\r\n\r\n"))
             assert answer.status == 101, answer.status
             yield cls(reader, writer, answer)
@@ -230,7 +213,7 @@ class RawWebSocket:
 
     async def next_frame(self) -> tuple[int, bytes]:
         """The next frame as (opcode, payload); it must be final and unmasked."""
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             first, second = await self.reader.readexactly(2)
             assert first & 0xF0 == 0x80, "the gateway neither fragments nor uses reserved bits"
             assert second < 0x80, "a server does not mask"
@@ -257,6 +240,6 @@ class RawWebSocket:
 
     async def ended(self) -> None:
         """Waits until the gateway closes its side; nothing else may come."""
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             with contextlib.suppress(ConnectionResetError):
                 assert await self.reader.read() == b""

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from harness.media import eventually
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cluster import ClusterMember, IdentityStore, Vitals
 from palaver.core import ClusterDriver
 from palaver.core import events as told
@@ -65,7 +65,7 @@ async def test_cluster_heartbeats_continue_after_the_load_reporting_callback_rai
             again.set()
         return Vitals()
 
-    async with running("a", vitals=vitals), asyncio.timeout(10):
+    async with running("a", vitals=vitals), asyncio.timeout(TIMEOUT_SECONDS):
         await again.wait()
 
 
@@ -75,7 +75,7 @@ async def test_failing_listener_does_not_keep_a_cluster_broadcast_from_other_lis
     def fail(origin: str, payload: bytes) -> None:
         raise LookupError("a mistake of the application")
 
-    async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(20):
+    async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(TIMEOUT_SECONDS):
         a.on_broadcast(fail)
         a.on_broadcast(lambda origin, payload: heard.put_nowait(payload))
         b.on_event(lambda event: joined.set() if isinstance(event, told.Joined) else None)
@@ -95,7 +95,7 @@ async def test_cluster_member_whose_gossip_driver_has_stopped_behaves_as_if_it_h
 
 async def test_restarted_node_reports_isolation_until_a_previously_known_member_answers() -> None:
     joined = asyncio.Event()
-    async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(20):
+    async with running("a") as a, running("b", seeds=(a.address,)) as b, asyncio.timeout(TIMEOUT_SECONDS):
         b.on_event(lambda event: joined.set() if isinstance(event, told.Joined) else None)
         await joined.wait()
         b.bootstrap = BootstrapConfig()  # as after a restart without seeds
@@ -113,11 +113,11 @@ async def test_reachability_report_lists_lost_nodes_while_their_membership_statu
         module, "ClusterDriver", lambda keys, **options: ClusterDriver(keys, **options | {"settings": fast})
     )
     async with running("a") as a, running("b", seeds=(a.address,)) as b, running("c", seeds=(a.address,)) as c:
-        await eventually(lambda: len(a.members()) == 3, "a knows b and c")
+        await wait_until(lambda: len(a.members()) == 3, "a knows b and c")
         b.driver.close()
         c.driver.close()
         lost = tuple(sorted((b.node_id, c.node_id)))
-        await eventually(lambda: a.driver.reachability().unreachable == lost, "the driver gives up b and c")
+        await wait_until(lambda: a.driver.reachability().unreachable == lost, "the driver gives up b and c")
         assert not a.manager.leave(b.node_id)
         a.driver.force_leave(c.node_id)
         assert [member.status for member in a.members()] == ["alive"] * 3
@@ -144,7 +144,7 @@ async def test_node_banned_from_its_cluster_still_restarts_and_reports_the_ban(t
         await member.start()
         if life == 0:
             member.driver.ban(authority.ban(member.node_id))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await over.wait()
         assert member.why_alone() == "banned from its cluster"
         await member.close()
@@ -165,14 +165,14 @@ async def test_authority_key_revocation_right_after_a_rotation_reaches_the_other
     async with AsyncExitStack() as stack:
         a = await start("a")
         b = await start("b", a.address)
-        await eventually(lambda: len(a.members()) == len(b.members()) == 2, "a and b know each other")
+        await wait_until(lambda: len(a.members()) == len(b.members()) == 2, "a and b know each other")
         notices = [*authority.rotate(), *authority.revoke_key(old.id)]
         for notice in notices:  # applied before any is sent, as when the next gossip round comes late
             a._handle(told.BroadcastReceived(origin="c" * 32, urgent=True, payload=notice))
         await asyncio.to_thread(a.members)  # lets the timers run that are due
         for notice in notices:
             a.manager.broadcast_change(notice, urgent=True)
-        await eventually(lambda: b.keeper.authorities == authority.trusted, "b trusts only the new key")
+        await wait_until(lambda: b.keeper.authorities == authority.trusted, "b trusts only the new key")
 
 
 async def test_starting_a_cluster_member_twice_raises_and_leaves_it_running() -> None:

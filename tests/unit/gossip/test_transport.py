@@ -9,6 +9,7 @@ from weakref import ref
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.cluster import MemoryNetwork, TransportError, UdpTransport
 from palaver.gossip.transport import MAX_PAYLOAD_BYTES, MAX_QUEUED_PAYLOADS
 
@@ -38,7 +39,7 @@ async def pair(make: Make) -> tuple[Any, Any]:
 
 
 async def soon(what: Awaitable[bytes]) -> bytes:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         return await what
 
 

@@ -10,6 +10,7 @@ from importlib.resources import files
 import aiohttp
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.errors import StartError
 from palaver.http import SidePortHttpServer
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, load_page, security_headers
@@ -236,7 +237,7 @@ async def test_http_server_answers_path_traversal_with_404(path: str) -> None:
         host, port = http._base_url.host, http._base_url.port  # type: ignore[union-attr]
         reader, writer = await asyncio.open_connection(host, port)  # a client library would tidy the path
         writer.write(f"GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n".encode())
-        reply = await asyncio.wait_for(reader.read(), 30)
+        reply = await asyncio.wait_for(reader.read(), TIMEOUT_SECONDS)
         writer.close()
         assert reply.startswith(b"HTTP/1.1 404 ")
 
@@ -306,7 +307,7 @@ async def test_http_server_close_does_not_wait_for_idle_connections(monkeypatch:
     )
     await port.start()
     reader, writer = await asyncio.open_connection(*port.address)
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await port.close()
         assert await reader.read() == b""
     writer.close()

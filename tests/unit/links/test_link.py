@@ -10,6 +10,7 @@ from contextlib import ExitStack
 import pytest
 from msgspec.msgpack import decode, encode
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket, with_length
 from palaver.links.link import MAX_SILENT_HEARTBEATS, Link
@@ -45,7 +46,7 @@ class Wire:
             return await other.accept(self.other, admit_all)
 
         node = other.pairwise.node_id
-        async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
             there = group.create_task(dialler.connect(self.dialler, node, 5, is_outgoing=is_outgoing))
             here = group.create_task(welcome())
         return there.result(), here.result()
@@ -154,7 +155,7 @@ async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(sta
         before = here.figures().bytes_in, other.figures().bytes_in
         here.send_heartbeat()
         other.send_heartbeat()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             while here.figures().bytes_in == before[0] or other.figures().bytes_in == before[1]:
                 await asyncio.sleep(0)
     for _ in range(MAX_SILENT_HEARTBEATS):
@@ -162,7 +163,7 @@ async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(sta
     assert not here.end_reason
     here.send_heartbeat()
     assert here.end_reason == "silent for 1.5 s"
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await b_owner.is_over.wait()
     assert other.end_reason == "the other node has given up the link, or its machine has restarted"
     assert not other.is_complete, "it lives on, and decides what it has decided before"

@@ -12,7 +12,8 @@ from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtp import RtpPacket
 
 from harness.ice_urls import RIGHT
-from harness.media import LOOPBACK, Sink, eventually
+from harness.media import LOOPBACK, Sink
+from harness.waiting import wait_until
 from palaver.errors import StartError
 from palaver.rtc import IceServer, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -78,7 +79,7 @@ async def test_aiortc_receiver_estimates_the_bandwidth_of_all_its_videos_togethe
         sinks = [Sink(each.receiver.track) for each in receiver.getTransceivers()]
         await receiver.setLocalDescription(await receiver.createAnswer())
         await sender.setRemoteDescription(receiver.localDescription)
-        await eventually(lambda: any(len(ssrcs) == 2 for _, ssrcs in estimates), "an estimate for both videos")
+        await wait_until(lambda: any(len(ssrcs) == 2 for _, ssrcs in estimates), "an estimate for both videos")
         assert all(sink.frames for sink in sinks)
         assert all(len(ssrcs) == 2 for _, ssrcs in estimates), "none is for one video alone"
     finally:

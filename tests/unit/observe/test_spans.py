@@ -18,6 +18,7 @@ from opentelemetry.trace import SpanKind, StatusCode
 
 from harness.nodes import Cluster
 from harness.plane import Client, Stage
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.observe import BackgroundSpanExporter
 from palaver.settings import TracingSettings
 
@@ -208,7 +209,7 @@ class Stuck(SpanExporter):
         self.taken = 0
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
-        self.over.wait(30)
+        self.over.wait(TIMEOUT_SECONDS)
         self.taken += len(spans)
         return SpanExportResult.SUCCESS
 

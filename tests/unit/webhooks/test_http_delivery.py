@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.settings import WebhookSettings
 from palaver.webhooks import delivery
 from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpEventSender, parse_retry_after
@@ -104,6 +105,6 @@ async def test_webhook_delivery_resumes_when_a_pause_expires_between_two_clock_r
     deliverer.add(1, "a room", NOW)
     deliverer._pause_until(0.005)
     delivering = asyncio.create_task(deliverer._deliver_all())
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         await arrived.wait()
     delivering.cancel()

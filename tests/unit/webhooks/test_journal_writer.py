@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.tasks import cancel_and_wait
 from palaver.webhooks import recorder as module
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
@@ -46,7 +47,7 @@ async def test_event_journal_writer_reports_a_full_disk_and_recovers(monkeypatch
     recorder = JournalWriter(disk, 1000, note)
     task = asyncio.create_task(recorder.run())
     recorder.add(record(1))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         assert await written.get() == 1
         disk.full = True
         recorder.add(record(2))
@@ -73,7 +74,7 @@ async def test_event_journal_writer_batches_events_between_two_writes_into_one_t
         Journal(None, (), 10), MIN_BOUND_FOR_PAUSES, lambda records: batches.put_nowait([row.number for row in records])
     )
     task = asyncio.create_task(writer.run())
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         writer.add(record(1))
         assert await batches.get() == [1], "an idle writer does not wait"
         for number in (2, 3, 4):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.node.event_delivery import abandoned_journals
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings
@@ -23,7 +24,7 @@ async def told(webhooks: WebhookService) -> list[tuple[str, str, int]]:
 
 async def told_of(webhooks: WebhookService, count: int) -> list[tuple[str, str, int]]:
     """Once there are so many."""
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(TIMEOUT_SECONDS):
         while len(found := await told(webhooks)) < count:
             pass
     return found
