@@ -7,6 +7,7 @@ import os
 import re
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -19,13 +20,15 @@ import msgspec
 from broadcast_members import broadcast_cluster, paced
 from page import Row, Section
 
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.waiting import TIMEOUT_SECONDS, poll_until
+
 MEMBERS: Final = 5
 SIZE: Final = 200
 """Size of a message, in bytes."""
 RATE: Final = 300
 """Messages a second."""
-START_SECONDS: Final = 60.0
-"""Longest wait for Serf's agents to start and to join."""
 EVENT: Final = re.compile(rb"<(\d{8}) ([\d.]{16})>")
 """Start of a payload in the stream of an agent: the index of the message, and `time.monotonic` at the origin."""
 SUCCESS: Final = msgspec.msgpack.encode("Error") + msgspec.msgpack.encode("")
@@ -76,16 +79,17 @@ class SerfAgent:
         self._process = stack.enter_context(subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT))
         stack.callback(self._process.kill)
         self.wait_for_log("Serf agent running")
-        self._socket = stack.enter_context(socket.create_connection(rpc_address, START_SECONDS))
+        self._socket = stack.enter_context(socket.create_connection(rpc_address, TIMEOUT_SECONDS))
         self._requests = 0
         self.call("handshake", Version=1)
 
     def wait_for_log(self, text: str, times: int = 1) -> None:
-        deadline = time.monotonic() + START_SECONDS
-        while (log := self._log.read_text()).count(text) < times:
-            if self._process.poll() is not None or time.monotonic() > deadline:
-                raise OSError(f"Serf has not logged {text!r}: {log}")
-            time.sleep(0.05)
+        def has_logged() -> bool:
+            if self._process.poll() is not None:
+                raise OSError(f"Serf has ended: {self._log.read_text()}")
+            return self._log.read_text().count(text) >= times
+
+        poll_until(has_logged, lambda: f"Serf logs {text!r}: {self._log.read_text()}")
 
     def call(self, command: str, **body: object) -> None:
         """Send a request whose reply is only a header. Raise OSError if the agent refuses the request."""

@@ -18,6 +18,9 @@ from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import (
     BroadcastReceived,
     BroadcastsLost,
@@ -33,7 +36,7 @@ HEADER: Final = struct.Struct("<Qd")
 """Start of each message: its index, and `time.monotonic` at the origin, which is the same clock in all processes."""
 BATCH_MESSAGES: Final = 9
 """Number of messages of `MESSAGE_BYTES` in a full batch."""
-TIMEOUT: Final = 120.0
+TIMEOUT: Final = 2 * TIMEOUT_SECONDS
 """Longest wait for a join or for the next event, in seconds."""
 MIN_PAUSE: Final = 1.0
 """Shortest time between two messages that counts as a pause, in seconds."""
@@ -108,11 +111,10 @@ class Member:
         return self._driver.address
 
     def wait_for_members(self, count: int) -> None:
-        deadline = time.monotonic() + TIMEOUT
-        while sum(member.status == "alive" and bool(member.address) for member in self._driver.members()) < count:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{count} members have not joined within {TIMEOUT:g} s")
-            time.sleep(count / 200)
+        def have_joined() -> bool:
+            return sum(member.status == "alive" and bool(member.address) for member in self._driver.members()) >= count
+
+        poll_until(have_joined, f"{count} members have joined", TIMEOUT, pause=count / 200)
         self._driver.drain()
 
     def send(self, count: int, size: int, rate: float | None) -> None:

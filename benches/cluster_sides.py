@@ -17,9 +17,9 @@ from typing import Protocol
 from page import ROOT
 from program import fetch_package
 
-from harness.cluster import poll_until
 from harness.host_cluster import HostCluster, host_cluster
 from harness.host_network import HostNetwork
+from harness.waiting import poll_until
 
 PEERS = ROOT / ".peers"
 

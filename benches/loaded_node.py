@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import json
+import os
 import secrets
 import sys
 from collections.abc import Collection
@@ -12,8 +12,11 @@ from tempfile import TemporaryDirectory
 
 from msgspec.structs import replace
 from page import ROOT
-from server import PEERS, SERVER_CORE, Server
+from server import PEERS, SERVER_CORE, STOP_SECONDS
 
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.process import NodeProcess
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.plan_builder import JOIN_TOKENS, build_plan
@@ -44,10 +47,11 @@ class LoadedNode:
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")
         command = (PROGRAM, "serve", "--config", CONFIG, *own, *ADMIN_API, *flags)
         PEERS.mkdir(parents=True, exist_ok=True)
-        server = stack.enter_context(Server(command, log=log, cores=cores))
-        self.where: dict[str, str] = json.loads(server.first_line())
-        self.url = self.where["gateway"]
-        self.pid = server.pid
+        node = NodeProcess(command, environment=os.environ, log=log, cores=cores, stop_seconds=STOP_SECONDS)
+        stack.enter_context(node)
+        self.where: dict[str, str] = node.where
+        self.url = node.url
+        self.pid = node.process.pid
         self.token = token_maker(CONFIG, None, None)
         self._runs = 0
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE, Popen
@@ -11,8 +10,12 @@ from types import TracebackType
 
 from msgspec import Struct, convert
 
-CONNECT_SECONDS = 30.0
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+
 POLL_SECONDS = 0.05
+"""Time between two questions to the callers, in seconds. More questions would disturb the measurement."""
 
 
 class PacketCounts(Struct, frozen=True):
@@ -77,15 +80,15 @@ class Callers:
         return convert(_fields(self.ask("watch", caller)), ReceivedVideo, strict=False)
 
     async def wait_for_connections(self, count: int) -> None:
-        """Wait until `count` connections exist. Raise Refused after half a minute."""
+        """Wait until `count` connections exist. Raise Refused after a timeout."""
         await self.wait_until(lambda: self.report().connected >= count, f"{count} connections")
 
-    async def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = CONNECT_SECONDS) -> None:
-        deadline = time.monotonic() + seconds
-        while not condition():
-            if time.monotonic() > deadline:
-                raise Refused(f"not within {seconds:g} s: {what}")
-            await asyncio.sleep(POLL_SECONDS)
+    async def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = TIMEOUT_SECONDS) -> None:
+        """Poll the callers until a condition holds. Raise Refused after `seconds`, so that the benchmark skips the part."""
+        try:
+            await wait_until(condition, what, seconds, pause=POLL_SECONDS)
+        except AssertionError as error:
+            raise Refused(str(error)) from error
 
 
 def dropped_datagrams() -> int:

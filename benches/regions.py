@@ -31,11 +31,12 @@ from playwright.async_api import Browser
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
 from harness.browser import Participant, join_link, participant
-from harness.cluster import poll_until, wait_until_clients_know_all_nodes
+from harness.cluster import wait_until_clients_know_all_nodes
 from harness.earlier_release import earlier_python
 from harness.host_cluster import HostCluster, HostNode
 from harness.host_network import HostNetwork
 from harness.shaped_call import chromium_on_host, missing_requirement, video
+from harness.waiting import poll_until
 from palaver.client import Client, Event, connect
 
 RELEASE_0_2: Final = "f638f1e6"

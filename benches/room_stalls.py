@@ -30,8 +30,10 @@ from urllib.parse import urlsplit
 
 import aiohttp
 import uvloop
-from server import Server
 
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.process import NodeProcess
 from palaver.cli import main as run_command
 from palaver.core import rendezvous
 from palaver.signaling.tokens import mint
@@ -90,14 +92,14 @@ class Node:
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         settings = [part for setting in SETTINGS for part in ("--set", setting)]
         command = (sys.executable, __file__, "serve", "--config", CONFIG, "--port", "0", "--json", "--state-dir", state)
-        self._server = stack.enter_context(Server((*command, *settings, *flags), cores=os.sched_getaffinity(0)))
-        self.where: dict[str, str] = json.loads(self._server.first_line())
+        node = NodeProcess((*command, *settings, *flags), environment=os.environ, log=Path(os.devnull))
+        self._node = stack.enter_context(node)
+        self.where: dict[str, str] = node.where
         self.is_running = True
-        stack.callback(lambda: self.is_running and self.kill())  # a drain would take long
 
     def kill(self) -> None:
         self.is_running = False
-        os.kill(self._server.pid, signal.SIGKILL)
+        self._node.process.kill()
 
     async def ask(self, method: str, path: str) -> Any:
         headers = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
@@ -105,8 +107,8 @@ class Node:
             return await response.json()
 
     async def read_meter(self) -> list[float]:
-        os.kill(self._server.pid, signal.SIGUSR1)
-        return json.loads(await asyncio.to_thread(self._server.first_line))
+        self._node.process.send_signal(signal.SIGUSR1)
+        return json.loads(await asyncio.to_thread(self._node.read_line))
 
 
 class Client(asyncio.Protocol):

@@ -1,44 +1,38 @@
-"""Server process on a core of its own, for palaver and the servers that are compared with it."""
+"""Server process on a core of its own, for the servers that are compared with Palaver."""
 
 from __future__ import annotations
 
 import os
 import socket
 import subprocess
-import time
-from collections.abc import Collection
+import sys
 from pathlib import Path
 
 from page import ROOT
 
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+from harness.waiting import poll_until
+
 PEERS = ROOT / ".peers" / "gateway"
 """Directory of the installed servers and of the logs of nodes. Git ignores the directory."""
 STOP_SECONDS = 20
-START_SECONDS = 20
 SERVER_CORE = min(os.sched_getaffinity(0))
 
 
 class Server:
-    """Server process that runs on the given cores only. Use as a context manager."""
+    """Server process that runs on `SERVER_CORE` only. Use as a context manager."""
 
-    def __init__(
-        self,
-        command: tuple[str | Path, ...],
-        environment: dict[str, str] | None = None,
-        *,
-        log: Path | None = None,
-        cores: Collection[int] = (SERVER_CORE,),
-    ) -> None:
+    def __init__(self, command: tuple[str | Path, ...], environment: dict[str, str] | None = None) -> None:
         modules = str(PEERS / "node_modules")
-        with open(log or os.devnull, "wb") as errors:
-            self._process = subprocess.Popen(
-                list(map(str, command)),
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                text=True,
-                env={**os.environ, "NODE_PATH": modules, "NODE_ENV": "production", **(environment or {})},
-                preexec_fn=lambda: os.sched_setaffinity(0, cores),
-            )
+        self._process = subprocess.Popen(
+            list(map(str, command)),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+            env={**os.environ, "NODE_PATH": modules, "NODE_ENV": "production", **(environment or {})},
+            preexec_fn=lambda: os.sched_setaffinity(0, {SERVER_CORE}),
+        )
         self.pid = self._process.pid
 
     def first_line(self) -> str:
@@ -50,16 +44,15 @@ class Server:
         return line
 
     def wait_for(self, port: int) -> None:
-        """Wait until the server accepts connections on a port. Raise OSError after a timeout, or if the server ends."""
-        deadline = time.monotonic() + START_SECONDS
-        while self._process.poll() is None and time.monotonic() < deadline:
-            try:
-                socket.create_connection(("127.0.0.1", port)).close()
-            except ConnectionRefusedError:
-                time.sleep(0.05)
-            else:
-                return
-        raise OSError(f"{self._process.args} does not listen (ended with {self._process.poll()})")
+        """Wait until the server accepts connections on a port. Raise OSError if the server ends instead."""
+
+        def is_listening() -> bool:
+            if (code := self._process.poll()) is not None:
+                raise OSError(f"{self._process.args} ended with {code}")
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", port)) == 0
+
+        poll_until(is_listening, f"{self._process.args} listens")
 
     def __enter__(self) -> Server:
         return self

@@ -24,12 +24,13 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from page import Row, Section, check_condition, describe_origin, options, report
 
-from harness.livekit.agent_calls import BUSY_MACHINE, DEADLINE, Call, count_workers, voice_call
+from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS, BUSY_MACHINE, Call, count_workers, voice_call
 from harness.livekit.agent_workers import sdk_worker
 from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess, poll_until, serving_process
+from harness.process import NodeProcess, serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
+from harness.waiting import poll_until
 from palaver.rooms.jobs import ROOM_AGENT
 from palaver.server import make_token
 
@@ -52,7 +53,7 @@ class Takeover(NamedTuple):
 
 async def interrupt(node: NodeProcess, call: Call, failure: signal.Signals) -> tuple[int, Takeover]:
     """Send a signal to all processes of the worker whose agent is speaking. Return that worker and the durations."""
-    await asyncio.to_thread(poll_until, lambda: count_workers(node, ROOM_AGENT) == 2, DEADLINE)
+    await asyncio.to_thread(poll_until, lambda: count_workers(node, ROOM_AGENT) == 2, seconds=AGENT_TIMEOUT_SECONDS)
     await asyncio.sleep(SETTLE_SECONDS)
     process = await call.agent_process()
     worker, failed_at = os.getpgid(process), time.time()
@@ -71,7 +72,7 @@ async def measure(node: NodeProcess, rounds: int) -> dict[signal.Signals, list[T
     async with AsyncExitStack() as stack:
         for _ in range(2):
             await stack.enter_async_context(sdk_worker(url, "", subprocess.DEVNULL))
-        await asyncio.to_thread(poll_until, lambda: count_workers(node, ROOM_AGENT) == 2, DEADLINE)
+        await asyncio.to_thread(poll_until, lambda: count_workers(node, ROOM_AGENT) == 2, seconds=AGENT_TIMEOUT_SECONDS)
         call = await stack.enter_async_context(voice_call(url, make_token(KEY_ID, SECRET, "alice", "bench")))
         await call.converse("story")
         for round in range(rounds):
