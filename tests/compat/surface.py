@@ -10,6 +10,7 @@ the first release, `surface-2/` those of the second, and so on; test_surface.py 
 | `surface-2/` | 596ca38 | 0.1.0 |
 | `additions-2/`, only lines that `surface-2/` lacks | ab7d816 | 0.2.0 |
 | `surface-3/` | f638f1e6 | 0.2.0 |
+| `surface-4/` | 94be713f | 0.3.0 |
 """
 
 from __future__ import annotations
