@@ -11,6 +11,7 @@ from aiortc.codecs import get_encoder
 from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtp import RtpPacket
 
+from harness.aiortc_encoding import encode_frame
 from harness.ice_urls import RIGHT
 from harness.media import LOOPBACK, Sink
 from harness.waiting import wait_until
@@ -35,7 +36,7 @@ async def test_video_decoding_continues_after_a_padding_only_frame() -> None:
     encoder, decoder = get_encoder(codec), rtcrtpreceiver.get_decoder(codec)
     source, decoded = TestPicture(), 0
     for _ in range(5):
-        payloads, timestamp = encoder.encode(await source.recv())
+        payloads, timestamp = encode_frame(encoder, await source.recv())
         data = b"".join(rtcrtpreceiver.depayload(codec, payload) for payload in payloads)
         decoded += len(decoder.decode(JitterFrame(data, timestamp)))
         assert decoder.decode(JitterFrame(b"", timestamp)) == []

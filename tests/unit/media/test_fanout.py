@@ -11,6 +11,7 @@ from av import AudioFrame, CodecContext, Packet, VideoFrame
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.aiortc_encoding import encode_frame
 from harness.clock import Clock
 from palaver.rtc import FanOut, MediaTimeline, SenderTrack
 from palaver.rtc.patterns import TestTone
@@ -122,7 +123,7 @@ async def test_video_encoder_accepts_any_frame_size_without_mutating_the_shared_
     source.forward_to(frozenset(outlets))
     mine, other = await a.recv(), await b.recv()
     before = other.pts, other.time_base, other.pict_type
-    assert encoder.encode(mine, force_keyframe=True)[0]
+    assert encode_frame(encoder, mine, force_keyframe=True)[0]
     assert (other.pts, other.time_base, other.pict_type) == before
 
 
