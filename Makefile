@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -44,9 +44,17 @@ $(VENV)/.tools: $(PACKAGE_LISTS) $(RUST_SOURCES)
 	@$(INSTALL) $(call outdated,tools,tested)
 	@touch $(VENV)/.node $(VENV)/.whole $@
 
-$(VENV)/.release: $(RUST_SOURCES) | $(VENV)/.tools # the fully optimized core, for benchmarks
-	@$(INSTALL) --core release
-	@touch $@
+# Tests and benchmarks load their libraries from the same place. Whenever install.py replaces a library, it removes the stamps
+# .tools, .release and .release-core, so that only those of the installed profile exist.
+$(VENV)/.release: $(PACKAGE_LISTS) $(RUST_SOURCES) # the fully optimized core, media engine and media clients
+	@$(PYTHON) benches/durations.py callers $(MAKECMDGOALS)
+	@$(INSTALL) $(call outdated,tools,callers)
+	@touch $(VENV)/.node $(VENV)/.whole $(VENV)/.release-core $@
+
+$(VENV)/.release-core: $(PACKAGE_LISTS) $(RUST_SOURCES) # the fully optimized core alone, for benchmarks without media
+	@$(PYTHON) benches/durations.py release $(MAKECMDGOALS)
+	@$(INSTALL) $(call outdated,tools,release)
+	@touch $(VENV)/.node $@
 
 $(VENV)/.wheel: pyproject.toml # only the packages that build a wheel
 	@$(INSTALL) --packages wheel
@@ -61,6 +69,9 @@ $(VENV)/.dist: $(PACKAGE_LISTS) | $(VENV)/.tools
 
 dist: $(VENV)/.dist ## build the files of a release in dist/: sdist, wheels, SBOMs, checksums (MACHINES="x86_64 aarch64")
 	$(BIN)/python tools/dist.py dist $(or $(MACHINES),x86_64 aarch64)
+
+release-check: $(VENV)/.tools $(VENV)/.dist $(VENV)/.npm ## check the wheel, upgrades, all benchmarks, the release tests and coverage (ARGS=upgrade runs one step)
+	$(BIN)/python tools/release_check.py $(ARGS)
 
 container: wheel ## build a container image from Debian packages, without a base image (needs root, buildah, mmdebstrap)
 	sh deploy/container/build.sh dist $(ARGS)
@@ -124,8 +135,7 @@ rolling-restart: $(VENV)/.release ## restart three nodes under the full load of 
 # Prints the expected duration of a benchmark, and stops the benchmark at its time limit.
 MEASURE = @$(BIN)/python benches/program.py $@
 
-bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes; writes a table and a chart to target/bench
-	@$(INSTALL) --core callers
+bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
 PAGE_BENCHES := gateway people rooms media networks regions livekit agents broadcasts cluster core start
@@ -133,33 +143,31 @@ PAGE_BENCHES := gateway people rooms media networks regions livekit agents broad
 bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
-bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
+bench-signaling: $(VENV)/.release-core ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
 
-bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
+bench-gateway: $(VENV)/.release-core ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/internals/benchmarks.md
-	@$(INSTALL) --core callers
 	$(MEASURE) $(BIN)/python benches/compare_media.py $(ARGS)
 
-bench-networks: $(VENV)/.tools ## measure calls in Chromium with delay, loss, low bandwidth and changing addresses (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, low bandwidth and changing addresses (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)
 
 bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
-	@$(INSTALL) --core callers
 	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
 
-bench-broadcasts: $(VENV)/.release ## measure rate, latency and memory of broadcasts among 5 and 100 processes; ARGS=--write writes docs/internals/benchmarks.md
+bench-broadcasts: $(VENV)/.release-core ## measure rate, latency and memory of broadcasts among 5 and 100 processes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)
 
-bench-cluster: $(VENV)/.release ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md
+bench-cluster: $(VENV)/.release-core ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md
 	$(MEASURE) $(BIN)/python benches/compare_cluster.py $(ARGS)
 
-bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
+bench-rooms: $(VENV)/.release-core ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
 
-bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
+bench-people: $(VENV)/.release-core ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 
 bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/internals/benchmarks.md
@@ -168,13 +176,13 @@ bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of
 bench-livekit: $(VENV)/.release ## compare the cost of a join by LiveKit's protocol and by Palaver's; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/livekit_joins.py $(ARGS)
 
-bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/internals/benchmarks.md
+bench-start: $(VENV)/.release-core ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/first_start.py $(ARGS)
 
-bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/internals/benchmarks.md
+bench-core: $(VENV)/.release-core ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_core.py --write $(ARGS)
 
-sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
+sim: $(VENV)/.release-core ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
@@ -193,7 +201,6 @@ soak-sessions: $(VENV)/.tools ## run thousands of sessions for ten minutes, and 
 	$(BIN)/python tests/soak/soak.py $(ARGS)
 
 soak-media: $(VENV)/.release ## run a meeting of fifteen for ten minutes, and check for leaks and lost packets
-	@$(INSTALL) --core callers
 	$(BIN)/python tests/soak/media.py $(ARGS)
 
 soak-agents: $(VENV)/.tools ## kill or freeze one of 20 agent workers every second, and measure the time without an agent

@@ -15,36 +15,11 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
+
+from durations import DURATIONS, Duration
 
 from palaver.errors import PalaverError
-
-
-class Duration(NamedTuple):
-    """Duration of a target in minutes, without the time to build Palaver."""
-
-    usual: float
-    """Duration on a quiet machine with two cores, after the rivals have been built."""
-    limit: float
-    """When the target is ended. A first run builds its rivals, too, and a busy machine takes several times as long."""
-
-
-DURATIONS: Final = {
-    "bench": Duration(4, 12),
-    "bench-agents": Duration(3, 15),
-    "bench-broadcasts": Duration(3, 12),
-    "bench-cluster": Duration(11, 30),
-    "bench-core": Duration(7, 25),
-    "bench-gateway": Duration(8, 45),
-    "bench-livekit": Duration(2, 10),
-    "bench-media": Duration(12, 40),
-    "bench-networks": Duration(7, 25),
-    "bench-people": Duration(3, 20),
-    "bench-regions": Duration(3, 15),
-    "bench-rooms": Duration(3, 25),
-    "bench-signaling": Duration(3, 15),
-    "bench-start": Duration(2, 20),
-}
 
 STOP_SECONDS: Final = 30.0
 """Time that a program has to stop its servers and to write what it has measured."""

@@ -128,19 +128,29 @@ def test_the_first_rust_core_build_removes_intermediate_files_and_later_builds_k
     assert (tmp_path / "target/release/lib_native.so").exists()
 
 
+def linked_crates(crate: Path) -> set[str]:
+    """Return the folders in rust/ of a crate and of all its dependencies in this repository."""
+    dependencies = tomllib.loads((crate / "Cargo.toml").read_text()).get("dependencies", {}).values()
+    paths = [
+        (crate / source["path"]).resolve() for source in dependencies if isinstance(source, dict) and "path" in source
+    ]
+    return {str(crate.relative_to(ROOT.resolve() / "rust"))}.union(*map(linked_crates, paths))
+
+
+@pytest.mark.parametrize("crate", sorted(linked_crates(ROOT.resolve() / "rust/media")))
 def test_a_media_engine_older_than_its_source_is_detected_as_outdated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, crate: str
 ) -> None:
     monkeypatch.setattr(install, "ROOT", tmp_path)
     monkeypatch.setattr(install, "ENGINE", tmp_path / "_engine.abi3.so")
-    for place in ("Cargo.lock", "rust/sfu/src/sfu.rs", "rust/media/Cargo.toml"):
+    for place in ("Cargo.lock", f"rust/{crate}/src/lib.rs", "rust/media/Cargo.toml"):
         (tmp_path / place).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / place).touch()
     assert not install.engine_is_old(), "there is none"
     install.ENGINE.touch()
     assert not install.engine_is_old()
     later = install.ENGINE.stat().st_mtime + 1
-    os.utime(tmp_path / "rust/sfu/src/sfu.rs", (later, later))
+    os.utime(tmp_path / f"rust/{crate}/src/lib.rs", (later, later))
     assert install.engine_is_old()
 
 

@@ -46,7 +46,8 @@ CORE_BUILDS = {
     "release": ("release", BINDINGS),
     "tested": ("dev", ["--workspace", "--lib", "--bins", "--tests", "--examples"]),
     "engine": ("quick", MEDIA),
-    "callers": ("release", [*MEDIA, "--package", "palaver-callers"]),
+    # One command, because cargo would compile shared dependencies again for another selection of packages and their features.
+    "callers": ("release", [*BINDINGS, *MEDIA, "--package", "palaver-callers"]),
 }
 """Profile in Cargo.toml and arguments of `cargo build`, by kind of core."""
 BOTH_LIBRARIES = {"_native": CORE, "_engine": ENGINE}
@@ -54,12 +55,16 @@ LIBRARIES = {
     "whole": BOTH_LIBRARIES,
     "tested": BOTH_LIBRARIES,
     "engine": {"_engine": ENGINE},
-    "callers": {"_engine": ENGINE},
+    "callers": BOTH_LIBRARIES,
 }
 """Libraries that a kind of core builds, with the paths where Python looks for them.
 
 Kinds without an entry build the core alone.
 """
+PROFILE_STAMPS = (".tools", ".release", ".release-core")
+"""Files in the environment by which make knows the profile of the installed libraries. Replacing a library invalidates them."""
+ENGINE_CRATES = ("datagrams", "media", "sfu")
+"""Folders in rust/ whose code the media engine contains."""
 
 EXTRAS = {"node": "", "tools": "[dev]", "dist": "[dev,dist]"}
 """Extras in pyproject.toml by kind of packages."""
@@ -165,12 +170,15 @@ def build_core(step: InstallationStep, venv: Path, kind: str, activity: Activity
     """
     profile, what = CORE_BUILDS[kind]
     libraries = LIBRARIES.get(kind, {"_native": CORE})
-    keep = kind == "tested" or (ROOT / "target").exists() or any(each.exists() for each in libraries.values())
+    is_first = not (ROOT / "target").exists() and not any(each.exists() for each in libraries.values())
+    keep = profile in ("dev", "release") or not is_first  # tests and benchmarks run programs in target/
     target = ROOT / "target" if keep else venv / "target"
     command: list[str | Path] = ["cargo", "build", "--profile", profile, "--target-dir", target]
     command += ["--features", "pyo3/extension-module", *what]
     bar = {"CARGO_TERM_PROGRESS_WHEN": "always", "CARGO_TERM_PROGRESS_WIDTH": "100", "CARGO_TERM_COLOR": "never"}
     step.run(command, activity, PYO3_NO_PYTHON="1", **bar)
+    for stamp in PROFILE_STAMPS:
+        (venv / stamp).unlink(missing_ok=True)
     for name, place in libraries.items():
         fresh = place.with_suffix(".fresh")
         shutil.copy(target / ("debug" if profile == "dev" else profile) / f"lib{name}.so", fresh)
@@ -184,7 +192,7 @@ def build_core(step: InstallationStep, venv: Path, kind: str, activity: Activity
 
 def engine_is_old() -> bool:
     """Return whether the sources of the media engine have changed since its build."""
-    sources = [ROOT / "Cargo.lock", *(each for name in ("media", "sfu") for each in (ROOT / "rust" / name).rglob("*"))]
+    sources = [ROOT / "Cargo.lock", *(each for name in ENGINE_CRATES for each in (ROOT / "rust" / name).rglob("*"))]
     return ENGINE.exists() and ENGINE.stat().st_mtime < max(each.stat().st_mtime for each in sources)
 
 
@@ -326,7 +334,7 @@ def main() -> None:
         "--core",
         choices=CORE_BUILDS,
         help="libraries to build: the minimal core (node), the core (quick, or optimized: release), core and engine (whole), "
-        "also the programs of the tests (tested), the engine alone, or with the callers of the benchmarks (callers)",
+        "also the programs of the tests (tested), the engine alone, or optimized core, engine and media clients (callers)",
     )
     arguments.add_argument(
         "--behind",
@@ -356,7 +364,7 @@ def main() -> None:
                     work.append(threads.submit(install_builder, steps[-1], venv))
                 else:
                     work.append(threads.submit(install_packages, steps[-1], venv, EXTRAS[asked.packages]))
-            if len(work) == 2:
+            if len(work) == 2 and CORE_BUILDS[asked.core][0] != "release":  # make announces the builds of benchmarks
                 long = "some minutes on two cores, most of them for the media engine"
                 short = "a minute or two on two cores, most of it for the native core"
                 print(f"installing palaver: {short if asked.core == 'node' else long}", flush=True)

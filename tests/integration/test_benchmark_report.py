@@ -84,7 +84,8 @@ def test_a_benchmark_that_takes_too_long_is_interrupted_and_keeps_its_output() -
     run = f"""
 import sys
 sys.path.insert(0, {str(PROGRAM.parent)!r})
-from program import Duration, run_target
+from durations import Duration
+from program import run_target
 sys.exit(run_target("bench-example", [sys.executable, "-c", {waits!r}], Duration(0.01, 0.02)))
 """
     done = subprocess.run([sys.executable, "-c", run], capture_output=True, text=True)

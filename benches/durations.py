@@ -1,0 +1,87 @@
+"""Expected durations of the `make bench` targets and of their builds.
+
+    python benches/durations.py callers bench   # announces `make bench` with the build of the kind `callers`
+
+Make runs this program before anything is installed, so it needs only the standard library.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+ROOT: Final = Path(__file__).resolve().parent.parent
+
+
+class Duration(NamedTuple):
+    """Duration of a target in minutes, without the time to build Palaver."""
+
+    usual: float
+    """Duration on a quiet machine with two cores, after the rivals have been built."""
+    limit: float
+    """When the target is ended. A first run builds its rivals, too, and a busy machine takes several times as long."""
+
+
+DURATIONS: Final = {
+    "bench": Duration(4, 12),
+    "bench-agents": Duration(3, 15),
+    "bench-broadcasts": Duration(3, 12),
+    "bench-cluster": Duration(11, 30),
+    "bench-core": Duration(7, 25),
+    "bench-gateway": Duration(8, 45),
+    "bench-livekit": Duration(2, 10),
+    "bench-media": Duration(12, 40),
+    "bench-networks": Duration(7, 25),
+    "bench-people": Duration(3, 20),
+    "bench-regions": Duration(3, 15),
+    "bench-rooms": Duration(3, 25),
+    "bench-signaling": Duration(3, 15),
+    "bench-start": Duration(2, 20),
+}
+PAGE_MINUTES: Final = sum(
+    duration.usual for target, duration in DURATIONS.items() if target not in ("bench", "bench-signaling")
+)
+"""Usual duration of `make bench-page`, in minutes."""
+
+
+class Build(NamedTuple):
+    """Optimized build of tools/install.py, with its durations on two cores."""
+
+    last_file: str
+    """Name of a file in target/release that only exists after this build."""
+    first_minutes: float
+    later_minutes: float
+    """Longest duration after a change of the Rust sources, when all dependencies are compiled."""
+
+
+BUILDS: Final = {"release": Build("lib_native.so", 3, 2), "callers": Build("palaver-callers", 10, 6)}
+"""Builds by the name that the option `--core` of tools/install.py has for them."""
+
+
+def build_minutes(build: Build, root: Path) -> float:
+    """Return the expected duration of a build in the source tree `root`, which is 0 if cargo has nothing to do."""
+    built = root / "target/release" / build.last_file
+    if not built.exists():
+        return build.first_minutes
+    changed = max(source.stat().st_mtime for source in (root / "Cargo.lock", *(root / "rust").rglob("*.rs")))
+    newest = max(file.stat().st_mtime for file in built.parent.iterdir() if file.is_file())
+    return build.later_minutes if changed > newest else 0
+
+
+def announcement(targets: Sequence[str], building: float) -> str:
+    """Return a sentence with the duration of these targets of make and of their build, or "" if no build is needed."""
+    if not building:
+        return ""
+    minutes = {target: duration.usual for target, duration in DURATIONS.items()} | {"bench-page": PAGE_MINUTES}
+    command = " ".join(["make", *targets])
+    if measuring := sum(minutes.get(target, 0) for target in targets):
+        parts = f"{building:g} for an optimized build, {measuring:g} for the measurements"
+        return f"{command} takes about {building + measuring:g} minutes on two cores: {parts}"
+    return f"{command} begins with an optimized build, which takes about {building:g} minutes on two cores"
+
+
+if __name__ == "__main__":
+    if text := announcement(sys.argv[2:], build_minutes(BUILDS[sys.argv[1]], ROOT)):
+        print(text, file=sys.stderr)
