@@ -109,7 +109,6 @@ PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
 
 def main() -> int:
     parser = options(__doc__)
-    parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
     chosen = parser.parse_args()
     if chosen.write and (chosen.quick or chosen.only):

@@ -36,7 +36,9 @@ from palaver.bench.server_process import ServerProcess  # noqa: E402
 
 PAGE = ROOT / "docs" / "internals" / "gossip.md"
 PLOT = "gossip-serf.svg"
-CRASH_HEAD = ("20 nodes", "Palaver", "Serf", "ratio")
+NODES = 20
+SETTLE_SECONDS = 20.0
+"""Time after which a complete cluster counts as idle, in seconds."""
 
 Samples = dict[tuple[str, str], list[float]]
 """Measurements by cluster and figure: one value per round, or for detection times one per survivor and crash."""
@@ -64,17 +66,17 @@ ROWS = (
 )
 
 
-SETTLE_SECONDS = 20.0
-"""Time after which a complete cluster counts as idle, in seconds."""
+QUICK = {"nodes": 4, "settle": 0.0, "rounds": 1, "kills": 1, "idle": 1.0, "messages": 30, "grace": 2.0}
+"""Defaults of the options with `--quick`."""
 
 
-def measure(side: ClusterUnderTest, name: str, kills: int, idle: float, samples: Samples) -> None:
+def measure(side: ClusterUnderTest, name: str, arguments: argparse.Namespace, samples: Samples) -> None:
     """Measure one round of one cluster, and add the results to `samples`."""
     nodes = len(side.pids)
-    time.sleep(SETTLE_SECONDS)
+    time.sleep(arguments.settle)
     server = ServerProcess(*side.pids.values())
     before = side.network.sent_bytes(), server.cpu_seconds() or 0.0, side.gossip_cpu(), time.monotonic()
-    time.sleep(idle)
+    time.sleep(arguments.idle)
     after = side.network.sent_bytes(), server.cpu_seconds() or 0.0, side.gossip_cpu(), time.monotonic()
     seconds = after[3] - before[3]
     samples[name, "traffic"].append((sum(after[0]) - sum(before[0])) / nodes / seconds)
@@ -83,7 +85,7 @@ def measure(side: ClusterUnderTest, name: str, kills: int, idle: float, samples:
         samples[name, "gossip cpu"].append((after[2] - before[2]) / nodes / seconds * 1e3)
     memory = median(ServerProcess(pid).memory() or 0 for pid in side.pids.values())
     samples[name, "memory"].append(memory / 2**20)
-    for host in range(nodes, nodes - kills, -1):
+    for host in range(nodes, nodes - arguments.kills, -1):
         at = side.kill(host)
         for belief, times in side.learned(host).items():
             samples[name, belief] += [when - at for when in times]
@@ -143,17 +145,18 @@ def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
         for name, start in CLUSTERS.items():
             if name in skipped:
                 continue
-            with start(20) as side:
-                measure(side, name, arguments.kills, arguments.idle, samples)
+            with start(arguments.nodes) as side:
+                measure(side, name, arguments, samples)
             print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
     rows = [row_of(row, samples) for row in ROWS]
     notes = (
         f"The times are of {len(samples['palaver', 'dead'])} detections by Palaver and"
         f" {len(samples.get(('serf', 'failed'), []))} by Serf.\n\n![share of survivors that have detected a crash]({PLOT})"
     )
-    if arguments.write and not skipped:
+    if arguments.write and not (skipped or arguments.quick):
         (PAGE.parent / PLOT).write_text(detection_plot(samples))
-    report(Section("serf", origin(skipped), rows, notes, CRASH_HEAD, PAGE), arguments, is_complete=not skipped)
+    head = (f"{arguments.nodes} nodes", "Palaver", "Serf", "ratio")
+    report(Section("serf", origin(skipped), rows, notes, head, PAGE), arguments, is_complete=not skipped)
 
 
 PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}
@@ -171,6 +174,7 @@ def main() -> int:
         "--grace", type=float, default=60.0, help="time for Serf to deliver after the last broadcast, in seconds"
     )
     parser.add_argument("--only", choices=PARTS, help="measure only this part")
+    parser.set_defaults(**QUICK if parser.parse_args().quick else {"nodes": NODES, "settle": SETTLE_SECONDS})
     arguments = parser.parse_args()
     skipped = Skipped()
     with skipped.unless_possible("serf"):

@@ -22,7 +22,10 @@ from program import Skipped, install
 HERE = Path(__file__).parent
 PEERS = HERE / "peers"
 SIZES = (100, 1_000, 10_000, 100_000, 1_000_000)
-BUILT = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+QUICK_CARGO = ("--profile", "dev", "--workspace", "--features", "pyo3/extension-module")
+"""Options of `cargo bench` that reuse the debug build of the tests."""
+QUICK_CRITERION = ("--warm-up-time=0.001", "--measurement-time=0.001", "--nresamples=1001")
+QUICK_PYTEST = ("--benchmark-max-time=0.001", "--benchmark-min-rounds=1")
 
 Figures = dict[str, float]
 """Nanoseconds, or bytes for memory, by ``row/library``."""
@@ -124,8 +127,14 @@ ENGINE = (
 """Cost of one node's engine by cluster size. Idle clusters are simulated up to 1,000 nodes."""
 
 
-def run(*command: str | Path, folder: Path = ROOT) -> str:
-    return subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True, check=True).stdout
+def run(*command: str | Path, **variables: str) -> str:
+    environment = os.environ | variables
+    return subprocess.run(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def cargo_bench(package: str, name: str, *options: str, is_quick: bool, **variables: str) -> str:
+    build = QUICK_CARGO if is_quick else ("--package", package)
+    return run("cargo", "bench", "-q", *build, "--bench", name, "--", *options, PYO3_NO_PYTHON="1", **variables)
 
 
 def parse_figures(lines: str) -> Iterator[tuple[str, float]]:
@@ -145,30 +154,35 @@ def measure_python(*options: str) -> Iterator[tuple[str, float]]:
             yield "py/" + bench["name"], bench["stats"]["median"] * 1e9
 
 
-def measure_rust() -> Iterator[tuple[str, float]]:
-    run("cargo", "bench", "-q", "-p", "palaver-figures", "--bench", "core", "--", "--quiet")
-    for results in (BUILT / "criterion").glob("*/**/new/benchmark.json"):
-        estimates = json.loads((results.parent / "estimates.json").read_text())
-        yield ("bench/" + json.loads(results.read_text())["directory_name"], estimates["median"]["point_estimate"])
+def measure_rust(is_quick: bool) -> Iterator[tuple[str, float]]:
+    options = QUICK_CRITERION if is_quick else ()
+    with tempfile.TemporaryDirectory() as folder:
+        cargo_bench("palaver-figures", "core", "--quiet", *options, is_quick=is_quick, CRITERION_HOME=folder)
+        for results in Path(folder).glob("*/**/new/benchmark.json"):
+            estimates = json.loads((results.parent / "estimates.json").read_text())
+            yield "bench/" + json.loads(results.read_text())["directory_name"], estimates["median"]["point_estimate"]
 
 
-def measure_engine() -> Iterator[tuple[str, float]]:
+def measure_engine(is_quick: bool) -> Iterator[tuple[str, float]]:
     """Measure a whole node without sockets: one gossip engine that gets simulated traffic."""
-    for line in run("cargo", "bench", "-q", "-p", "palaver-sim", "--bench", "engine").splitlines():
+    for line in cargo_bench("palaver-sim", "engine", is_quick=is_quick).splitlines():
         said = json.loads(line)
         if "value" in said:
             yield f"engine/{said['name']}/{said['members']}", said["value"]
 
 
-def measure(rounds: int) -> tuple[Figures, Skipped]:
+def measure(rounds: int, is_quick: bool) -> tuple[Figures, Skipped]:
     """Return the medians of all rounds, and the rivals that were skipped."""
     skipped = Skipped()
     programs: list[list[str | Path]] = []
     with tempfile.TemporaryDirectory() as built:
-        with skipped.unless_possible("foca and chitchat"):
-            install("cargo", "build", "-q", "--release", folder=PEERS / "core-rivals")
-            target = Path(os.environ.get("CARGO_TARGET_DIR", PEERS / "core-rivals" / "target"))
-            programs += [[target / "release" / "core-rivals"], [target / "release" / "core-rivals", "signed"]]
+        if is_quick:
+            print("Left out: foca and chitchat, whose program needs an optimized build of its own.")
+        else:
+            with skipped.unless_possible("foca and chitchat"):
+                install("cargo", "build", "-q", "--release", folder=PEERS / "core-rivals")
+                target = Path(os.environ.get("CARGO_TARGET_DIR", PEERS / "core-rivals" / "target"))
+                programs += [[target / "release" / "core-rivals"], [target / "release" / "core-rivals", "signed"]]
         with skipped.unless_possible("memberlist"):
             memberlist = Path(built) / "memberlist"
             install("go", "build", "-o", memberlist, ".", folder=PEERS / "memberlist")
@@ -179,9 +193,9 @@ def measure(rounds: int) -> tuple[Figures, Skipped]:
             for program in programs:
                 for name, figure in parse_figures(run(*program)):
                     taken[name].append(figure)
-            for name, figure in measure_python():
+            for name, figure in measure_python(*QUICK_PYTEST if is_quick else ()):
                 taken[name].append(figure)
-    for what, one in (("parts of the core", measure_rust()), ("a whole node", measure_engine())):
+    for what, one in (("parts of the core", measure_rust(is_quick)), ("a whole node", measure_engine(is_quick))):
         print_progress(what)
         for name, figure in one:
             taken[name].append(figure)
@@ -229,8 +243,9 @@ def other_library(line: Comparison) -> str:
     return {"look": "plain Python", "naive": "plain Python", "pynacl": "PyNaCl"}.get(who, who)
 
 
-def section(figures: Figures, origin: str, skipped: Skipped) -> Section:
-    rows = [row(line, figures) for line in LINES]
+def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> Section:
+    # The program with foca and chitchat measures the rows whose names end in "/palaver".
+    rows = [row(line, figures) for line in LINES if not (is_quick and line.ours.endswith("/palaver"))]
     if idle := figures.get("engine/idle bytes sent, headers included/1000"):
         check = check_condition(f"≤ {IDLE_BYTES_BAR}", idle <= IDLE_BYTES_BAR)
         rows.append(Row("idle bytes sent a second among 1,000", f"{idle:.0f}", check=check, is_published=False))
@@ -250,8 +265,8 @@ def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     chosen = parser.parse_args()
-    figures, skipped = measure(chosen.rounds)
-    return report(section(figures, describe_origin("bench-core"), skipped), chosen)
+    figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick)
+    return report(section(figures, describe_origin("bench-core"), skipped, chosen.quick), chosen)
 
 
 if __name__ == "__main__":

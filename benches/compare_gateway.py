@@ -17,7 +17,7 @@ from functools import partial
 from statistics import median
 from typing import NamedTuple
 
-from gateway_alone import idle_rate, measure_alone, measure_among_idle
+from gateway_alone import QUICK, WorkAmount, idle_rate, measure_alone, measure_among_idle
 from gateway_rivals import RIVALS, install_rivals, serve
 from gateway_wires import rival_plan
 from loaded_node import LoadedNode, print_progress
@@ -35,6 +35,7 @@ from pairs import (
     Pair,
     measure,
 )
+from pairs import QUICK as QUICK_EFFORT
 from program import Skipped, reason_of
 
 from palaver.bench.load_test import LoadTestRun
@@ -99,7 +100,7 @@ IDLE_ROW = ROWS[0]
 Outcomes = dict[Comparison, Outcome]
 
 
-def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort = FULL) -> Outcomes:
+def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort) -> Outcomes:
     """Measure all pairs of the rows over several starts of the servers. Servers that do not start or work are skipped."""
     found: dict[Comparison, list[Pair]] = {}
     for life in range(effort.starts):
@@ -168,27 +169,27 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--dry", action="store_true", help="only print the table, as for a part of it")
     chosen = parser.parse_args()
-    chosen.write = chosen.write or not (chosen.dry or chosen.only or chosen.rivals)
+    chosen.write = chosen.write or not (chosen.dry or chosen.only or chosen.rivals or chosen.quick)
     return chosen
 
 
-def compare(only: str | None, rivals: str | None) -> Section:
+def compare(only: str | None, rivals: str | None, effort: Effort, amount: WorkAmount) -> Section:
     """Run the comparison, and return the section of the page."""
     parts = rivals.lower().split("|") if rivals else [""]
     rows = [row for row in ROWS if only in (None, row.work.preset) and any(part in row.rival.lower() for part in parts)]
     missing = install_rivals({RIVALS[row.rival].needs for row in (*rows, IDLE_ROW)})
     skipped = Skipped({rival.name: missing[rival.needs] for rival in RIVALS.values() if rival.needs in missing})
     wanted = [row for row in rows if row.rival not in skipped]
-    found = measure_rows(wanted, skipped) if wanted else {}
+    found = measure_rows(wanted, skipped, effort) if wanted else {}
     lines = [table_row(row, found[row]) for row in rows if row in found]
     if only in (None, ALONE) and not rivals:
-        lines += measure_alone()
+        lines += measure_alone(amount)
         if IDLE_ROW.rival not in skipped:
-            flat_out = found.get(IDLE_ROW) or measure_rows([IDLE_ROW], skipped).get(IDLE_ROW)
+            flat_out = found.get(IDLE_ROW) or measure_rows([IDLE_ROW], skipped, effort).get(IDLE_ROW)
             if flat_out is not None:
                 ours = median(pair.ours.rate for pair in flat_out.counted)
                 theirs = median(pair.theirs.rate for pair in flat_out.counted)
-                lines += measure_among_idle(idle_rate(ours, theirs))
+                lines += measure_among_idle(idle_rate(ours, theirs), amount)
     notes = str(skipped)
     if any(outcome.noisy for outcome in found.values()):
         notes += f"\n\nA ratio is noisy if other processes left fewer than {MIN_QUIET_PAIRS} of its measurements undisturbed."
@@ -198,7 +199,8 @@ def compare(only: str | None, rivals: str | None) -> Section:
 def main() -> int:
     chosen = parse_options()
     os.sched_setaffinity(0, {LOAD_CORE})
-    section = compare(chosen.only, chosen.rivals)
+    effort, amount = (QUICK_EFFORT, QUICK) if chosen.quick else (FULL, WorkAmount())
+    section = compare(chosen.only, chosen.rivals, effort, amount)
     return report(section, chosen, is_complete=not (chosen.dry or chosen.only or chosen.rivals))
 
 

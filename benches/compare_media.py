@@ -94,11 +94,12 @@ QUICK: Final = BenchSize(
     (2,),
     20,
     (5, 10),
-    rounds=2,
-    idle=1.0,
-    meeting=2.0,
-    narrow=6.0,
-    switches=50,
+    rounds=1,
+    burst=0.5,
+    idle=0.5,
+    meeting=1.0,
+    narrow=2.0,
+    switches=20,
     kills=1,
     cameras=10,
     watched=(2, 8),
@@ -463,7 +464,6 @@ async def measure(bench: Bench, parts: list[str]) -> list[Row]:
 def main() -> int:
     parser = options("Compare the native media engine with other servers.")
     parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
-    parser.add_argument("--quick", action="store_true", help="measure with fewer callers and for a shorter time")
     parser.add_argument("--alone", action="store_true", help="measure no other servers")
     parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the program that runs the callers")
     chosen = parser.parse_args()
@@ -473,6 +473,8 @@ def main() -> int:
     raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, [chosen.only] if chosen.only else list(PARTS)))
+    if chosen.alone:
+        print(f"Left out: {', '.join(RIVALS)}.")
     section = Section("media", describe_origin("bench-media"), rows, str(bench.skipped))
     return report(section, chosen, is_complete=not (chosen.only or chosen.alone))
 

@@ -15,31 +15,49 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from itertools import islice
 from statistics import median
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import uvloop
 from loaded_node import LoadedNode, print_progress
+from msgspec.structs import replace
 from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
-from pairs import FULL, LOAD_CORE, MeasuredServer, Outcome, measure
+from pairs import FULL, LOAD_CORE, Effort, MeasuredServer, Outcome, measure
+from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
-from scaling import ROUNDS, compare_room_sizes, compare_workers
+from scaling import AUDIENCE_SIZE_SECONDS, ROUNDS, compare_room_sizes, compare_workers
 
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
 from palaver.bench.server_process import ServerProcess
 
 T = TypeVar("T")
-SEATS, ROOM_SIZE = 1000, 10
+ROOM_SIZE = 10
 EVENTS_PER_ROOM = 5
 """Number of events in each room. One of them is in flight when the node is killed."""
 SETTLE_SECONDS = 10.0
 """Time after which an event that has not arrived counts as lost, in seconds."""
+
+
+class WorkAmount(NamedTuple):
+    """Amounts of work of one run."""
+
+    effort: Effort = FULL
+    seats: int = 1_000
+    """Number of clients while a node is killed."""
+    workers: tuple[int, ...] = (2, 4)
+    burst_seconds: float = ROUNDS.measure
+    audiences: tuple[int, int] = (1_500, 100)
+    """Numbers of people in the large and in the small room."""
+    audience_seconds: float = AUDIENCE_SIZE_SECONDS
+
+
+QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0)
 
 
 # --- a node is killed ---
@@ -52,12 +70,14 @@ class Outage(NamedTuple):
     duplicated: int
 
 
-async def measure_outage(nodes: LoadedCluster, name: str, owner: int, homes: list[int], killed: int) -> Outage:
-    """Kill a node, and measure the effect on 1,000 clients that are connected to `homes`, in rooms that `owner` owns."""
-    rooms = list(islice(nodes.rooms_of(owner, name), SEATS // ROOM_SIZE))
+async def measure_outage(
+    nodes: LoadedCluster, name: str, owner: int, homes: list[int], killed: int, clients: int
+) -> Outage:
+    """Kill a node, and measure the effect on clients that are connected to `homes`, in rooms that `owner` owns."""
+    rooms = list(islice(nodes.rooms_of(owner, name), clients // ROOM_SIZE))
     token = nodes.all[0].token
     seats = []
-    for number in range(SEATS):
+    for number in range(clients):
         room, home = rooms[number // ROOM_SIZE], nodes.all[homes[number % len(homes)]]
         seats.append(RoomClient([home.url], room, token(f"{name}-{number}", room, "participant")))
     await connect_all(seats)
@@ -83,23 +103,21 @@ async def measure_outage(nodes: LoadedCluster, name: str, owner: int, homes: lis
     return Outage(pauses, lost, sum(each.heard[word] > 1 for each, word in words))
 
 
-def measure_killed_node() -> Iterator[Row]:
+def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
     for what, owner, homes, victim, bar, goal in (
         ("owner killed", 2, [0, 1], 2, 1.0, 0.25),
         ("home killed", 0, [2], 2, 2.0, 1.0),
     ):
         with ExitStack() as stack:
             nodes = LoadedCluster(stack, 3)
-            found = run(measure_outage(nodes, f"k{owner}", owner, homes, victim))
+            found = run(measure_outage(nodes, f"k{owner}", owner, homes, victim, amount.seats))
         pauses = sorted(found.pauses)
         p99 = pauses[len(pauses) * 99 // 100]
         yield row_with_verdict(
             f"{what}: pause of requests, p99", p99, ".2f", bar, goal, f" s (median {median(pauses):.2f} s)"
         )
-        wrong = found.lost + found.duplicated
-        yield row_with_verdict(
-            "… events lost or duplicated", wrong, "d", 0, 0, f" of {(SEATS - SEATS // ROOM_SIZE) * EVENTS_PER_ROOM:,}"
-        )
+        wrong, listeners = found.lost + found.duplicated, amount.seats - amount.seats // ROOM_SIZE
+        yield row_with_verdict("… events lost or duplicated", wrong, "d", 0, 0, f" of {listeners * EVENTS_PER_ROOM:,}")
 
 
 # --- what a second node costs ---
@@ -134,15 +152,19 @@ WORKS = {
 }
 
 
-def compare_costs(*works: Workload) -> Iterator[Row]:
+def compare_costs(works: Iterable[Workload], amount: WorkAmount) -> Iterator[Row]:
+    timing = replace(ROUNDS, measure=amount.burst_seconds)
     with ExitStack() as stack:
         alone, nodes = LoadedNode(stack), LoadedCluster(stack, 2)
         door = RedirectServer(stack, nodes)
         pids = [node.pid for node in nodes.all]
         for work in works:
-            two = MeasuredServer(LoadTestRun(door.plan(work.scenario, ROUNDS, work.home), ServerProcess(*pids)), *pids)
-            one = MeasuredServer(LoadTestRun(alone.plan(work.scenario, ROUNDS), ServerProcess(alone.pid)), alone.pid)
-            found = Outcome(measure(two, one, lambda pair: None))
+            two = MeasuredServer(LoadTestRun(door.plan(work.scenario, timing, work.home), ServerProcess(*pids)), *pids)
+            one = MeasuredServer(
+                LoadTestRun(alone.plan(work.scenario, timing, amount.effort.join_tokens), ServerProcess(alone.pid)),
+                alone.pid,
+            )
+            found = Outcome(measure(two, one, lambda pair: None, amount.effort))
             two.close()
             one.close()
             yield cost_row(work.what, "one node", found, work.bar, work.goal)
@@ -160,35 +182,36 @@ WORKER_BARS = {2: {"join": (1.5, 1.3), "relay": (1.6, 1.3)}, 4: {"join": (1.7, 1
 LARGE_ROOM_BARS = (2.0, 1.2)
 
 
-def measure_workers() -> Iterator[Row]:
-    for workers, bars in WORKER_BARS.items():
-        for name, pairs in compare_workers(workers, ROUNDS.measure, FULL):
-            yield cost_row(f"{name} at {workers} workers", "one process", Outcome(pairs), *bars[name])
+def measure_workers(amount: WorkAmount) -> Iterator[Row]:
+    for workers in amount.workers:
+        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.effort):
+            yield cost_row(f"{name} at {workers} workers", "one process", Outcome(pairs), *WORKER_BARS[workers][name])
 
 
-def measure_large_room() -> Iterator[Row]:
-    pairs = compare_room_sizes(1_500, 100, FULL._replace(warm_up=1))
-    yield cost_row("join of a room of 1,500", "room of 100", Outcome(pairs), *LARGE_ROOM_BARS)
+def measure_large_room(amount: WorkAmount) -> Iterator[Row]:
+    many, few = amount.audiences
+    pairs = compare_room_sizes(many, few, amount.effort._replace(warm_up=1), amount.audience_seconds)
+    yield cost_row(f"join of a room of {many:,}", f"room of {few}", Outcome(pairs), *LARGE_ROOM_BARS)
     large, small = (median(burst.received_bytes for burst in bursts) for bursts in zip(*pairs, strict=True))
     ratio, check = format_ratio(large / small), check_bars(large / small, LARGE_ROOM_BARS)
-    yield Row("… bytes to all clients", f"{large:,.0f}", f"room of 100: {small:,.0f}", ratio, check)
+    yield Row("… bytes to all clients", f"{large:,.0f}", f"room of {few}: {small:,.0f}", ratio, check)
 
 
-def measure_link_floor() -> Iterator[Row]:
+def measure_link_floor(amount: WorkAmount) -> Iterator[Row]:
     """Measure the cost of sending an event to another process, the lower limit of the cost of replication."""
     command = [sys.executable, ROOT / "benches" / "link_floor.py"]
     found = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
     yield Row("encrypted transfer of 2 KB between processes", f"{found} µs")
 
 
-PARTS: dict[str, Callable[[], Iterator[Row]]] = {
+PARTS: dict[str, Callable[[WorkAmount], Iterator[Row]]] = {
     "killed": measure_killed_node,
-    "compared": lambda: compare_costs(*WORKS.values()),
+    "compared": partial(compare_costs, WORKS.values()),
     "workers": measure_workers,
     "large": measure_large_room,
     "least": measure_link_floor,
 }
-ROWS = {name: partial(compare_costs, work) for name, work in WORKS.items()}
+ROWS = {name: partial(compare_costs, [work]) for name, work in WORKS.items()}
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
@@ -201,10 +224,11 @@ def main() -> int:
     parser.add_argument("--only", choices=[*PARTS, *ROWS], help="measure one part of the table")
     chosen = parser.parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
-    raise_file_limit(2 * SEATS + 100)
+    amount = QUICK if chosen.quick else WorkAmount()
+    raise_file_limit(2 * amount.seats + 100)
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
-        for row in (PARTS | ROWS)[part]():
+        for row in (PARTS | ROWS)[part](amount):
             print_progress(" | ".join(row.cells))
             rows.append(row)
     return report(Section("rooms", describe_origin("bench-rooms"), rows), chosen, is_complete=not chosen.only)

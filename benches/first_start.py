@@ -88,7 +88,7 @@ class StartResult(NamedTuple):
     """Median processor time that the node needs to relay a message, in microseconds."""
 
 
-def measure_first_start(of: str) -> StartResult:
+def measure_first_start(of: str, bursts: int) -> StartResult:
     before = children_cpu()
     with ExitStack() as stack:
         clone = stack.enter_context(TemporaryDirectory(prefix="palaver-clone-"))
@@ -98,7 +98,7 @@ def measure_first_start(of: str) -> StartResult:
         node = StartedNode(stack, ["make", "run", f"ARGS={FLAGS}"], Path(clone))
         seconds = time.monotonic() - began
         node.clients.burst()
-        relay = median(node.clients.burst()[0].cost for _ in range(BURSTS))
+        relay = median(node.clients.burst()[0].cost for _ in range(bursts))
         used = node.process.cpu_seconds() or 0.0
     return StartResult(seconds, children_cpu() - before - used, relay)
 
@@ -125,7 +125,7 @@ def main() -> int:
     starts: dict[str, list[StartResult]] = {name: [] for name in map(commit, chosen.commits)}
     for _ in range(chosen.starts):
         for name, found in starts.items():
-            found.append(measure_first_start(name))
+            found.append(measure_first_start(name, 1 if chosen.quick else BURSTS))
             print_progress(" | ".join(row(name, found[-1:]).cells))
     is_head = chosen.commits == ["HEAD"]
     rows = [row("first `make run`" if is_head else name, found) for name, found in starts.items()]

@@ -23,14 +23,34 @@ from palaver.bench.results import LatencyDistribution, LoadTestResults, latency_
 from palaver.bench.scenario import load_preset, parse_scenario, with_options
 from palaver.bench.server_process import ServerProcess
 
-IDLE = 15_000
 IDLE_RATE = 8000.0
 """Maximum message rate among idle sessions, per second."""
 SHARE_OF_OURS, SHARE_OF_RELAY = 0.6, 0.25
 """Shares of the maximum rates of palaver and of the C relay. The smaller product is a rate that both servers can handle."""
-IDLE_ROUNDS = 25
-IDLE_ROUNDS_AT_MOST = 40
+EXTRA_IDLE_ROUNDS = 15
+"""Number of additional rounds among idle sessions, to replace those that do not count."""
 IDLE_TIMING = PhaseDurations(connect=240, settle=0.3, warm_up=0.3, measure=1.0, drain=3.0, rounds=True)
+
+
+class WorkAmount(NamedTuple):
+    """Amounts of work of one run."""
+
+    storms: int = 5
+    """Number of measurements of 300 joins at once, each on a new node. A single one is too short for a reliable figure."""
+    idle_sessions: int = 15_000
+    idle_rounds: int = 25
+    is_quick: bool = False
+    """Whether presets are shortened, and rounds count on a busy machine."""
+
+
+QUICK = WorkAmount(storms=1, idle_sessions=100, idle_rounds=1, is_quick=True)
+QUICK_CHANGES: dict[str, dict[str, float]] = {
+    "joins": {"warm_up": 0.2, "seconds": 1},
+    "idle": {"warm_up": 0.2, "seconds": 1, "sessions": 100},
+    "storm": {"sessions": 30},
+    "slow-reader": {"warm_up": 0.2, "seconds": 1},
+}
+"""Options of each preset with `--quick`."""
 
 
 class PalaverFigure(NamedTuple):
@@ -68,15 +88,14 @@ ALONE = (
 )
 IDLE_LATENCY_BARS = (1.5, 1.2)
 """Bar and goal of the ratio between palaver's p99 latency among idle sessions and that of the C relay."""
-JOIN_STORMS = 5
-"""Number of measurements of 300 joins at once, each on a new node. A single one is too short for a reliable figure."""
 
 
-def measure_alone() -> Iterator[Row]:
+def measure_alone(amount: WorkAmount) -> Iterator[Row]:
     for alone in ALONE:
-        scenario = with_options(load_preset(alone.preset), alone.preset, **alone.changes)
+        changes = alone.changes | (QUICK_CHANGES[alone.preset] if amount.is_quick else {})
+        scenario = with_options(load_preset(alone.preset), alone.preset, **changes)
         figures = []
-        for _ in range(JOIN_STORMS if alone.preset == "storm" else 1):
+        for _ in range(amount.storms if alone.preset == "storm" else 1):
             with ExitStack() as stack:
                 figure = alone.figure(LoadedNode(stack).measure(alone.preset, scenario)[0])
             if figure is not None:
@@ -123,23 +142,23 @@ def idle_rate(ours: float, relay: float) -> float:
     return min(IDLE_RATE, round(min(SHARE_OF_OURS * ours, SHARE_OF_RELAY * relay), -2))
 
 
-def measure_among_idle(rate: float) -> list[Row]:
+def measure_among_idle(rate: float, amount: WorkAmount) -> list[Row]:
     """Run `_among_idle`, and return a row with the reason if the measurement is impossible."""
     try:
-        return _among_idle(rate)
+        return _among_idle(rate, amount)
     except OSError as error:  # such as refused clients, if the machine is too slow for 30,000
-        what = f"latency among {IDLE:,} idle sessions, p99"
+        what = f"latency among {amount.idle_sessions:,} idle sessions, p99"
         return [Row(what, f"not measured: {error}", check=check_bars(inf, IDLE_LATENCY_BARS))]
 
 
-def _among_idle(rate: float) -> list[Row]:
+def _among_idle(rate: float, amount: WorkAmount) -> list[Row]:
     """Compare the p99 latency at a given message rate among many idle sessions with that of the C relay.
 
     Both servers keep all their sessions, and the rounds alternate. A round is ignored if a server was overloaded, since its queue
     then determines the latency, or if other processes used too much of a core.
     """
-    relay = RIVALS["C epoll relay"]
-    text = f'[[stage]]\nkind = "idle"\nsessions = {IDLE}\nmessages = 0\n[[stage]]\nkind = "relay"\nrate = {rate}\n'
+    relay, idle = RIVALS["C epoll relay"], amount.idle_sessions
+    text = f'[[stage]]\nkind = "idle"\nsessions = {idle}\nmessages = 0\n[[stage]]\nkind = "relay"\nrate = {rate}\n'
     pairs: list[tuple[float, float]] = []
     tried = 0
     with ExitStack() as stack:
@@ -147,9 +166,9 @@ def _among_idle(rate: float) -> list[Row]:
         server, port = serve(relay, stack)
         ours_plan = node.plan(parse_scenario(text, "idle and relay"), IDLE_TIMING)
         ours, our_memory = stack.enter_context(_connected_clients(ours_plan, node.pid))
-        theirs_plan = rival_plan(relay.wire, port, "idle", IDLE, IDLE_TIMING, rate)
+        theirs_plan = rival_plan(relay.wire, port, "idle", idle, IDLE_TIMING, rate)
         theirs, their_memory = stack.enter_context(_connected_clients(theirs_plan, server.pid))
-        while len(pairs) < IDLE_ROUNDS and tried < IDLE_ROUNDS_AT_MOST:
+        while len(pairs) < amount.idle_rounds and tried < amount.idle_rounds + EXTRA_IDLE_ROUNDS:
             tried += 1
             done: dict[Any, tuple[Burst, LatencyDistribution | None, bool]] = {}
             for who in (ours, theirs) if tried % 2 else (theirs, ours):
@@ -159,17 +178,17 @@ def _among_idle(rate: float) -> list[Row]:
                 raise OSError("nothing arrived among idle sessions")
             quiet = Pair(burst, other).quiet
             print_progress(
-                f"round {tried} at {rate:,.0f}/s among {IDLE:,} idle: p99 {our_latency.p99:.2f} ms, C relay "
+                f"round {tried} at {rate:,.0f}/s among {idle:,} idle: p99 {our_latency.p99:.2f} ms, C relay "
                 f"{their_latency.p99:.2f} ms{'' if quiet else ' (not quiet)'}{' (overloaded)' if our_load or their_load else ''}"
             )
-            if our_load or their_load or not quiet:
+            if (our_load or their_load or not quiet) and not amount.is_quick:
                 continue
             pairs.append((our_latency.p99, their_latency.p99))
     if not pairs:
         raise OSError("in every round, a server was overloaded or the machine was busy")
     # The ratio of the medians, not the median of the ratios: one stall of the machine makes a single ratio ten times too large.
     own, other = map(median, zip(*pairs, strict=True))
-    what = f"latency of {rate:,.0f} relays a second among {IDLE:,} idle sessions, p99"
+    what = f"latency of {rate:,.0f} relays a second among {idle:,} idle sessions, p99"
     check = check_bars(own / other, IDLE_LATENCY_BARS)
     return [
         Row(what, f"{own:.2f} ms", f"{relay.name}: {other:.2f} ms", format_ratio(own / other), check),

@@ -33,6 +33,7 @@ from matplotlib.figure import Figure as Chart
 from media_floor import KernelFloor
 from page import ROOT, describe_origin, table
 from pairs import LOAD_CORE, Effort, quartiles
+from pairs import QUICK as QUICK_EFFORT
 from program import Skipped
 from scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
 
@@ -76,9 +77,7 @@ class WorkAmount(NamedTuple):
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
 
 
-QUICK: Final = WorkAmount(
-    Effort(1, 1, 0, needs_quiet=False, join_tokens=1), 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900, (60, 3), 0.3
-)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900, (60, 3), 0.3)
 """Bursts are long, because a busy machine may have no time for a server in a short one."""
 
 

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable
 from itertools import count
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
@@ -31,9 +32,14 @@ from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from palaver.signaling.tokens import mint
 
-ROUNDS = 10
-JOINS = 200
-"""Number of joins of each protocol in one round."""
+
+class WorkAmount(NamedTuple):
+    rounds: int = 10
+    joins: int = 200
+    """Number of joins of each protocol in one round."""
+
+
+QUICK = WorkAmount(rounds=1, joins=5)
 BAR = 2
 """Maximum ratio between the processor times of a LiveKit join and a Palaver join."""
 HEAD = ("CPU of a Palaver node", "LiveKit's protocol", "Palaver's protocol", "ratio")
@@ -81,25 +87,25 @@ def cpu_seconds(node: NodeProcess) -> float:
     return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
-async def measure(node: NodeProcess, join: Join, has_media: bool, numbers: count[int]) -> float:
+async def measure(node: NodeProcess, join: Join, has_media: bool, numbers: count[int], joins: int) -> float:
     """Return the node's CPU time per join, in milliseconds."""
     url = node.url.removesuffix("/v1").replace("ws:", "http:")
     tokens = [
-        mint(KEY_ID, SECRET, identity=f"guest{next(numbers)}", room="bench", now=time.time()) for _ in range(JOINS)
+        mint(KEY_ID, SECRET, identity=f"guest{next(numbers)}", room="bench", now=time.time()) for _ in range(joins)
     ]
     before = cpu_seconds(node)
     async with ClientSession() as http:
         for token in tokens:
             await join(http, url, token, has_media)
-    return (cpu_seconds(node) - before) / JOINS * 1000
+    return (cpu_seconds(node) - before) / joins * 1000
 
 
-async def compare(node: NodeProcess, has_media: bool, numbers: count[int]) -> Row:
+async def compare(node: NodeProcess, has_media: bool, numbers: count[int], amount: WorkAmount) -> Row:
     """Measure both protocols in turns, and return a row of the table."""
     ours, livekit = [], []
-    for _ in range(ROUNDS):
-        ours.append(await measure(node, join_palaver, has_media, numbers))
-        livekit.append(await measure(node, join_livekit, has_media, numbers))
+    for _ in range(amount.rounds):
+        ours.append(await measure(node, join_palaver, has_media, numbers, amount.joins))
+        livekit.append(await measure(node, join_livekit, has_media, numbers, amount.joins))
     ratios = [theirs / own for theirs, own in zip(livekit, ours, strict=True)]
     return Row(
         "join with a first offer" if has_media else "join without media",
@@ -112,12 +118,12 @@ async def compare(node: NodeProcess, has_media: bool, numbers: count[int]) -> Ro
 
 def main() -> int:
     chosen = options("Measure a node's processor time for joins by LiveKit's protocol and by Palaver's.").parse_args()
-    numbers = count()
+    numbers, amount = count(), QUICK if chosen.quick else WorkAmount()
     with (
         tempfile.TemporaryDirectory() as folder,
         serving_process(Path(folder), "", *NATIVE, *LIMITS, *ADMIN_API, "--set", "doors.livekit=true") as node,
     ):
-        rows = [asyncio.run(compare(node, has_media, numbers)) for has_media in (True, False)]
+        rows = [asyncio.run(compare(node, has_media, numbers, amount)) for has_media in (True, False)]
     return report(Section("livekit", describe_origin("bench-livekit"), rows, head=HEAD), chosen)
 
 

@@ -182,7 +182,7 @@ def options(about: str) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true", help="write the figures to the manual")
     parser.add_argument("--check-bars", action="store_true", help=f"exit with {BAR_MISSED} if a bar is missed")
-    parser.set_defaults(quick=False)
+    parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     return parser
 
 

@@ -56,6 +56,8 @@ class Effort(NamedTuple):
 
 
 FULL: Final = Effort()
+QUICK: Final = Effort(starts=1, pairs=1, warm_up=0, needs_quiet=False, join_tokens=1)
+"""Effort of `--quick`."""
 
 
 class Burst(NamedTuple):

@@ -20,7 +20,7 @@ from room_nodes import LoadedCluster, RedirectServer
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.plan import PhaseDurations
 from palaver.bench.results import LoadTestResults, results_of
-from palaver.bench.scenario import load_preset
+from palaver.bench.scenario import Scenario, load_preset, with_options
 from palaver.bench.server_process import ServerProcess
 
 CLUSTER_SIZE = 4
@@ -30,12 +30,12 @@ Clients connect to all nodes equally, so three in four are not connected to thei
 """
 
 
-def measure_one_node(stack: ExitStack, name: str) -> LoadTestResults:
-    return LoadedNode(stack).measure(name, load_preset(name))[0]
+def measure_one_node(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
+    return LoadedNode(stack).measure(name, scenario)[0]
 
 
-def measure_cluster(stack: ExitStack, name: str) -> LoadTestResults:
-    scenario, nodes = load_preset(name), LoadedCluster(stack, CLUSTER_SIZE)
+def measure_cluster(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
+    nodes = LoadedCluster(stack, CLUSTER_SIZE)
     door, pids = RedirectServer(stack, nodes), [node.pid for node in nodes.all]
     timing = PhaseDurations(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
     plan = door.plan(scenario, timing, lambda client, owner: client % CLUSTER_SIZE)
@@ -46,6 +46,10 @@ WORKLOADS = (
     ("1,000 people at one node", 1_000, "people-1k", measure_one_node),
     ("15,000 people at one node", 15_000, "people-15k", measure_one_node),
     (f"15,000 people at a cluster of {CLUSTER_SIZE} nodes", 15_000, "people-15k", measure_cluster),
+)
+QUICK_WORKLOADS = (
+    WORKLOADS[0],
+    (f"1,000 people at a cluster of {CLUSTER_SIZE} nodes", 1_000, "people-1k", measure_cluster),
 )
 
 
@@ -63,9 +67,12 @@ def main() -> int:
     os.sched_setaffinity(0, {LOAD_CORE})
     raise_file_limit(17_000)
     rows = []
-    for what, people, name, measured in WORKLOADS:
+    for what, people, name, measured in QUICK_WORKLOADS if chosen.quick else WORKLOADS:
+        scenario = load_preset(name)
+        if chosen.quick:
+            scenario = with_options(scenario, name, warm_up=0.5, seconds=2)
         with ExitStack() as stack:
-            rows.append(row(what, people, measured(stack, name)))
+            rows.append(row(what, people, measured(stack, name, scenario)))
         print_progress(" | ".join(rows[-1].cells))
     return report(Section("people", describe_origin("bench-people"), rows), chosen)
 

@@ -47,6 +47,8 @@ from harness.video_measurements import longest_freeze, send_video
 
 SETTLE_SECONDS: Final = 10.0
 """Time that the bandwidth estimate has to settle before a measurement, in seconds."""
+QUICK_SCALE: Final = 0.1
+"""Factor for the durations of the measurements in a call with `--quick`."""
 
 # Presses "Join", and returns the milliseconds until a frame of another participant's camera is shown.
 _JOIN: Final = """async (selector) => {
@@ -63,7 +65,7 @@ _JOIN: Final = """async (selector) => {
 }"""
 
 
-async def distant_join(call: ShapedCall) -> list[Row]:
+async def distant_join(call: ShapedCall, scale: float) -> list[Row]:
     await (await call.join(SENDER, "ada")).wait_until_connected(1)
     call.link.shape(round_trip_ms=150)
     viewer = await call.join(VIEWER, "ben", auto=False)
@@ -74,11 +76,11 @@ async def distant_join(call: ShapedCall) -> list[Row]:
     ]
 
 
-async def longer_route(call: ShapedCall) -> list[Row]:
+async def longer_route(call: ShapedCall, scale: float) -> list[Row]:
     _, viewer = await call.begin()
-    await asyncio.sleep(SETTLE_SECONDS)
-    watched = asyncio.create_task(record_frames(viewer, video("ada"), 20))
-    await asyncio.sleep(2)
+    await asyncio.sleep(scale * SETTLE_SECONDS)
+    watched = asyncio.create_task(record_frames(viewer, video("ada"), scale * 20))
+    await asyncio.sleep(scale * 2)
     call.link.shape(round_trip_ms=300)
     seen = await watched
     return [
@@ -87,43 +89,43 @@ async def longer_route(call: ShapedCall) -> list[Row]:
     ]
 
 
-async def lossy_line(call: ShapedCall) -> list[Row]:
+async def lossy_line(call: ShapedCall, scale: float) -> list[Row]:
     _, viewer = await call.begin()
     call.link.shape(loss=5, round_trip_ms=40)
-    await asyncio.sleep(2)
+    await asyncio.sleep(scale * 2)
     played, concealed = await audio_samples(viewer)
-    await asyncio.sleep(30)
+    await asyncio.sleep(scale * 30)
     played_later, concealed_later = await audio_samples(viewer)
     share = 100 * (concealed_later - concealed) / (played_later - played)
     return [row_with_verdict("5 % loss: audio that is missing, %", share, ".2f", 1.0, 0.5)]
 
 
-async def new_network(call: ShapedCall) -> list[Row]:
+async def new_network(call: ShapedCall, scale: float) -> list[Row]:
     _, viewer = await call.begin()
-    watched = asyncio.create_task(record_frames(viewer, video("ada"), 30))
-    await asyncio.sleep(2)
+    watched = asyncio.create_task(record_frames(viewer, video("ada"), scale * 30))
+    await asyncio.sleep(scale * 2)
     call.network.change_address(VIEWER)
     seen = await watched
     return [row_with_verdict("Change of network: time without video, seconds", seen.longest_gap, ".1f", 3, 2)]
 
 
-async def shared_screen(call: ShapedCall) -> list[Row]:
+async def shared_screen(call: ShapedCall, scale: float) -> list[Row]:
     sender, viewer = await call.begin(TEXT_SCREEN)
     await sender.click("screen")
     await viewer.page.wait_for_selector(video("ada", "screen"))
-    await asyncio.sleep(SETTLE_SECONDS)
-    seen = await record_frames(viewer, video("ada", "screen"), 10)
+    await asyncio.sleep(scale * SETTLE_SECONDS)
+    seen = await record_frames(viewer, video("ada", "screen"), scale * 10)
     lines = seen.shown[-1][1] if seen.shown else 0
     return [row_with_verdict(f"Shared screen of text, {lines} lines: frames per second", seen.rate, ".1f", 10, 12)]
 
 
-async def narrow_line(call: ShapedCall) -> list[Row]:
+async def narrow_line(call: ShapedCall, scale: float) -> list[Row]:
     sender, viewer = await call.begin(TEXT_SCREEN)
     await sender.click("screen")
     await viewer.page.wait_for_selector(video("ada", "screen"))
     call.link.shape(kbit=500, round_trip_ms=40)
-    await asyncio.sleep(SETTLE_SECONDS)
-    both = await asyncio.gather(*(record_frames(viewer, video("ada", kind), 40) for kind in ("screen", "tile")))
+    await asyncio.sleep(scale * SETTLE_SECONDS)
+    both = await asyncio.gather(*(record_frames(viewer, video("ada", kind), scale * 40) for kind in ("screen", "tile")))
     names = (
         "Screen and camera on 500 kbit/s: longest freeze of the screen, seconds",
         "… longest freeze of the camera, seconds",
@@ -131,20 +133,15 @@ async def narrow_line(call: ShapedCall) -> list[Row]:
     return [row_with_verdict(name, seen.longest_gap, ".1f", 3, 2) for name, seen in zip(names, both, strict=True)]
 
 
-async def late_joiner(call: ShapedCall) -> list[Row]:
+async def late_joiner(call: ShapedCall, scale: float) -> list[Row]:
     sender = await call.join(SENDER, "ada", STILL_SCREEN)
     await sender.wait_until_connected(1)
     await sender.click("screen")
-    await asyncio.sleep(SETTLE_SECONDS)
+    await asyncio.sleep(scale * SETTLE_SECONDS)
     seconds = await wait_until_sharp(await call.join(VIEWER, "ben"), "ada")
     return [
         row_with_verdict("Late joiner: from the connection to a sharp still screen, seconds", seconds, ".2f", 1, 0.5)
     ]
-
-
-async def in_call(scenario: Callable[[ShapedCall], Awaitable[list[Row]]], folder: Path) -> list[Row]:
-    async with shaped_call(folder) as call:
-        return await scenario(call)
 
 
 async def chromium_handshake(folder: Path) -> list[Row]:
@@ -216,14 +213,17 @@ async def partition(folder: Path) -> list[Row]:
     return rows
 
 
-ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
-    "join": partial(in_call, distant_join),
-    "delay": partial(in_call, longer_route),
-    "loss": partial(in_call, lossy_line),
-    "network": partial(in_call, new_network),
-    "screen": partial(in_call, shared_screen),
-    "narrow": partial(in_call, narrow_line),
-    "late": partial(in_call, late_joiner),
+CALL_ROWS: Final[dict[str, Callable[[ShapedCall, float], Awaitable[list[Row]]]]] = {
+    "join": distant_join,
+    "delay": longer_route,
+    "loss": lossy_line,
+    "network": new_network,
+    "screen": shared_screen,
+    "narrow": narrow_line,
+    "late": late_joiner,
+}
+"""Measurements in a call between two browsers. Their second argument is a factor for their durations."""
+OTHER_ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "chromium": chromium_handshake,
     "firefox": firefox_handshake,
     "page": page_load,
@@ -231,11 +231,15 @@ ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "cut": cut_link,
     "partition": partition,
 }
+ROWS: Final = (*CALL_ROWS, *OTHER_ROWS)
 
 
-async def measure(name: str) -> list[Row]:
+async def measure(name: str, scale: float) -> list[Row]:
     with redirect_stdout(StringIO()), TemporaryDirectory() as folder:  # hides what the nodes print at their end
-        return await ROWS[name](Path(folder))
+        if name in OTHER_ROWS:
+            return await OTHER_ROWS[name](Path(folder))
+        async with shaped_call(Path(folder)) as call:
+            return await CALL_ROWS[name](call, scale)
 
 
 def main() -> int:
@@ -246,7 +250,7 @@ def main() -> int:
         sys.exit(f"bench-networks: {missing}")
     rows = []
     for name in [chosen.only] if chosen.only else ROWS:
-        for row in asyncio.run(measure(name)):
+        for row in asyncio.run(measure(name, QUICK_SCALE if chosen.quick else 1.0)):
             print_progress(" | ".join(row.cells))
             rows.append(row)
     return report(Section("networks", describe_origin("bench-networks"), rows), chosen, is_complete=not chosen.only)

@@ -32,14 +32,13 @@ sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
 from harness.browser import Participant, join_link, participant
 from harness.cluster import wait_until_clients_know_all_nodes
-from harness.earlier_release import earlier_python
+from harness.earlier_release import RELEASE_0_2, earlier_python
 from harness.host_cluster import HostCluster, HostNode
 from harness.host_network import HostNetwork
 from harness.shaped_call import chromium_on_host, missing_requirement, video
 from harness.waiting import poll_until
 from palaver.client import Client, Event, connect
 
-RELEASE_0_2: Final = "f638f1e6"
 MEDIA_PORT: Final = 7883
 EARLIER_HOST, CLIENT_HOST, DISTANT_CLIENT_HOST, CAMERA_HOST = 4, 5, 6, 7
 
@@ -62,6 +61,7 @@ CAMERA_FPS: Final = 20
 SETTLE_SECONDS: Final = 3.0
 """Time for key frames, bandwidth estimates and jitter buffers before a measurement, in seconds."""
 MEASURE_SECONDS: Final = 8.0
+QUICK_MEASURE_SECONDS: Final = 2.0
 MESSAGE_INTERVAL_SECONDS: Final = 0.25
 
 # Replaces the camera with a canvas that shows the low 16 bits of the time in ms, as black and white bars. The moving text below
@@ -115,6 +115,8 @@ class Setup(NamedTuple):
     """Program of the native media clients."""
     earlier: Path | None
     """Interpreter of release 0.2.0, if a node of that release joins the cluster."""
+    seconds: float
+    """Duration of one measurement."""
 
 
 @asynccontextmanager
@@ -279,7 +281,7 @@ async def measure_traffic(setup: Setup) -> Rows:
                 chat_with_earlier_node(cluster, running.room, rows),
             ):
                 before = network.udp_bytes()
-                await asyncio.sleep(MEASURE_SECONDS)
+                await asyncio.sleep(setup.seconds)
                 counted = network.udp_bytes() - before
                 between = max(
                     counted[one, other] + counted[other, one] for one, other in combinations(THREE_REGIONS, 2)
@@ -314,7 +316,7 @@ async def measure_killed_node(setup: Setup, *, kills_owner: bool) -> Rows:
         for caller in survivors:
             running.callers.ask("narrow", caller, 0)  # resets the statistics
         cluster.nodes[victim].process.kill()
-        await asyncio.sleep(MEASURE_SECONDS)
+        await asyncio.sleep(setup.seconds)
         videos = [running.callers.watch(caller) for caller in survivors]
         missed, shown = sum(video.missed for video in videos), sum(video.frames for video in videos)
         failed = sum(host != victim for host in running.failed_at)
@@ -340,7 +342,7 @@ class Playback(NamedTuple):
     longest_freeze_seconds: float
 
 
-async def watch(viewer: Participant, identity: str, seconds: float = MEASURE_SECONDS) -> Playback:
+async def watch(viewer: Participant, identity: str, seconds: float) -> Playback:
     """Watch a participant's camera for some seconds."""
     frames = await viewer.page.evaluate(_FRAME_AGES, [video(identity), seconds])
     times = [0, *(time for time, _ in frames), 1000 * seconds]
@@ -381,7 +383,7 @@ async def measure_delay(setup: Setup) -> Rows:
         distant = await start_browser(DISTANT_CLIENT_HOST, distant_node)
         regional, spanning = await room_owned_by(near_node, "regional"), await room_owned_by(distant_node, "spanning")
         async with meeting(regional, {"ada": near, "ben": near, "cleo": near}) as cleo:
-            baseline, _ = await asyncio.gather(watch(cleo, "ben"), watch(cleo, "ada"))
+            baseline, _ = await asyncio.gather(watch(cleo, "ben", setup.seconds), watch(cleo, "ada", setup.seconds))
         async with (
             meeting(spanning, {"ada": distant, "ben": near, "cleo": near}) as cleo,
             chat_with_earlier_node(cluster, spanning, rows),
@@ -389,9 +391,9 @@ async def measure_delay(setup: Setup) -> Rows:
             assert spanning in distant_node.rooms(), "a room belongs to the region that opens it"
             used = media_nodes(distant_node, spanning)
             assert used == {"ada": distant_node.name, "ben": near_node.name, "cleo": near_node.name}, used
-            within, across = await asyncio.gather(watch(cleo, "ben"), watch(cleo, "ada"))
+            within, across = await asyncio.gather(watch(cleo, "ben", setup.seconds), watch(cleo, "ada", setup.seconds))
             link.shape(round_trip_ms=ROUND_TRIP_MS, loss=LOSS_PERCENT)
-            lossy = await watch(cleo, "ada", 2 * MEASURE_SECONDS)
+            lossy = await watch(cleo, "ada", 2 * setup.seconds)
             rows += [
                 Row(
                     f"Two regions, {ROUND_TRIP_MS} ms round trip: delay within a region",
@@ -418,12 +420,12 @@ PARTS: Final[dict[str, Callable[[Setup], Awaitable[Rows]]]] = {
 }
 
 
-def measure(part: str, callers: Path, earlier: Path | None) -> Rows:
+def measure(part: str, callers: Path, earlier: Path | None, seconds: float) -> Rows:
     """Run one part on new hosts. The logs of the nodes are only shown if the part fails."""
     logs = StringIO()
     try:
         with redirect_stdout(logs), TemporaryDirectory() as folder, closing(HostNetwork()) as network:
-            return asyncio.run(PARTS[part](Setup(Path(folder), network, callers, earlier)))
+            return asyncio.run(PARTS[part](Setup(Path(folder), network, callers, earlier, seconds)))
     except Exception:
         print(logs.getvalue(), file=sys.stderr)
         raise
@@ -446,7 +448,7 @@ def main() -> int:
     earlier = earlier_python(RELEASE_0_2) if chosen.earlier else None
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
-        for row in measure(part, chosen.callers, earlier):
+        for row in measure(part, chosen.callers, earlier, QUICK_MEASURE_SECONDS if chosen.quick else MEASURE_SECONDS):
             print_progress(" | ".join(row.cells))
             rows.append(row)
     return report(Section("regions", describe_origin("bench-regions"), rows), chosen)

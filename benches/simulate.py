@@ -12,9 +12,12 @@ describes which results remain valid after a change.
 
 from __future__ import annotations
 
+import argparse
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from page import ROOT, Check, Section, check_condition, options, report
@@ -26,6 +29,7 @@ ORDER = [
     "blocked", "stopped", "one-way", "lossy-members", "flip-flop", "semi-detached", "chaos", "partition", "mass-restart",
     "bootstrap", "idle",
 ]  # fmt: skip
+QUICK_SCENARIO = "crash-100"
 HEAD = ["scenario", "measured", "Palaver", "memberlist's rules", "plain SWIM"]
 MEASURE_LABELS = {
     "unreachable_99": "time until 99 % know",
@@ -184,7 +188,19 @@ def main() -> int:
     parser.add_argument("--older", action="store_true", help="include results of older sources")
     parser.add_argument("--report", action="store_true", help="only show stored results")
     arguments = parser.parse_args()
-    scenarios = [Scenario(name, CURVES.get(name)) for name in arguments.scenarios or ORDER]
+    if not arguments.quick:
+        return simulate([Scenario(name, CURVES.get(name)) for name in arguments.scenarios or ORDER], arguments)
+    # One seed, in the debug build of the tests, and without stored results.
+    arguments.scenarios, arguments.seeds = arguments.scenarios or [QUICK_SCENARIO], 1
+    with TemporaryDirectory() as results:
+        simulator = ROOT / "target/debug/palaver-sim"
+        return simulate(
+            [Scenario(name, CURVES.get(name), Path(results), simulator) for name in arguments.scenarios], arguments
+        )
+
+
+def simulate(scenarios: list[Scenario], arguments: argparse.Namespace) -> int:
+    """Run the seeds that have no result yet, report all results, and return the exit status."""
     counts = None if arguments.older else sources()
     with ThreadPoolExecutor(arguments.jobs) as pool:
         if arguments.vouch:

@@ -14,6 +14,7 @@ import subprocess
 import tomllib
 from datetime import date
 from functools import cache
+from pathlib import Path
 from threading import Lock
 from typing import Any
 
@@ -21,6 +22,7 @@ from page import ROOT, commit
 
 SCENARIOS = ROOT / "rust/lab/sim/scenarios"
 RESULTS_DIRECTORY = ROOT / "benches/simulated"
+SIMULATOR = ROOT / "target/release/palaver-sim"
 Run = dict[str, Any]
 
 
@@ -39,7 +41,10 @@ def sources() -> str:
 class Scenario:
     """Scenario in rust/lab/sim/scenarios with its stored results. `curve` names the data of the first seed to plot, if any."""
 
-    def __init__(self, name: str, curve: str | None = None) -> None:
+    def __init__(
+        self, name: str, curve: str | None = None, results: Path = RESULTS_DIRECTORY, simulator: Path = SIMULATOR
+    ) -> None:
+        self._simulator = simulator
         self.name, self.path = name, SCENARIOS / f"{name}.toml"
         said = tomllib.loads(self.path.read_text())
         self.title, self.bars = said["title"], said.get("bars", [])
@@ -50,7 +55,7 @@ class Scenario:
         # Titles and bars may change without a new run, because they do not affect the simulation.
         telling = {key: value for key, value in said.items() if key not in {"title", "bars", "compared", "rivals"}}
         self.digest = hashlib.sha256(json.dumps(telling, sort_keys=True).encode()).hexdigest()[:12]
-        self._curve, self._place, self._lock = curve, RESULTS_DIRECTORY / f"{name}.jsonl", Lock()
+        self._curve, self._place, self._lock = curve, results / f"{name}.jsonl", Lock()
         self._runs: dict[tuple[str, int], Run] = {}
         if self._place.exists():
             lines = map(json.loads, self._place.read_text().splitlines())
@@ -87,9 +92,10 @@ class Scenario:
         return f"{self.name}, {whose}: {', '.join(found)}" if found else None
 
     def _run(self, whose: str, seed: int) -> Run:
-        binary = ROOT / "target/release/palaver-sim"
         options = ["--seeds", "1", "--first", str(seed), "--whose", whose]
-        line = subprocess.run([binary, *options, self.path], check=True, stdout=subprocess.PIPE, text=True).stdout
+        line = subprocess.run(
+            [self._simulator, *options, self.path], check=True, stdout=subprocess.PIPE, text=True
+        ).stdout
         told = json.loads(line)
         run = {"whose": whose, "seed": seed, "scenario": self.digest, "sources": sources(), "commit": commit()}
         run |= {"date": str(date.today()), "wall_seconds": round(told["wall_seconds"], 1)}

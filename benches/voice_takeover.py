@@ -98,7 +98,6 @@ def row_of(failure: signal.Signals, takeovers: list[Takeover]) -> Row:
 
 def main() -> int:
     parser = options("Measure the silence that a caller hears after the worker of her voice agent has failed.")
-    parser.add_argument("--quick", action="store_true", help="run one round, whose figures mean little")
     chosen = parser.parse_args()
     flags: tuple[str, ...] = (*NATIVE, "--set", "doors.livekit=true", "--set", f"http.admin_token={ADMIN_TOKEN}")
     # The node must forgive each failure before the next one, so that every takeover is as fast as a job's first.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import tarfile
@@ -9,6 +10,18 @@ from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+RELEASE_0_1, RELEASE_0_2, RELEASE_0_3 = "4f86923", "f638f1e6", "94be713f"
+
+
+def chosen_release() -> str:
+    """Return the commit from which the upgrade tests start: the environment variable `FROM`, or release 0.1."""
+    return os.environ.get("FROM") or RELEASE_0_1
+
+
+def release_with_shared_rooms() -> str:
+    """Return the commit for tests that need at least release 0.2: the chosen one from release 0.3 on, and otherwise 0.2."""
+    command = ("git", "merge-base", "--is-ancestor", RELEASE_0_3, chosen_release())
+    return chosen_release() if subprocess.run(command, cwd=ROOT).returncode == 0 else RELEASE_0_2
 
 
 def earlier_python(release: str) -> Path:
