@@ -1,11 +1,12 @@
 """A node runs from the wheel alone, without a checkout.
 
-PALAVER_PYTHON may name a Python with palaver installed: `make dist` names the one with the wheel that it built.
-Otherwise the tests build a wheel.
+PALAVER_PYTHON may name a Python with palaver installed: `make dist` and `make release-check` name those with the wheel that
+they built. Otherwise the tests build a wheel.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -13,14 +14,19 @@ import sys
 import sysconfig
 import urllib.request
 import venv
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import palaver
+from harness import wheel_user
+from harness.command import clean_environ
 from harness.media import LOOPBACK, Sink
 from harness.media_room import wait_for_producer
-from harness.process import serving_process
+from harness.process import NodeProcess, serving_process
+from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 
@@ -97,15 +103,45 @@ async def test_a_node_runs_from_the_wheel_alone(python: Path, tmp_path: Path) ->
             assert (await alice.join("room")).you.identity == "alice"
 
 
+def run_installed(python: Path, *arguments: str, **variables: str) -> str:
+    """Run the Python that has the wheel, outside the source tree, and return its output."""
+    done = subprocess.run(
+        [python, "-P", *arguments],
+        cwd=python.parent,
+        env=clean_environ(**variables),
+        capture_output=True,
+        text=True,
+        timeout=2 * TIMEOUT_SECONDS,  # an installed package has no bytecode at first
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def run_user_program(python: Path, *arguments: str) -> Any:
+    return json.loads(run_installed(python, wheel_user.__file__, *arguments))
+
+
+def test_a_broadcast_of_the_installed_core_reaches_a_second_member(python: Path) -> None:
+    assert run_user_program(python, "broadcast", "hello") == "hello"
+
+
 @pytest.mark.skipif("PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine")
-async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(python: Path, tmp_path: Path) -> None:
-    code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
-    said = subprocess.run([python, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert said.stdout.split() == ["palaver.media._engine", "False"]
-    elsewhere = ("env", "-C", str(tmp_path))
-    media = {"embedded": "true", "engine": "native", "port": "0", "addresses": "127.0.0.1"}
-    flags = [word for name, value in media.items() for word in ("--set", f"media.{name}={value}")]
-    with serving_process(tmp_path, "", *flags, python=python, before=elsewhere) as node:
+class TestWheelWithMediaEngine:
+    @pytest.fixture(scope="class")
+    def node(self, python: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+        """Yield a node of the wheel with the native media engine and the LiveKit door, which needs protobuf."""
+        folder = tmp_path_factory.mktemp("node")
+        media = {"embedded": "true", "engine": "native", "port": "0", "addresses": "127.0.0.1"}
+        flags = [word for name, value in media.items() for word in ("--set", f"media.{name}={value}")]
+        flags += ["--set", "doors.livekit=true"]
+        with serving_process(folder, "", *flags, python=python, before=("env", "-C", str(folder))) as node:
+            yield node
+
+    async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(
+        self, python: Path, node: NodeProcess
+    ) -> None:
+        code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
+        assert run_installed(python, "-c", code).split() == ["palaver.media._engine", "False"]
         async with (
             connect(node.url, node.token("alice"), addresses=LOOPBACK) as alice,
             connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob,
@@ -115,3 +151,16 @@ async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(pytho
             camera = await alice.publish(TestPicture())
             await wait_for_producer(bob, camera.id)
             await Sink((await bob.subscribe(camera.id)).track).wait_for_frames()
+
+    def test_the_installed_client_decodes_pictures_and_hears_a_tone(self, python: Path, node: NodeProcess) -> None:
+        perceived = run_user_program(python, "call", node.url, node.token("carol"), node.token("dave"))
+        assert perceived["pictures"] == sorted(set(perceived["pictures"])), "each frame shows a later picture"
+        assert perceived["hertz"] == pytest.approx(wheel_user.TONE_HERTZ, abs=25)
+
+    def test_the_installed_command_takes_its_token_from_the_environment(self, python: Path, node: NodeProcess) -> None:
+        bot = ("bot", "--url", node.url, "--room", "bots", "--address", "127.0.0.1", "--duration", "1", "--json")
+        assert "erin" in run_installed(python, "-m", "palaver", *bot, PALAVER_TOKEN=node.token("erin"))
+
+    def test_every_module_can_be_imported_with_the_installed_dependencies(self, python: Path) -> None:
+        modules = [path for path in (ROOT / "python/palaver").rglob("*.py") if path.stem != "__main__"]
+        assert run_user_program(python, "import") == len(modules)  # with the native core, without the package itself

@@ -15,6 +15,7 @@ import platform
 import shutil
 import subprocess
 import sys
+import tarfile
 import tomllib
 import venv
 import zipfile
@@ -27,13 +28,15 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 STEM = f"{PROJECT['name']}-{PROJECT['version']}"
 BIN = Path(sys.executable).parent
 BUILD = ["build", "--release", "--zig", "--compatibility", "manylinux_2_17"]
+WORK = ROOT / "target/dist"
+"""Folder with the unpacked source package and cargo's files, which later builds reuse."""
 PACKAGE_LIST = ["environment", "--pyproject", "pyproject.toml", "--output-reproducible", "--output-file"]
 
 
-def run(*command: str | Path, **environment: str) -> str:
+def run(*command: str | Path, folder: Path = ROOT, **environment: str) -> str:
     """Run a command, and return its output. Errors go to the terminal. End the program if the command fails."""
     done = subprocess.run(
-        command, cwd=ROOT, env=os.environ | environment, stdout=subprocess.PIPE, text=True, check=False
+        command, cwd=folder, env=os.environ | environment, stdout=subprocess.PIPE, text=True, check=False
     )
     if done.returncode:
         sys.exit(f"{done.stdout}palaver: {' '.join(map(str, command))} failed")
@@ -48,15 +51,37 @@ def check_targets(triples: Sequence[str]) -> None:
             sys.exit(f"palaver: this Rust has no library for {triple}: rustup target add {triple}")
 
 
+def unpack(package: Path, folder: Path) -> None:
+    """Make a folder equal to the content of a source package, and write only the files that differ.
+
+    Cargo detects changes by modification times, and all files in a source package have the same fixed time.
+    """
+    with tarfile.open(package) as archive:
+        files = {
+            folder.joinpath(*Path(member.name).parts[1:]): file.read()
+            for member in archive
+            if (file := archive.extractfile(member))
+        }
+    for path in [path for path in folder.rglob("*") if path.is_file() and path not in files]:
+        path.unlink()
+    for path, content in files.items():
+        if not path.exists() or path.read_bytes() != content:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+
+
 def build(out: Path, triples: Sequence[str]) -> None:
     """Build the source package and the wheels.
 
-    The first wheel is built from the source package, which proves that it is complete.
+    The wheels are built from the source package, which proves that it is complete.
     """
+    run(BIN / "maturin", "sdist", "--out", out)
+    (package,) = out.glob("*.tar.gz")
+    unpack(package, WORK / "source")
     for triple in triples:
-        sdist = ["--sdist"] if triple == triples[0] else []
-        command = [BIN / "maturin", *BUILD, *sdist, "--target", triple, "--out", out]
-        run(*command, CARGO_ZIGBUILD_PYTHON_PATH=sys.executable)  # the Python that has the package ziglang
+        options = ("--target", triple, "--target-dir", WORK / "build", "--out", out)
+        # This Python has the package ziglang.
+        run(BIN / "maturin", *BUILD, *options, folder=WORK / "source", CARGO_ZIGBUILD_PYTHON_PATH=sys.executable)
 
 
 def test_wheel_install(wheel: Path, out: Path) -> None:
