@@ -142,7 +142,7 @@ class RoomRecorder:
             if self._folder.was_interrupted:
                 with contextlib.suppress(OSError):  # The files are playable without the repair.
                     self._repair = await start_repair([self._path])
-            self._spawn(self._handle_events(), "recorder: events")
+            self._spawn(self._follow_session(), "recorder: events")
             self._spawn(self._flush_streams(), "recorder: flush")
             self._spawn(self._save_index(), "recorder: progress")
             for producer in list(joined.producers):
@@ -222,8 +222,16 @@ class RoomRecorder:
 
     # --- events ---
 
+    async def _follow_session(self) -> None:
+        """Handle the room's events until the session ends or a node refuses a rejoin, and then stop the recording."""
+        try:
+            await self._handle_events()
+        except RequestRefused as refusal:
+            self.stop(str(refusal))
+        else:
+            self.stop("the session has ended")
+
     async def _handle_events(self) -> None:
-        """Handle the room's events until the session ends, and then stop the recording."""
         async for event in self.client.events():
             match event.name:
                 case "producerAdded":
@@ -249,7 +257,6 @@ class RoomRecorder:
                     self._update_empty_timer()
             if event.name.startswith(("producer", "peer")):
                 self._update_scene()
-        self.stop("the session has ended")
 
     def _report_codec(self, consumer: str) -> None:
         """Report a track that cannot be recorded because of its codec, unless a backup codec that can be recorded follows."""

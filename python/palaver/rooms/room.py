@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Final, Literal
 
@@ -43,6 +45,26 @@ from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
+
+
+def make_recording_id(room: str, now: float, random_hex: str) -> str:
+    """Return the id of a room's new recording. `now` is in seconds since the Unix epoch; `random_hex` has six digits."""
+    return f"{datetime.fromtimestamp(now, UTC):%Y-%m-%d-%H%M%S}-{_name_in_recording_id(room)}-{random_hex}"
+
+
+def is_node_recorder(claims: Claims, room: str) -> bool:
+    """Return whether a token belongs to a recorder that a node has started for a room, as opposed to an application's recorder.
+
+    The identity tells them apart. A claim would be missing from tokens that a node of an earlier release has issued or renewed.
+    """
+    if not claims.grants.recorder:
+        return False
+    match = re.fullmatch(r"\d{4}-\d\d-\d\d-\d{6}-(.+)-[0-9a-f]{6}", claims.identity)
+    return match is not None and match[1] == _name_in_recording_id(room)
+
+
+def _name_in_recording_id(room: str) -> str:
+    return re.sub(r"[^\w.@-]+", "_", room)[:60]
 
 
 class RecordingState:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -42,7 +40,7 @@ from palaver.rooms.jobs import check_not_reserved
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, check_kind_unchanged, combine_grants, sources_of
-from palaver.rooms.room import Room, RoomLock, new_lock
+from palaver.rooms.room import Room, RoomLock, make_recording_id, new_lock
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -538,10 +536,8 @@ class RecordingController:
             return False
         if reason := self.unavailable_reason():
             raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
-        started_at = datetime.fromtimestamp(self.wall(), UTC)
-        name = re.sub(r"[^\w.@-]+", "_", room.id)[:60]
-        id = f"{started_at:%Y-%m-%d-%H%M%S}-{name}-{self.sessions.new_id('')[-6:]}"
         now = self.wall()
+        id = make_recording_id(room.id, now, self.sessions.new_id("")[-6:])
         mix = (
             None
             if layout == "none"

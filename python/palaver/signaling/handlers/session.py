@@ -38,7 +38,7 @@ from palaver.protocol.methods.session import (
 from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
-from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
+from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
 from palaver.settings import LiveSettings
@@ -325,6 +325,7 @@ class SessionHandler:
         still change the grants, so producers are not checked yet.
         """
         self.auth.check_bans(request.claims, request.room)
+        _refuse_ended_recording(self.sessions.rooms.get(request.room), request)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
@@ -621,6 +622,16 @@ def _refuse_agent_identity(room: Room | None, claims: Claims) -> None:
     """Raise ProtocolError conflict if a token without a job has the identity of one of the room's agents."""
     if room is not None and claims.identity in room.jobs:
         raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
+
+
+def _refuse_ended_recording(room: Room | None, request: JoinRequest) -> None:
+    """Raise ProtocolError not_found for a node's recorder whose recording is not requested. `room` is None if it is not open.
+
+    A recorder that was disconnected when its recording was stopped still has a valid token.
+    """
+    is_requested = room is not None and room.recording.is_requested_recorder(request.claims)
+    if not is_requested and is_node_recorder(request.claims, request.room):
+        raise ProtocolError("not_found", "the recording has ended")
 
 
 def _locked(lock: RoomLock) -> ProtocolError:
