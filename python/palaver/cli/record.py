@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
+import ssl
 import time
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import urlsplit
 
 import typer
 
@@ -24,7 +27,11 @@ from palaver.cli.participant import (
     handle_signals,
     run_participant,
 )
+from palaver.errors import SettingsError
 from palaver.text.printable import printable
+
+if TYPE_CHECKING:
+    from palaver.client.session import Tls
 
 
 def record(
@@ -89,10 +96,15 @@ def record(
 
     from palaver.client import connect
     from palaver.client.room_recorder import RoomRecorder
+    from palaver.protocol.methods.recording import SERVED_CERTIFICATE_VARIABLE
 
     room = protocol_name("--room", room)
     url = find_gateway(url, state_dir)
-    trust = None if certificate is None else pinned_tls_context(certificate.read_text())
+    trust: Tls | None = None
+    if certificate is not None and for_node:
+        trust = partial(node_tls_contexts, url, certificate, os.environ.get(SERVED_CERTIFICATE_VARIABLE, ""))
+    elif certificate is not None:
+        trust = pinned_tls_context(certificate.read_text())
     folder = to or Path(time.strftime("%Y-%m-%d-%H%M%S-") + room.replace("/", "_"))
     secret = token or development_token(room, f"recorder-{secrets.token_hex(4)}", state_dir, hidden=True, recorder=True)
 
@@ -113,6 +125,30 @@ def record(
     run_participant(run_recorder(), url, is_dev_token=token is None)
     if layout is not None:
         mix(folder, layout, json=json)
+
+
+def node_tls_contexts(home: str, file: Path, served: str, url: str) -> list[ssl.SSLContext]:
+    """Return the TLS contexts with which a node's recorder verifies the node at `url`, the likeliest first.
+
+    `home` is the URL of the recorder's own node, `file` that node's certificate chain, and `served` the PEM certificate that the
+    node used when the recorder started. The file is read for each connection, because the certificate may have been renewed.
+
+    The own node's certificate is pinned, since `home` has an address instead of the certificate's name. Any other certificate
+    must be valid for the host of `url`, and come from an authority of the system or of `file`.
+    """
+    from palaver.settings.tls import read_certificate, read_pem
+
+    by_authority = ssl.create_default_context()
+    by_authority.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    own = [served]
+    with contextlib.suppress(OSError, ValueError, SettingsError):  # a renewal may be writing the file right now
+        by_authority.load_verify_locations(cadata=read_pem(str(file)).decode("ascii", "ignore"))
+        own.append(read_certificate(str(file)))
+    if not any(own):
+        return [by_authority]
+    pinned = pinned_tls_context("\n".join(own))
+    # The order only avoids failed handshakes, which a node reports to its operator.
+    return [pinned, by_authority] if urlsplit(url).hostname == urlsplit(home).hostname else [by_authority, pinned]
 
 
 class RecordingProgressPrinter:

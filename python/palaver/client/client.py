@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import random
-import ssl
 from collections.abc import Callable, Generator, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
@@ -16,7 +15,7 @@ from palaver.client.events import Event, EventStream
 from palaver.client.peer_requests import MethodHandler
 from palaver.client.pending_requests import TraceParent
 from palaver.client.room import Room
-from palaver.client.session import Session, State
+from palaver.client.session import Session, State, Tls
 
 if TYPE_CHECKING:
     from aiortc import MediaStreamTrack, RTCPeerConnection
@@ -46,7 +45,7 @@ class Client:
         reconnect: bool = True,
         timeout: float = 15.0,
         addresses: Sequence[str] = (),
-        tls: ssl.SSLContext | None = None,
+        tls: Tls | None = None,
         headers: dict[str, str] | None = None,
         chance: random.Random | None = None,
         traceparent: TraceParent | None = None,

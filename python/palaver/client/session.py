@@ -11,7 +11,7 @@ import logging
 import random
 import ssl
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -31,6 +31,9 @@ if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
 
 State = Literal["new", "open", "joined", "reconnecting", "closed"]
+Tls = ssl.SSLContext | Callable[[str], Sequence[ssl.SSLContext]]
+"""TLS context for all nodes, or a function that returns one or more contexts for a node's URL. The client tries the contexts in
+order, until one accepts the node's certificate."""
 
 MAX_REDIRECTS = 4
 """Maximum number of redirects that the first join follows. More indicate a loop."""
@@ -62,7 +65,7 @@ class Session:
         encoding: Encoding,
         reconnect: bool,
         timeout: float,
-        tls: ssl.SSLContext | None,
+        tls: Tls | None,
         headers: dict[str, str] | None,
         chance: random.Random,
         traceparent: TraceParent | None = None,
@@ -109,9 +112,19 @@ class Session:
             self._use_socket(await self._connect(self.url))
 
     async def _connect(self, url: str) -> SessionSocket:
+        *preferred, last = self._tls(url) if callable(self._tls) else [self._tls]
+        for tls in preferred:
+            try:
+                return await self._open_socket(url, tls)
+            except ConnectionLost as error:
+                if not isinstance(error.__cause__, ssl.SSLCertVerificationError):
+                    raise
+        return await self._open_socket(url, last)
+
+    async def _open_socket(self, url: str, tls: ssl.SSLContext | None) -> SessionSocket:
         connection = SessionSocket(url, self._on_message, self._on_socket_closed)
         room = self.join_params.get("room") or self._credentials.room
-        await connection.open(min(10.0, self._timeout), self._tls, self._headers, room)
+        await connection.open(min(10.0, self._timeout), tls, self._headers, room)
         self._sockets.add(connection)
         return connection
 

@@ -51,6 +51,16 @@ MAX_LINE_BYTES: Final = 16 << 20
 """Maximum length of a line that a mixer prints. The last line includes all messages about missing media."""
 
 
+async def is_requested_at_owner(
+    administer: Callable[[AdminRequest], Awaitable[AdminResponse]], room: str, id: str
+) -> bool:
+    """Ask a room's owner whether the room requests the recording `id`. Return True if the owner does not answer."""
+    response = await administer(AdminRequest("getRoom", {"room": room}, {}))
+    if response.status == 200:
+        return bool(json.loads(response.body).get("recording") == id)
+    return response.status != 404
+
+
 class MixManager:
     """Tracker of this node's mixes. Keep `run` running as a task while the node serves, then call `close`."""
 
@@ -138,13 +148,10 @@ class MixManager:
         return Path(self._settings.recording.folder, id).absolute()
 
     async def _is_requested(self, mix: Mix) -> bool:
-        """Return whether the room still requests the recording. An owner that does not answer may still do so."""
+        """Return whether the room still requests the recording."""
         if mix.id in self._rooms or mix.state == "mixing":
             return mix.id in self._rooms
-        response = await self._administer(AdminRequest("getRoom", {"room": mix.room}, {}))
-        if response.status == 200:
-            return bool(json.loads(response.body).get("recording") == mix.id)
-        return response.status != 404
+        return await is_requested_at_owner(self._administer, mix.room, mix.id)
 
     # --- after the recording ---
 

@@ -4,6 +4,9 @@ A recorder is an ordinary client. If its node dies, it continues with the next o
 A recorder cannot outlive a planned stop, which ends all processes of a container or service. So the recorder asks the next owner
 for a replacement and records until the replacement has joined.
 
+A recorder without a connection misses the stop of its recording. The room's owner refuses such a recorder's next join, and the
+node that started the recorder ends the process.
+
 | signal to a recorder | effect |
 |---|---|
 | SIGINT | ends the recording |
@@ -32,9 +35,9 @@ from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
 from palaver.gateway import ClientGateway
 from palaver.node.drain import NodeDrain
-from palaver.node.mixes import MixManager
+from palaver.node.mixes import MixManager, is_requested_at_owner
 from palaver.node.page_config import gateway_url
-from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.protocol.methods.recording import SERVED_CERTIFICATE_VARIABLE, WANTS_REPLACEMENT
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -46,6 +49,8 @@ log = logging.getLogger(__name__)
 
 CHECK_SECONDS: Final = 0.5
 """Interval at which recorder processes are started and stopped to match the rooms, in seconds."""
+OWNER_CHECK_SECONDS: Final = 2.0
+"""Interval at which the owner of a room that has moved is asked whether its recording continues, in seconds."""
 FOLDER_SECONDS: Final = 2.0
 """Interval at which `recording.folder` is checked for write access and free space, in seconds."""
 FOLDER_TIMEOUT_SECONDS: Final = 5.0
@@ -83,6 +88,7 @@ class RecorderManager:
         self._sessions = sessions
         self._gateway = gateway
         self._drain = drain
+        self._administer = administer
         self._tasks: dict[str, asyncio.Task[None]] = {}
         """Tasks that each supervise one recorder process, by recording id, which is also the key of the other dicts."""
         self._processes: dict[str, Process] = {}
@@ -137,12 +143,11 @@ class RecorderManager:
     def _update_recorders(self) -> None:
         """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.
 
-        If a room has moved to another node, its recorder follows the room, and the new owner disconnects the recorder
-        when the recording ends. Do nothing while this node drains, or while it recovers from a stall: other nodes may own and
-        record its rooms by then.
+        Leave the recorders of rooms that have moved to `_stop_after_moved_recording`. Start no recorder while this node drains.
+        Do nothing while it recovers from a stall: other nodes may own and record its rooms by then.
         """
         may_read = self._gateway.table.may_read
-        if self._drain.is_on or (may_read is not None and not may_read()):
+        if may_read is not None and not may_read():
             return
         sessions = self._sessions
         wanted = {
@@ -155,6 +160,8 @@ class RecorderManager:
         for id in self._processes.keys() - wanted.keys():
             if not self._rooms[id].has_moved:
                 _send_signal(self._processes[id], signal.SIGINT)
+        if self._drain.is_on:
+            return
         now = sessions.now()
         # Not `lost_at` of the session: after the loss of a machine, that time is up to half a minute in the future.
         self._disconnected_at = {
@@ -211,15 +218,27 @@ class RecorderManager:
             with tempfile.TemporaryFile(dir=self._settings.recording.folder) as stderr:
                 process = self._processes[id] = await self._start(room, id, stderr)
                 log.info("recording", extra={"room": room, "recording": id, "pid": process.pid})
+                watch = asyncio.create_task(self._stop_after_moved_recording(id), name=f"owner of recording {id}")
                 try:
                     code = await process.wait()
                 finally:
                     del self._processes[id]
+                    await cancel_and_wait(watch)
                 stderr.seek(0)
                 lines = stderr.read().decode(errors="replace").split("\n")
         except OSError as error:
             return error.strerror or str(error)
         return next((line for line in reversed(lines) if line.strip()), f"exit code {code}")
+
+    async def _stop_after_moved_recording(self, id: str) -> None:
+        """End a recorder process once its room has moved to another node and no longer requests the recording there."""
+        process = self._processes[id]
+        while True:
+            await asyncio.sleep(OWNER_CHECK_SECONDS)
+            room = self._rooms[id]
+            if room.has_moved and not await is_requested_at_owner(self._administer, room.id, id):
+                # Not SIGINT: in a partition the answer may be wrong, and the recorder would end a recording that is requested.
+                _send_signal(process, signal.SIGUSR1)
 
     def _is_wanted(self, room: str, id: str) -> bool:
         found = self._sessions.rooms.get(room)
@@ -230,11 +249,16 @@ class RecorderManager:
         token = mint_for_room(settings.auth, id, room, time.time(), hidden=True, recorder=True)
         certificate = settings.gateway.tls_certificate
         trust = ("--certificate", certificate) if certificate else ()
+        variables = {
+            "PALAVER_TOKEN": token,
+            SERVED_CERTIFICATE_VARIABLE: self._gateway.certificate,
+            "no_proxy": "*",  # a recorder only connects to nodes
+        }
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "palaver", "record", "--for-node"),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
             *("--url", gateway_url(settings.gateway, self._gateway.address), *trust),
-            env=os.environ | {"PALAVER_TOKEN": token, "no_proxy": "*"},  # a recorder only connects to nodes
+            env=os.environ | variables,
             stdin=DEVNULL,
             stdout=DEVNULL,
             stderr=stderr,

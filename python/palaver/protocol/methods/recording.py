@@ -11,6 +11,9 @@ from palaver.protocol.types import Params, Text
 
 WANTS_REPLACEMENT: Final = "wantsReplacement"
 """Participant attribute that a server-side recorder sets before it stops, so that the room's owner starts a replacement."""
+SERVED_CERTIFICATE_VARIABLE: Final = "PALAVER_SERVED_CERTIFICATE"
+"""Environment variable in which a node gives its recorder the gateway's current certificate, as PEM. After a renewal, the file
+differs from that certificate until the node has reloaded the file."""
 
 
 class StartRecording(Params):
