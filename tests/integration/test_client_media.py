@@ -248,15 +248,21 @@ async def test_simultaneous_peer_to_peer_offers_result_in_one_call() -> None:
 
 async def test_simultaneous_leave_of_both_peers_closes_the_call() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
-        alice.answer_calls(lambda call: [TestPicture(), TestTone()])
+        answered = []
+        alice.answer_calls(lambda call: answered.append(call) or [TestPicture(), TestTone()])
         outgoing = await bob.call_peer(alice.room.you.id, [TestPicture(), TestTone()])
         await outgoing.connected()
+        (incoming,) = answered
+        assert not (incoming.ended.is_set() or outgoing.ended.is_set())
         alice.on("peerLeft", lambda event: left.set())
         left = asyncio.Event()
         leaving = asyncio.create_task(bob.leave())
         await left.wait()
         await alice.leave()
         await leaving
+        async with asyncio.timeout(10):  # ICE would end the call after 30 s
+            await asyncio.gather(incoming.ended.wait(), outgoing.ended.wait())
+        assert (incoming.state, outgoing.state) == ("closed", "closed")
 
 
 async def test_peer_to_peer_call_ends_when_the_other_peer_leaves_the_room() -> None:

@@ -300,7 +300,9 @@ async def test_whep_players_show_only_the_named_publisher_or_its_backup() -> Non
 
 async def test_draining_the_only_node_ends_its_whip_sessions() -> None:
     async with running_node(doors=WHIP_ENABLED, rooms={"grace_ms": 1000}) as node:
-        await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
+        begun = await ask(endpoint_url(node, "/whip/studio"), body=ENCODER, token=node.token("encoder"))
+        assert begun.status == 201
+        assert [each.identity for each in people(node)] == ["encoder"]
         await node.node.drain(0)
         await wait_until(lambda: not people(node), "the session ends")
 
