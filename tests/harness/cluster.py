@@ -28,7 +28,7 @@ class ClusterNode:
         self.process = process.process
         self.running = process
         self.http: str = where["http"]
-        self.gossip: str = where["gossip"]
+        self.gossip: str = where.get("gossip", "")  # a node that uses NATS has no gossip address
         self.node_id: str = where["nodeId"]
 
     def get(self, path: str) -> Any:
@@ -77,12 +77,15 @@ class ClusterNode:
 
 
 class ProcessCluster:
-    """Cluster whose nodes join the first one. `flags` apply to all nodes."""
+    """Cluster whose nodes join the first one. `flags` and `tolerates_stalls` of `serving_process` apply to all nodes."""
 
-    def __init__(self, directory: Path, stack: ExitStack, flags: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, directory: Path, stack: ExitStack, flags: tuple[str, ...] = (), tolerates_stalls: bool = True
+    ) -> None:
         self.directory = directory
         self._stack = stack
         self._flags = flags
+        self._tolerates_stalls = tolerates_stalls
         self.nodes: dict[str, ClusterNode] = {}
 
     def start(
@@ -110,6 +113,7 @@ class ProcessCluster:
                 *("--set", "cluster.enabled=true", "--set", "cluster.port=0", "--set", f"node.name={name}"),
                 *("--set", f"http.admin_token={ADMIN_TOKEN}", *seeds, *self._flags, *flags),
                 python=python,
+                tolerates_stalls=self._tolerates_stalls,
             )
         )
         node = self.nodes[name] = ClusterNode(name, process, process.where)
@@ -149,10 +153,12 @@ def alive_members(node: ClusterNode) -> set[str]:
 
 
 @contextmanager
-def process_cluster(directory: Path, names: str = "", *flags: str) -> Iterator[ProcessCluster]:
+def process_cluster(
+    directory: Path, names: str = "", *flags: str, tolerates_stalls: bool = True
+) -> Iterator[ProcessCluster]:
     """Run a cluster of nodes with these one-letter names. Yield it when all see each other."""
     with ExitStack() as stack:
-        cluster = ProcessCluster(directory, stack, flags)
+        cluster = ProcessCluster(directory, stack, flags, tolerates_stalls)
         if names:
             cluster.start_all(names)
             poll_until(cluster.is_settled)

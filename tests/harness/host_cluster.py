@@ -80,6 +80,7 @@ class HostCluster:
                 *self.flags.get(host, ()),
                 before=self.network.command(host),
                 python=self.pythons.get(host, sys.executable),
+                tolerates_stalls=False,  # only silence reveals a failed network
             )
         )
         node = self.nodes[host] = HostNode(host, process, self.network)

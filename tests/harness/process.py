@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from harness.command import clean_environ
-from harness.settings import KEY_ID, SECRET
+from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.protocol.types import Role
 from palaver.signaling.tokens import mint
@@ -147,13 +147,17 @@ def serving_process(
     *flags: str,
     before: tuple[str, ...] = (),
     python: Path | str = sys.executable,
+    tolerates_stalls: bool = True,
     **variables: str,
 ) -> Iterator[NodeProcess]:
     """Run `palaver serve` during the block. `more` is TOML for its settings file, and `flags` are additional flags.
 
     `before` is a prefix that becomes the process, such as `ip netns exec …`. `python` may belong to another release.
-    `variables` are added to the environment.
+    A test of silent nodes needs the default link timeout, and turns `tolerates_stalls` off. `variables` are added to the
+    environment.
     """
+    if tolerates_stalls and python == sys.executable:  # earlier releases lack the setting
+        variables = {"PALAVER_CLUSTER__LINK_TIMEOUT_SECONDS": str(LONG_LINK_TIMEOUT_SECONDS), **variables}
     command = [
         *before,
         *(python, "-m", "palaver.cli", "serve", "--config", write_settings(directory, more), "--json"),

@@ -77,9 +77,14 @@ class ProxiedCluster:
 
 @contextmanager
 def proxied_cluster(
-    directory: Path, names: str, *flags: str, drain_seconds: int = 2, python: str = sys.executable
+    directory: Path,
+    names: str,
+    *flags: str,
+    drain_seconds: int = 2,
+    python: str = sys.executable,
+    tolerates_stalls: bool = True,
 ) -> Iterator[ProxiedCluster]:
-    with process_cluster(directory, "", *flags) as cluster:
+    with process_cluster(directory, "", *flags, tolerates_stalls=tolerates_stalls) as cluster:
         yield ProxiedCluster(directory, cluster, names, drain_seconds, python)
 
 

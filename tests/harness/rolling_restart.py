@@ -145,7 +145,7 @@ async def restart_under_load(
     """Restart all nodes under `load`, a scenario of `palaver bench`. Before their restart, the nodes run with `python`."""
     staying = count_staying(load)
     with (
-        proxied_cluster(directory, "abc", drain_seconds=drain_seconds, python=python) as nodes,
+        proxied_cluster(directory, "abc", drain_seconds=drain_seconds, python=python, tolerates_stalls=False) as nodes,
         proxy("haproxy", nodes.place, directory),
         run_load(nodes, load, directory) as bench,
     ):

@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from palaver.settings import Settings
 
 KEY_ID, SECRET = "test", "a secret for tests, of more than 32 bytes"
+LONG_LINK_TIMEOUT_SECONDS = 60.0
+"""`cluster.link_timeout_seconds` of test nodes, which may stall for seconds while other tests use the processor."""
 
 
 def node_settings(
@@ -21,7 +23,7 @@ def node_settings(
         "http": {"port": 0, "demo": demo},
         "auth": {"keys": {KEY_ID: SECRET}},
         "media": {"port": 0, "addresses": ("127.0.0.1",)},
-        "cluster": {"port": 0},
+        "cluster": {"port": 0, "link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS},
         "diagnostics": {"chaos": chaos},
     }
     settings = Settings()

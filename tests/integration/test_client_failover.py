@@ -227,7 +227,7 @@ async def talking(people: list[Person]) -> AsyncIterator[None]:
 
 
 async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_network_change(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "abc") as cluster:
+    with process_cluster(tmp_path, "abc", tolerates_stalls=False) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as uplinks:
             people = [

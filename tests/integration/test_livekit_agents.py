@@ -44,7 +44,7 @@ TONE = {"agents": [{"agentName": "tone", "metadata": "hello"}]}
 @pytest.mark.timeout(1200)  # the first run installs the SDK
 async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_workers_and_nodes(tmp_path: Path) -> None:
     """The checks share two workers, because the SDK is slow to start."""
-    with process_cluster(tmp_path, "", *VOICE_SETTINGS) as cluster:
+    with process_cluster(tmp_path, "", *VOICE_SETTINGS, tolerates_stalls=False) as cluster:
         entry = cluster.start("entry")
         async with (
             balancer(entry.running.url) as proxy,

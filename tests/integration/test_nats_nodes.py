@@ -167,7 +167,9 @@ async def test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed(tmp_
         flags = ("--set", f"http.admin_token={ADMIN_TOKEN}")
 
         def start(directory: Path) -> NodeProcess:
-            return running.enter_context(serving_process(directory, example(server, keys), *flags))
+            return running.enter_context(
+                serving_process(directory, example(server, keys), *flags, tolerates_stalls=False)
+            )
 
         with ThreadPoolExecutor(2) as pool:
             one, two = pool.map(start, directories)

@@ -60,7 +60,9 @@ RETRYABLE = (502, 503, 504)
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[ProxiedCluster]:
-    with proxied_cluster(tmp_path, "ab", "--set", "doors.whip=true", "--set", "doors.livekit=true", *NATIVE) as cluster:
+    with proxied_cluster(
+        tmp_path, "ab", "--set", "doors.whip=true", "--set", "doors.livekit=true", *NATIVE, tolerates_stalls=False
+    ) as cluster:
         yield cluster
 
 

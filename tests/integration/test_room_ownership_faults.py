@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.nats import nats_server, needs_nats
 from harness.operator import ask
 from harness.raw_client import connected_client
 from harness.video_measurements import ROOM, joined_client
@@ -19,7 +22,7 @@ from palaver.settings.groups import ClusterSettings
 
 
 async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "abc", "--set", "rooms.partition=refuse") as cluster:
+    with process_cluster(tmp_path, "abc", "--set", "rooms.partition=refuse", tolerates_stalls=False) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         alone, *others = cluster.nodes.values()
         for each in others:
@@ -46,7 +49,7 @@ def ready(node: ClusterNode) -> bool:
 async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
     tmp_path: Path,
 ) -> None:
-    with process_cluster(tmp_path, "abc") as cluster:
+    with process_cluster(tmp_path, "abc", tolerates_stalls=False) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
         async with joined_client(a, "alice"), joined_client(b, "bob"), joined_client(c, "carol"):
@@ -63,6 +66,46 @@ async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_w
                     owner.process.send_signal(signal.SIGCONT)
                 reply = await mallory.socket.receive_json(timeout=TIMEOUT_SECONDS)
                 assert reply["error"]["data"]["reason"] == "banned"
+
+
+@pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=needs_nats)])
+async def test_stalled_owner_keeps_its_room_within_a_raised_link_timeout(tmp_path: Path, transport: str) -> None:
+    with ExitStack() as stack:
+        over_nats = transport == "nats"
+        flags = ("--set", f"cluster.nats={stack.enter_context(nats_server(tmp_path)).url}") if over_nats else ()
+        cluster = stack.enter_context(process_cluster(tmp_path, "", *flags, tolerates_stalls=False))
+
+        def start(name: str, timeout: int, weight: int) -> ClusterNode:
+            own = ("--set", f"cluster.link_timeout_seconds={timeout}", "--set", f"cluster.weight={weight}")
+            return cluster.start(name, *own, join=not over_nats)
+
+        # The witness has no part in the room. Its link ends after twice the default timeout, and so ends the stall.
+        nodes, witness = [start("a", 60, 1), start("b", 60, 1)], start("witness", 3, 0)
+        await asyncio.to_thread(poll_until, lambda: all(len(linked(node)) == 2 for node in cluster.alive))
+        async with joined_client(nodes[0], "alice") as alice, joined_client(nodes[1], "bob") as bob:
+            (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
+            (other,) = (node for node in nodes if node is not owner)
+            read: list[Event] = []
+            bob.on("message", read.append)
+            owner.process.send_signal(signal.SIGSTOP)
+            try:
+                await wait_until(lambda: owner.node_id not in linked(witness))
+                assert ROOM not in other.rooms()
+            finally:
+                owner.process.send_signal(signal.SIGCONT)
+            await alice.say("still there?")
+            await wait_until(lambda: read)
+            assert owner.get(f"/v1/rooms/{ROOM}")["term"] == 1
+            assert owner.node_id not in {entry["member"] for entry in other.running.logged("a link was closed")}
+
+
+def linked(node: ClusterNode) -> set[str]:
+    """Return the ids of the members with which a node has a link, according to its log."""
+    opened, closed = (
+        Counter(entry["member"] for entry in node.running.logged(event))
+        for event in ("opened a link to a member", "a link was closed")
+    )
+    return set(opened - closed)
 
 
 async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_that_span_nodes(tmp_path: Path) -> None:

@@ -470,7 +470,9 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
     folder = tmp_path / "calls"
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
-    with process_cluster(tmp_path, "abc", *flags, "--set", f"recording.folder={folder}") as cluster:
+    with process_cluster(
+        tmp_path, "abc", *flags, "--set", f"recording.folder={folder}", tolerates_stalls=False
+    ) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         home = cluster.nodes["a"].running
         async with connect(home.url, home.token("alice", role="owner"), addresses=LOOPBACK) as alice:

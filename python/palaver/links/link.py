@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkTrafficStats
+from palaver.links.port import MAX_MESSAGE_BYTES, SILENCE_SECONDS, LinkTrafficStats, is_timed_out
 from palaver.native import EncryptedLinkPipe
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
@@ -164,19 +164,19 @@ class Link:
         if self.pipe.bytes_in == bytes_in:
             self._silent_heartbeats = silent_heartbeats
 
-    def send_heartbeat(self) -> None:
-        """Send a heartbeat on an idle link, and end the link if the other side is silent.
+    def send_heartbeat(self, timeout_seconds: float = SILENCE_SECONDS) -> None:
+        """Send a heartbeat on an idle link, and end the link if the other side has been silent for `timeout_seconds`.
 
         Must be called every HEARTBEAT_SECONDS. Silence is measured in calls, so that a stall of this process does not end
         links.
         """
         self._silent_heartbeats += 1
-        if 1 < self._silent_heartbeats <= MAX_SILENT_HEARTBEATS:
+        if self._silent_heartbeats > 1 and not is_timed_out(self._silent_heartbeats, timeout_seconds):
             self._read_unannounced()
         if self.end_reason:
             return
-        if self._silent_heartbeats > MAX_SILENT_HEARTBEATS:
-            self._reset(f"silent for {SILENCE_SECONDS:g} s")
+        if is_timed_out(self._silent_heartbeats, timeout_seconds):
+            self._reset(f"silent for {timeout_seconds:g} s")
         elif self.pipe.bytes_out == self._bytes_at_heartbeat:
             self.pipe.beat()
             self._write()

@@ -19,9 +19,8 @@ MAX_QUEUED_BYTES: Final = 64 << 20
 HEARTBEAT_SECONDS: Final = 0.25
 """Interval between heartbeats on an idle link, in seconds."""
 SILENCE_SECONDS: Final = 1.5
-"""Time without any received data after which a link is closed, in seconds. The other process has stalled, or the network is
-down."""
-MAX_SILENT_HEARTBEATS: Final = round(SILENCE_SECONDS / HEARTBEAT_SECONDS)
+"""Default and minimum of `cluster.link_timeout_seconds`, the time without any received data after which a link is closed. The
+other process has stalled, or the network is down."""
 
 
 class NodeIncarnation(Struct, frozen=True, order=True):
@@ -98,6 +97,11 @@ CallLater = Callable[[float, Callable[[], None]], object]
 """Function that schedules a callback after a delay in seconds."""
 CallSoon = Callable[[Callable[[], object]], object]
 """Function that schedules a callback for the end of the current event loop iteration."""
+
+
+def is_timed_out(silent_heartbeats: int, timeout_seconds: float) -> bool:
+    """Return whether this many heartbeat intervals without received data exceed the timeout of a link."""
+    return silent_heartbeats * HEARTBEAT_SECONDS > timeout_seconds
 
 
 def check_size(message: bytes) -> None:

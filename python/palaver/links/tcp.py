@@ -32,7 +32,8 @@ log = logging.getLogger(__name__)
 LINKABLE_STATUSES: Final = frozenset({"alive", "suspect", "unreachable"})
 """Gossip statuses of the members with which this node keeps a link."""
 HANDSHAKE_SECONDS: Final = 3.0
-"""Timeout for opening a link, in seconds. Longer than SILENCE_SECONDS, because a previous link may have to end first."""
+"""Timeout for opening a link, in seconds. Longer than SILENCE_SECONDS, because a previous link may have to end first. If
+that takes longer, the other node dials again."""
 MIN_RETRY_SECONDS: Final = 0.05
 MAX_RETRY_SECONDS: Final = 2.0
 """Maximum delay between attempts to open a link, in seconds. The delay starts at MIN_RETRY_SECONDS and doubles."""
@@ -143,7 +144,7 @@ class ClusterLinks(OpenLinks[Link]):
 
     def _send_heartbeats(self) -> None:
         for link in list(self._links.values()):
-            link.send_heartbeat()
+            link.send_heartbeat(self._cluster.settings.link_timeout_seconds)
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
 
     # --- incoming connections ---

@@ -19,6 +19,7 @@ RefreshSeconds = Annotated[float, Meta(ge=1, le=86_400)]
 DrainSeconds = Annotated[float, Meta(ge=0, le=86_400)]
 LeaveSeconds = Annotated[float, Meta(gt=0, le=300)]
 SilenceSeconds = Annotated[float, Meta(ge=2, le=86_400)]
+LinkTimeoutSeconds = Annotated[float, Meta(ge=1.5, le=60)]
 Leeway = Annotated[float, Meta(ge=0, le=600)]
 LifeTime = Annotated[float, Meta(gt=0, le=31_536_000)]
 PingMillis = Annotated[int, Meta(ge=100, le=600_000)]
@@ -125,8 +126,9 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 2.0
     workers: Annotated[
         Workers,
-        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). Use one worker per spare "
-        "core.",
+        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). Workers replicate "
+        "their rooms, so a join costs about twice as much CPU as in one process, and a relay three times. Measure with "
+        "`palaver bench` whether workers add capacity.",
     ] = 1
     worker_url: Annotated[
         str,
@@ -627,6 +629,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     leave_seconds: Annotated[LeaveSeconds, "How long a stopping node waits until the others know of its departure."] = (
         5.0
     )
+    link_timeout_seconds: Annotated[
+        LinkTimeoutSeconds,
+        "Time without data from another node or worker after which it counts as failed, and its rooms are taken over. Raise the "
+        "value on busy machines, where processes stall. Rooms then pause that long when a machine fails.",
+    ] = 1.5
     silence_seconds: Annotated[
         SilenceSeconds,
         "Stall of the Python event loop, in seconds, after which the node announces that it accepts no new clients or rooms. "

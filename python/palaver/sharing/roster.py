@@ -17,7 +17,7 @@ SETTLE_TIMEOUT_SECONDS: Final = 5.0
 meanwhile, because a member may already own them."""
 STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 """Length of a process stall after which other members may have closed their links and taken over this node's rooms, in
-seconds."""
+seconds. The value follows the shortest possible `cluster.link_timeout_seconds`, because that of other members may differ."""
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"

@@ -13,7 +13,7 @@ from msgspec.msgpack import decode, encode
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket, with_length
-from palaver.links.link import MAX_SILENT_HEARTBEATS, Link
+from palaver.links.link import Link
 from palaver.links.port import MAX_QUEUED_BYTES, NodeIncarnation
 
 MAGIC = b"PLNK"
@@ -141,7 +141,10 @@ class Owner:
         self.is_over.set()
 
 
-async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(stack: ExitStack) -> None:
+@pytest.mark.parametrize(("timeout", "tolerated_heartbeats"), [(1.5, 6), (10.1, 40)])
+async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(
+    stack: ExitStack, timeout: float, tolerated_heartbeats: int
+) -> None:
     a, b = greeter(), greeter()
     there, back = Wire(stack), Wire(stack)
     a_out, b_in = await there.greet(a, b, is_outgoing=True)
@@ -151,18 +154,18 @@ async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(sta
     other = Link(b_owner, b.pairwise, b_out, b_in, MAX_QUEUED_BYTES)
     here.start()
     other.start()
-    for _ in range(3 * MAX_SILENT_HEARTBEATS):
+    for _ in range(3 * tolerated_heartbeats):
         before = here.figures().bytes_in, other.figures().bytes_in
-        here.send_heartbeat()
-        other.send_heartbeat()
+        here.send_heartbeat(timeout)
+        other.send_heartbeat(timeout)
         async with asyncio.timeout(TIMEOUT_SECONDS):
             while here.figures().bytes_in == before[0] or other.figures().bytes_in == before[1]:
                 await asyncio.sleep(0)
-    for _ in range(MAX_SILENT_HEARTBEATS):
-        here.send_heartbeat()
+    for _ in range(tolerated_heartbeats):
+        here.send_heartbeat(timeout)
     assert not here.end_reason
-    here.send_heartbeat()
-    assert here.end_reason == "silent for 1.5 s"
+    here.send_heartbeat(timeout)
+    assert here.end_reason == f"silent for {timeout} s"
     async with asyncio.timeout(TIMEOUT_SECONDS):
         await b_owner.is_over.wait()
     assert other.end_reason == "the other node has given up the link, or its machine has restarted"

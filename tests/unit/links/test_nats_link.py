@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.links.nats.handshake import Greeting
-from palaver.links.nats.link import MAX_SILENT_HEARTBEATS, SEAL_BYTES, WINDOW_BYTES, NatsLink, PacketStreamError
+from palaver.links.nats.link import SEAL_BYTES, WINDOW_BYTES, NatsLink, PacketStreamError
 from palaver.links.port import NodeIncarnation
 
 
@@ -104,16 +104,17 @@ def test_nats_link_raises_on_a_missing_packet_and_ignores_packets_of_an_older_li
         here.carry(there)
 
 
-def test_idle_nats_link_sends_heartbeats_and_a_silent_link_times_out() -> None:
+@pytest.mark.parametrize(("timeout", "tolerated_heartbeats"), [(1.5, 6), (10.1, 40)])
+def test_idle_nats_link_sends_heartbeats_and_a_silent_link_times_out(timeout: float, tolerated_heartbeats: int) -> None:
     here, there = End(), End()
-    for _ in range(3 * MAX_SILENT_HEARTBEATS):
-        assert here.link.send_heartbeat()
-        assert there.link.send_heartbeat()
+    for _ in range(3 * tolerated_heartbeats):
+        assert here.link.send_heartbeat(timeout)
+        assert there.link.send_heartbeat(timeout)
         assert here.carry(there) + there.carry(here) == []
     beats = 0
-    while here.link.send_heartbeat():
+    while here.link.send_heartbeat(timeout):
         beats += 1
-    assert beats == MAX_SILENT_HEARTBEATS
+    assert beats == tolerated_heartbeats
 
 
 def test_nats_link_data_is_confirmed_only_after_the_server_has_received_it() -> None:

@@ -17,7 +17,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from palaver.links.nats.client import ConnectionEnd, NatsConnectionError, end_connection, stay_connected
-from palaver.links.port import MAX_SILENT_HEARTBEATS, SILENCE_SECONDS
+from palaver.links.port import is_timed_out
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import NatsServer
 from palaver.tasks import cancel_and_wait
@@ -111,8 +111,9 @@ class NatsConnection:
         if self._client is None:
             return
         self._heartbeats_since_mark += 1
-        if self._heartbeats_since_mark > MAX_SILENT_HEARTBEATS:
-            end_connection(self._ended, f"no answer from the server for {SILENCE_SECONDS:g} s")
+        timeout_seconds = self._settings.link_timeout_seconds
+        if is_timed_out(self._heartbeats_since_mark, timeout_seconds):
+            end_connection(self._ended, f"no answer from the server for {timeout_seconds:g} s")
         self.request_confirmation()
 
     # --- the connection ---

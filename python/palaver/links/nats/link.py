@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 from palaver.core import CoreError
 from palaver.links.nats.handshake import Greeting
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkTrafficStats, NodeIncarnation
+from palaver.links.port import MAX_MESSAGE_BYTES, SILENCE_SECONDS, LinkTrafficStats, NodeIncarnation, is_timed_out
 
 HEADER: Final = Struct("<QQQ")
 """Packet header: link id, packet number, and number of bytes received in the other direction."""
@@ -165,10 +165,13 @@ class NatsLink:
         self._messages_in += len(messages)
         return messages
 
-    def send_heartbeat(self) -> bool:
-        """Send a heartbeat on an idle link. Return False if the other side is silent. Must be called every HEARTBEAT_SECONDS."""
+    def send_heartbeat(self, timeout_seconds: float = SILENCE_SECONDS) -> bool:
+        """Send a heartbeat on an idle link. Return False if the other side has been silent for `timeout_seconds`.
+
+        Must be called every HEARTBEAT_SECONDS.
+        """
         self._silent_heartbeats += 1
-        if self._silent_heartbeats > MAX_SILENT_HEARTBEATS:
+        if is_timed_out(self._silent_heartbeats, timeout_seconds):
             return False
         if not self._has_sent:
             self._send_packet(DATA)

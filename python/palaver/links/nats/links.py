@@ -9,7 +9,8 @@ The guarantees of `palaver.links.port` hold with these differences:
 - `flush` returns True once the server has received everything, so it usually returns False first. `drained` follows after one
   round trip. Messages at the server arrive even if this process is killed, unless the server or its connection to the member
   fails, too.
-- A killed process is detected after `SILENCE_SECONDS`. A link ends with `is_complete` only if the other side has closed it.
+- A killed process is detected after `cluster.link_timeout_seconds`. A link ends with `is_complete` only if the other side has
+  closed it.
 - If either side loses its connection to the server, all of its links end, without `is_complete`.
 """
 
@@ -68,6 +69,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         `banned` contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
         """
         super().__init__(NodeIncarnation(keeper.keys.node_id, life), max_waiting)
+        self._timeout_seconds = settings.link_timeout_seconds
         self._roster = roster
         self._banned = banned
         self._on_notice = on_notice
@@ -254,7 +256,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._heartbeats += 1
         self.connection.check_server()
         for link in list(self._links.values()):
-            if not link.end_reason and not link.send_heartbeat():
+            if not link.end_reason and not link.send_heartbeat(self._timeout_seconds):
                 self._end_link(link, "no data from the other node for too long")
         self._roster.tick()
         if self.connection.is_connected:
