@@ -19,6 +19,8 @@ class Headline(NamedTuple):
     title: str
     section: str
     label: str
+    column: int = 1
+    """Index of the cell with the figure. Only a figure in the first cell after the label has a baseline."""
 
 
 class Measurement(NamedTuple):
@@ -29,25 +31,27 @@ class Measurement(NamedTuple):
     ratio: str
 
 
-RELAY = Headline("CPU to relay an offer", "gateway", "CPU per relayed offer")
-PACKET = Headline("CPU to forward a packet to one of 100 receivers", "media", "CPU per packet, 100 receivers")
-MERGE = Headline("time to merge a changed gossip record", "core", "merge of a changed record")
+RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relayed offer")
+PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
 COMPARED: Final = (
     RELAY,
     Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
     PACKET,
     Headline("memory per media receiver", "media", "memory per receiver"),
     Headline("CPU of a broadcast among five members", "broadcasts", "CPU per broadcast"),
-    MERGE,
+    Headline("time to merge an unsigned gossip record, 10,000 members", "core", "merge of a changed record"),
 )
 """Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
 IN_README: Final = (
     RELAY,
+    Headline("CPU of a join without media, 32 clients at a time", "gateway", "CPU per join"),
+    Headline("CPU of a join with a first offer, one client at a time", "livekit", "join with a first offer", column=2),
     Headline("15,000 people in calls, without media", "people", "15,000 people at one node"),
     PACKET,
-    Headline("pause of 1,000 sessions whose owner is killed, p99", "rooms", "owner killed: pause of requests, p99"),
-    MERGE,
+    Headline("pause of 1,000 sessions whose node is killed, p99", "rooms", "home killed: pause of requests, p99"),
+    Headline("time to ingest a signed gossip heartbeat", "core", "ingest of a signed heartbeat"),
 )
+"""Figures of the README. Where the page has several cases, this is the one that a deployed node has, or else the worse one."""
 
 
 def section_of(headline: Headline) -> tuple[str, str]:
@@ -64,8 +68,12 @@ def measurements(headline: Headline) -> Iterator[Measurement]:
         if line.startswith("| "):
             cells = [*(cell.strip() for cell in line.split("|")[1:-1]), "", ""]
             label, figure = cells[0] or label, cells[1] or figure  # an empty cell repeats the one above
-            if label == headline.label:
+            if label != headline.label:
+                continue
+            if headline.column == 1:
                 yield Measurement(figure, cells[2], cells[3].partition(" ")[0])
+            else:
+                yield Measurement(cells[headline.column], "", "")
 
 
 def table() -> str:

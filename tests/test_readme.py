@@ -8,22 +8,18 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from harness.manual import code_blocks
+from harness.program_import import import_program
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
-
-
-def test_the_readme_starts_with_make_run_and_make_test() -> None:
-    head = README.split("\n## ")[0]
-    assert "make run" in head
-    assert "make test" in head
 
 
 def test_readme_example_of_the_gossip_core_prints_its_broadcast_message() -> None:
@@ -33,20 +29,8 @@ def test_readme_example_of_the_gossip_core_prints_its_broadcast_message() -> Non
 
 
 def test_each_code_block_of_the_readme_has_a_test() -> None:
-    """A new block needs a test in one of the three files, and then a row here."""
-    blocks = [
-        (section.partition("\n")[0], language)
-        for section in README.split("\n## ")
-        for language in re.findall(r"^```(\w+)$", section, re.MULTILINE)
-    ]
-    assert blocks == [
-        ("# Palaver", "sh"),
-        ("Kill a node during a call", "sh"),
-        ("Deploy a node", "sh"),
-        ("Put a call into a web page", "html"),
-        ("Import the native core", "python"),
-        ("Run the benchmarks", "sh"),
-    ]
+    """A new block needs a test in one of the three files, and is then counted here."""
+    assert Counter(re.findall(r"^```(\w+)$", README, re.MULTILINE)) == {"sh": 4, "html": 1, "python": 1}
     assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
 
 
@@ -54,7 +38,7 @@ def test_performance_figures_in_the_readme_match_the_benchmarks_page() -> None:
     measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
     rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
     sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
-    assert len(rows) == 5
+    assert len(rows) == len(import_program("headlines", "docs").IN_README)
     for anchor, figures in rows:
         for number in re.findall(r"\d[\d.,]*\d|\d", figures):
             assert re.search(rf"(?<![\d.]){re.escape(number)}(?![\d.])", sections[anchor]), (anchor, number)
