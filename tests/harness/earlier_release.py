@@ -42,5 +42,9 @@ def file_of(release: str, path: str) -> bytes:
     return _git("show", f"{release}:{path}")
 
 
+def has_file(release: str, path: str) -> bool:
+    return bool(_git("ls-tree", release, path))
+
+
 def _git(*command: str) -> bytes:
     return subprocess.run(("git", *command), cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout

@@ -1,6 +1,7 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
     make upgrade-test                       # from release 0.1
+    make upgrade-test FROM=94be713f         # from release 0.3, as in `make release-check`
     make upgrade-test FROM=HEAD~50
 
 The test is not part of `make test-all`, because building the earlier release takes minutes.
@@ -10,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -24,13 +24,13 @@ import pytest
 from harness import caller
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, run
-from harness.earlier_release import earlier_python, file_of
+from harness.earlier_release import chosen_release, earlier_python, has_file
 from harness.operator import ADMIN_TOKEN
 from harness.video_measurements import joined_client, longest_freeze, send_video
 from harness.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
 
-FROM = os.environ.get("FROM") or "4f86923"
+FROM = chosen_release()
 TODAY = Path(sys.executable)
 NO_BALANCER = "handshakes are refused: this node drains"
 """Start of an expected warning: clients without a load balancer first reconnect to the node that is shutting down."""
@@ -72,7 +72,8 @@ class Site:
 
     def _start(self, name: str, python: Path, *flags: str) -> ClusterNode:
         invitation = f"cluster.invitation=file:{self.cluster.directory / name}.invitation"
-        media = ("--set", "media.port=0") if python == TODAY else ()
+        has_media_port = python == TODAY or has_file(FROM, "rust/media/Cargo.toml")
+        media = ("--set", "media.port=0") if has_media_port else ()
         node = self.cluster.start(name, "--set", invitation, *media, *flags, python=python)
         self._started.append(node)
         return node
@@ -155,9 +156,7 @@ def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site
 
 
 async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
-    try:
-        file_of(FROM, "python/palaver/sharing/router.py")
-    except subprocess.CalledProcessError:
+    if not has_file(FROM, "python/palaver/sharing/router.py"):
         pytest.skip("nodes of that release keep their rooms to themselves")
     a, _, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
     await asyncio.to_thread(poll_until, site.cluster.is_settled)

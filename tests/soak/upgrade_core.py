@@ -1,6 +1,7 @@
-"""A `ClusterDriver` of release 0.2, in its own process, in one cluster with drivers of this release.
+"""A `ClusterDriver` of an earlier release, in its own process, in one cluster with drivers of this release.
 
-    pytest tests/soak/upgrade_core.py
+    pytest tests/soak/upgrade_core.py                 # release 0.2
+    FROM=94be713f pytest tests/soak/upgrade_core.py   # release 0.3, or any later commit
 
 The test is not part of `make test-all`, because building the earlier release takes minutes. `EARLIER_CORE=…/bin/python` names
 an existing build instead.
@@ -19,13 +20,15 @@ from typing import Any
 import pytest
 
 from harness import core_member
-from harness.earlier_release import earlier_python
+from harness.earlier_release import RELEASE_0_2, earlier_python, release_with_shared_rooms
 from harness.waiting import TIMEOUT_SECONDS
-from palaver.core import ArgumentError, BroadcastReceived, KeyManager
+from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import Make, Node, cluster_of
 from unit.core.conftest import node as node
 
-RELEASE_0_2 = "f638f1e6"
+RELEASE = release_with_shared_rooms()
+IS_0_2 = RELEASE == RELEASE_0_2
+"""Whether the earlier member lacks ordered broadcasts, large broadcasts and direct messages."""
 TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]
 
 pytestmark = pytest.mark.timeout(1_800)
@@ -37,7 +40,7 @@ class EarlierMember:
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
         self.node_id: str = self.evaluate("driver.node_id")
-        assert not self.evaluate("hasattr(driver, 'flush')"), "this is no earlier release"
+        assert self.evaluate("hasattr(driver, 'flush')") != IS_0_2, "this is another release"
 
     def evaluate(self, expression: str) -> Any:
         assert self.process.stdin is not None and self.process.stdout is not None
@@ -59,8 +62,8 @@ StartEarlier = Callable[..., EarlierMember]
 
 @pytest.fixture
 def earlier(tmp_path: Path) -> Iterator[StartEarlier]:
-    """Yield a function that starts a member of release 0.2, whose state directory is `tmp_path`."""
-    python = os.environ.get("EARLIER_CORE") or earlier_python(RELEASE_0_2)
+    """Yield a function that starts a member of the earlier release, whose state directory is `tmp_path`."""
+    python = os.environ.get("EARLIER_CORE") or earlier_python(RELEASE)
     with ExitStack() as stack:
 
         def start(*seeds: Node, keys: KeyManager | None = None) -> EarlierMember:
@@ -85,7 +88,7 @@ def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_re
     for new_payload, old_payload in zip(ours, theirs, strict=True):
         origin.driver.broadcast(new_payload)
         old.evaluate(f"driver.broadcast({old_payload!r})")
-    assert origin.driver.flush(TIMEOUT_SECONDS) == [old.node_id]
+    assert origin.driver.flush(TIMEOUT_SECONDS) == ([old.node_id] if IS_0_2 else [])
     origin.await_(lambda: len(origin.events(BroadcastReceived)) >= 10 and old.evaluate("len(received)") >= 10)
     reader.await_(lambda: len(reader.events(BroadcastReceived)) >= 20)
     assert origin.driver.leave(TIMEOUT_SECONDS)
@@ -93,8 +96,10 @@ def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_re
     assert sorted(old.evaluate("received")) == ours
     assert sorted(origin.payloads(BroadcastReceived)) == theirs
     received = reader.events(BroadcastReceived)
-    assert [event.payload for event in received if event.number is not None] == ours
-    assert sorted(event.payload for event in received if event.number is None) == theirs
+    numbered = [event for event in received if event.number is not None]
+    assert [event.payload for event in numbered if event.origin != old.node_id] == ours
+    assert [event.payload for event in numbered if event.origin == old.node_id] == ([] if IS_0_2 else theirs)
+    assert sorted(event.payload for event in received if event.number is None) == (theirs if IS_0_2 else [])
 
 
 def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_release(
@@ -107,6 +112,22 @@ def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_relea
     origin.await_(lambda: old.evaluate("received") == [b"early"])
 
 
+@pytest.mark.skipif(IS_0_2, reason="release 0.2 has no direct messages or large broadcasts")
+def test_direct_messages_and_large_broadcasts_pass_between_releases(node: Make, earlier: StartEarlier) -> None:
+    new = node().start()
+    old = earlier(new)
+    old.await_agreement(new)
+    new.driver.broadcast(bytes(10_000))
+    new.await_(lambda: old.evaluate("received") == [bytes(10_000)])
+    new.driver.send(old.node_id, b"to the earlier release")
+    assert new.driver.flush(TIMEOUT_SECONDS) == []
+    old.evaluate("driver.broadcast(bytes(20_000))")
+    assert new.await_event(BroadcastReceived).payload == bytes(20_000)
+    old.evaluate(f"driver.send({new.driver.node_id!r}, b'to this release')")
+    assert new.await_event(MessageReceived).payload == b"to this release"
+
+
+@pytest.mark.skipif(not IS_0_2, reason="later releases have direct messages and large broadcasts")
 def test_direct_messages_and_large_broadcasts_are_refused_while_a_member_runs_an_earlier_release(
     node: Make, earlier: StartEarlier
 ) -> None:

@@ -1,6 +1,7 @@
-"""Rooms in a cluster with a node of release 0.2: a large one, many in several zones and regions, and calls across nodes.
+"""Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
-    pytest tests/soak/upgrade_rooms.py
+    pytest tests/soak/upgrade_rooms.py                 # release 0.2
+    FROM=94be713f pytest tests/soak/upgrade_rooms.py   # release 0.3, or any later commit
 
 The test is not part of `make test-all`, because building the earlier release takes minutes.
 """
@@ -16,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
-from harness.earlier_release import earlier_python
+from harness.earlier_release import RELEASE_0_2, earlier_python, release_with_shared_rooms
 from harness.media import LOOPBACK
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
@@ -24,7 +25,9 @@ from harness.waiting import poll_until, wait_until
 from palaver.client import Client, connect
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
-RELEASE_0_2 = "f638f1e6"
+RELEASE = release_with_shared_rooms()
+IS_0_2 = RELEASE == RELEASE_0_2
+"""Whether the earlier node lacks audiences, placement by region, and media across nodes."""
 PEOPLE = 240
 """Number of participants besides the host, enough for an audience that gets batches."""
 LISTED = 5
@@ -46,16 +49,17 @@ def open_room(cluster: ProcessCluster, owner: str, successor: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", False), ("c", "a", False)]
+    ("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", not IS_0_2), ("c", "a", not IS_0_2)]
 )
 async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
     tmp_path: Path, owner: str, successor: str, has_audience: bool
 ) -> None:
-    earlier = earlier_python(RELEASE_0_2)
+    earlier = earlier_python(RELEASE)
     with process_cluster(tmp_path) as cluster:
+        listed = ("--set", f"rooms.listed_peers={LISTED}")
         for name in "ab":
-            cluster.start(name, "--set", f"rooms.listed_peers={LISTED}", more=SETTINGS)
-        cluster.start("c", more=SETTINGS, python=earlier)
+            cluster.start(name, *listed, more=SETTINGS)
+        cluster.start("c", *() if IS_0_2 else listed, more=SETTINGS, python=earlier)
         await wait_until_clients_know_all_nodes(cluster)
         room = open_room(cluster, owner, successor)
         async with AsyncExitStack() as stack:
@@ -112,11 +116,11 @@ class Calls:
 
 
 def start_located(cluster: ProcessCluster, locations: dict[str, str], earlier: str) -> None:
-    """Start a node for each `region/zone`. The node named `earlier` has release 0.2."""
+    """Start a node for each `region/zone`. The node named `earlier` has the earlier release."""
     for name, location in locations.items():
         region, zone = location.split("/")
         flags = "--set", f"node.region={region}", "--set", f"cluster.zone={zone}"
-        cluster.start(name, *flags, more=SETTINGS, **{"python": earlier_python(RELEASE_0_2)} if name == earlier else {})
+        cluster.start(name, *flags, more=SETTINGS, **{"python": earlier_python(RELEASE)} if name == earlier else {})
 
 
 def owner_names(cluster: ProcessCluster) -> dict[str, str]:
@@ -161,6 +165,7 @@ async def test_rooms_stay_in_their_region_unless_placement_ranks_a_node_of_an_ea
             owners = Counter((room[:2], owner) for room, owner in owner_names(cluster).items())
             print(owners)
             assert owners["eu", "c"] + owners["us", "a"] + owners["us", "b"] == 0
+            assert IS_0_2 or owners["eu", "d"] == 0
             await calls.say(0)
             await calls.check_received(1)
 
@@ -169,7 +174,7 @@ async def test_mixed_version_cluster_admits_600_joins_although_one_node_allows_o
     with process_cluster(tmp_path) as cluster:
         new = cluster.start("a", more=SETTINGS)
         small = cluster.start("b", "--set", "limits.sessions=20", more=SETTINGS)
-        earlier = cluster.start("c", more=SETTINGS, python=earlier_python(RELEASE_0_2))
+        earlier = cluster.start("c", more=SETTINGS, python=earlier_python(RELEASE))
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             calls = Calls(stack)
@@ -190,10 +195,11 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
     with process_cluster(tmp_path, "", *NATIVE) as cluster:
         # The replica stays in the owner's region.
         successor, region = ("c", ()) if role == "successor" else ("x", ("--set", "node.region=region-x"))
+        earlier_region = () if IS_0_2 or role == "successor" else ("--set", "node.region=region-c")
         cluster.start("a", "--set", "media.embedded=false", *region)
         await asyncio.gather(
             *(asyncio.to_thread(cluster.start, name, "--set", f"node.region=region-{name}") for name in "xy"),
-            asyncio.to_thread(cluster.start, "c", python=earlier_python(RELEASE_0_2)),
+            asyncio.to_thread(cluster.start, "c", *earlier_region, python=earlier_python(RELEASE)),
         )
         await wait_until_clients_know_all_nodes(cluster)
         room = open_room(cluster, "a", successor)
@@ -208,7 +214,9 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
                 clients[name] = client
             sinks = await exchange_video(clients)
             placed = await media_nodes(cluster.nodes["a"], room)
-            if role == "media node":
+            if not IS_0_2:
+                assert placed == {name: name for name in clients}
+            elif role == "media node":
                 assert placed == {"c": "c", "x": "c", "y": "c"}
             else:
                 assert placed in ({"x": "x", "y": "y", "c": node} for node in "xy")
