@@ -31,6 +31,9 @@ from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 
 ROOT = Path(__file__).parent.parent
+needs_real_wheel = pytest.mark.skipif(
+    "PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine"
+)
 CARGO = """#!{python}
 import json, os, subprocess, sys
 cargo = {cargo!r}
@@ -125,42 +128,46 @@ def test_a_broadcast_of_the_installed_core_reaches_a_second_member(python: Path)
     assert run_user_program(python, "broadcast", "hello") == "hello"
 
 
-@pytest.mark.skipif("PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine")
-class TestWheelWithMediaEngine:
-    @pytest.fixture(scope="class")
-    def node(self, python: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-        """Yield a node of the wheel with the native media engine and the LiveKit door, which needs protobuf."""
-        folder = tmp_path_factory.mktemp("node")
-        media = {"embedded": "true", "engine": "native", "port": "0", "addresses": "127.0.0.1"}
-        flags = [word for name, value in media.items() for word in ("--set", f"media.{name}={value}")]
-        flags += ["--set", "doors.livekit=true"]
-        with serving_process(folder, "", *flags, python=python, before=("env", "-C", str(folder))) as node:
-            yield node
+@pytest.fixture(scope="module")
+def node(python: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    """Yield a node of the wheel with the native media engine and the LiveKit door, which needs protobuf."""
+    folder = tmp_path_factory.mktemp("node")
+    media = {"embedded": "true", "engine": "native", "port": "0", "addresses": "127.0.0.1"}
+    flags = [word for name, value in media.items() for word in ("--set", f"media.{name}={value}")]
+    flags += ["--set", "doors.livekit=true"]
+    with serving_process(folder, "", *flags, python=python, before=("env", "-C", str(folder))) as node:
+        yield node
 
-    async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(
-        self, python: Path, node: NodeProcess
-    ) -> None:
-        code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
-        assert run_installed(python, "-c", code).split() == ["palaver.media._engine", "False"]
-        async with (
-            connect(node.url, node.token("alice"), addresses=LOOPBACK) as alice,
-            connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob,
-        ):
-            await alice.join("room")
-            await bob.join("room")
-            camera = await alice.publish(TestPicture())
-            await wait_for_producer(bob, camera.id)
-            await Sink((await bob.subscribe(camera.id)).track).wait_for_frames()
 
-    def test_the_installed_client_decodes_pictures_and_hears_a_tone(self, python: Path, node: NodeProcess) -> None:
-        perceived = run_user_program(python, "call", node.url, node.token("carol"), node.token("dave"))
-        assert perceived["pictures"] == sorted(set(perceived["pictures"])), "each frame shows a later picture"
-        assert perceived["hertz"] == pytest.approx(wheel_user.TONE_HERTZ, abs=25)
+@needs_real_wheel
+async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(python: Path, node: NodeProcess) -> None:
+    code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
+    assert run_installed(python, "-c", code).split() == ["palaver.media._engine", "False"]
+    async with (
+        connect(node.url, node.token("alice"), addresses=LOOPBACK) as alice,
+        connect(node.url, node.token("bob"), addresses=LOOPBACK) as bob,
+    ):
+        await alice.join("room")
+        await bob.join("room")
+        camera = await alice.publish(TestPicture())
+        await wait_for_producer(bob, camera.id)
+        await Sink((await bob.subscribe(camera.id)).track).wait_for_frames()
 
-    def test_the_installed_command_takes_its_token_from_the_environment(self, python: Path, node: NodeProcess) -> None:
-        bot = ("bot", "--url", node.url, "--room", "bots", "--address", "127.0.0.1", "--duration", "1", "--json")
-        assert "erin" in run_installed(python, "-m", "palaver", *bot, PALAVER_TOKEN=node.token("erin"))
 
-    def test_every_module_can_be_imported_with_the_installed_dependencies(self, python: Path) -> None:
-        modules = [path for path in (ROOT / "python/palaver").rglob("*.py") if path.stem != "__main__"]
-        assert run_user_program(python, "import") == len(modules)  # with the native core, without the package itself
+@needs_real_wheel
+def test_the_installed_client_decodes_pictures_and_hears_a_tone(python: Path, node: NodeProcess) -> None:
+    perceived = run_user_program(python, "call", node.url, node.token("carol"), node.token("dave"))
+    assert perceived["pictures"] == sorted(set(perceived["pictures"])), "each frame shows a later picture"
+    assert perceived["hertz"] == pytest.approx(wheel_user.TONE_HERTZ, abs=25)
+
+
+@needs_real_wheel
+def test_the_installed_command_takes_its_token_from_the_environment(python: Path, node: NodeProcess) -> None:
+    bot = ("bot", "--url", node.url, "--room", "bots", "--address", "127.0.0.1", "--duration", "1", "--json")
+    assert "erin" in run_installed(python, "-m", "palaver", *bot, PALAVER_TOKEN=node.token("erin"))
+
+
+@needs_real_wheel
+def test_every_module_can_be_imported_with_the_installed_dependencies(python: Path) -> None:
+    files = [path.relative_to(ROOT / "python") for path in (ROOT / "python/palaver").rglob("[a-z]*.py")]
+    assert {".".join(path.with_suffix("").parts) for path in files} <= set(run_user_program(python, "import"))

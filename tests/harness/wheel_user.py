@@ -2,7 +2,7 @@
 
 python -P wheel_user.py call URL TOKEN TOKEN   # prints the numbers of five decoded pictures, and the pitch that was heard
 python -P wheel_user.py broadcast TEXT         # prints the text as a second member received it
-python -P wheel_user.py import                 # imports every module, and prints their number
+python -P wheel_user.py import                 # imports every module, and prints their names
 """
 
 from __future__ import annotations
@@ -69,9 +69,9 @@ async def broadcast(text: str) -> str:
     raise RuntimeError("the reader has ended without a broadcast")
 
 
-async def import_modules() -> int:
+async def import_modules() -> list[str]:
     names = [module.name for module in pkgutil.walk_packages(palaver.__path__, "palaver.")]
-    return len([importlib.import_module(name) for name in names if not name.endswith("__main__")])
+    return [importlib.import_module(name).__name__ for name in names if not name.endswith("__main__")]
 
 
 if __name__ == "__main__":
