@@ -43,7 +43,7 @@ class WorkAmount(NamedTuple):
     """Whether presets are shortened, and rounds count on a busy machine."""
 
 
-QUICK = WorkAmount(storms=1, idle_sessions=100, idle_rounds=1, is_quick=True)
+QUICK = WorkAmount(storms=1, idle_sessions=200, idle_rounds=1, is_quick=True)
 QUICK_CHANGES: dict[str, dict[str, float]] = {
     "joins": {"warm_up": 0.2, "seconds": 1},
     "idle": {"warm_up": 0.2, "seconds": 1, "sessions": 100},

@@ -88,7 +88,7 @@ def run(*command: str | Path, **variables: str) -> str:
             print(line, end="", flush=True)
             lines.append(line)
     if process.returncode:
-        raise StepFailed(f"{Path(command[0]).name} ended with status {process.returncode}")
+        raise StepFailed(f"a command ended with status {process.returncode}")
     return "".join(lines)
 
 
