@@ -114,8 +114,9 @@ impl Reactor {
         while !self.is_closed {
             if let Err(fault) = catch_unwind(AssertUnwindSafe(|| self.run_loop())) {
                 self.sfu.reset();
-                self.send();
+                // Python fails all pending requests on this event. So it precedes the lost connections, which cause new requests.
                 self.event_queue.push(EngineEvent::Fault(panic_message(fault.as_ref())));
+                self.send();
                 std::thread::sleep(PAUSE_AFTER_PANIC);
             }
         }
