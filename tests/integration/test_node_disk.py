@@ -194,6 +194,9 @@ async def test_corrupt_ban_database_is_reported_in_one_sentence_at_startup(tmp_p
     state = tmp_path / "state"
     state.mkdir()
     (state / "rulings.sqlite").write_bytes(b"this is no database" * 100)
-    with pytest.raises(AssertionError, match=r"are damaged: .*restore the file") as caught, serving_process(tmp_path):
+    with (
+        pytest.raises(ChildProcessError, match=r"are damaged: .*restore the file") as caught,
+        serving_process(tmp_path),
+    ):
         pass
     assert "Traceback" not in str(caught.value)

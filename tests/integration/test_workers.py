@@ -286,7 +286,7 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
 def test_serve_command_reports_an_invalid_configuration_of_worker_processes(
     tmp_path: Path, flags: tuple[str, ...], sentence: str
 ) -> None:
-    with pytest.raises(AssertionError, match=sentence), serving_process(tmp_path, "", *flags):
+    with pytest.raises(ChildProcessError, match=sentence), serving_process(tmp_path, "", *flags):
         pass
 
 
@@ -296,7 +296,7 @@ def test_supervisor_reports_a_port_in_use_before_it_starts_a_worker(tmp_path: Pa
         other = tmp_path / "other"
         other.mkdir()
         with (
-            pytest.raises(AssertionError, match=f"cannot listen on 127.0.0.1:{port}"),
+            pytest.raises(ChildProcessError, match=f"cannot listen on 127.0.0.1:{port}"),
             serving_process(other, "", "--workers", "2", "--port", port),
         ):
             pass
