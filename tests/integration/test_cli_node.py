@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness.command import clean_environ
+from harness.process import dev_node
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER, ask
 from unit.gateway.raw_websocket import knock, request
@@ -32,10 +33,10 @@ def start(tmp_path: Path) -> Iterator[Start]:
     pytest.importorskip("palaver.core", reason="the native core is not built")
     started: list[subprocess.Popen[str]] = []
 
-    def start_process(*arguments: str) -> subprocess.Popen[str]:
+    def start_process(*arguments: str, state: Path | str = tmp_path / "state") -> subprocess.Popen[str]:
         process = subprocess.Popen(
             [sys.executable, "-m", "palaver.cli", *arguments],
-            env=clean_environ(PALAVER_STATE_DIR=str(tmp_path / "state"), PALAVER_CLUSTER__PORT="0"),
+            env=clean_environ(PALAVER_STATE_DIR=str(state), PALAVER_CLUSTER__PORT="0"),
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
@@ -47,6 +48,13 @@ def start(tmp_path: Path) -> Iterator[Start]:
     for process in started:
         process.kill()
         process.communicate()
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+    """Output of one development server for all tests that only connect to it. Each test uses other identities."""
+    with dev_node(tmp_path_factory.mktemp("state")) as welcome:
+        yield welcome
 
 
 def announced(process: subprocess.Popen[str]) -> dict[str, Any]:
@@ -76,40 +84,41 @@ def test_development_server_prints_its_addresses_and_stops_on_a_signal(start: St
     assert ended(process)[:2] == (0, "")
 
 
-def test_development_server_accepts_websockets_only_from_the_origin_of_its_own_page(start: Start) -> None:
-    welcome = announced(start(*DEV))
-    assert upgrade(welcome["gateway"], welcome["http"]) == 101
-    assert upgrade(welcome["gateway"], welcome["http"].replace("127.0.0.1", "localhost")) == 101
-    assert upgrade(welcome["gateway"], "http://evil.example") == 403
+def test_development_server_accepts_websockets_only_from_the_origin_of_its_own_page(shared: dict[str, Any]) -> None:
+    assert upgrade(shared["gateway"], shared["http"]) == 101
+    assert upgrade(shared["gateway"], shared["http"].replace("127.0.0.1", "localhost")) == 101
+    assert upgrade(shared["gateway"], "http://evil.example") == 403
 
 
-def test_running_node_accepts_a_token_from_the_token_command(start: Start) -> None:
-    welcome = announced(start(*DEV))
-    token = json.loads(start("token", "--room", "demo", "--identity", "carol", "--json").communicate()[0])["token"]
-    assert upgrade(welcome["gateway"], None, f"palaver.v1, bearer.{token}") == 101
+def test_running_node_accepts_a_token_from_the_token_command(shared: dict[str, Any], start: Start) -> None:
+    command = start("token", "--room", "demo", "--identity", "carol", "--json", state=shared["stateDir"])
+    token = json.loads(command.communicate()[0])["token"]
+    assert upgrade(shared["gateway"], None, f"palaver.v1, bearer.{token}") == 101
 
 
-def test_bot_command_finds_and_joins_the_local_node_through_their_shared_state_directory(start: Start) -> None:
-    welcome = announced(start(*DEV))
-    bot = start("bot", "--room", welcome["room"], "--address", "127.0.0.1", "--json")
+def test_bot_command_finds_and_joins_the_local_node_through_their_shared_state_directory(
+    shared: dict[str, Any], start: Start
+) -> None:
+    bot = start("bot", "--room", shared["room"], "--address", "127.0.0.1", "--json", state=shared["stateDir"])
     joined = announced(bot)
-    assert (joined["event"], joined["room"], joined["identity"]) == ("joined", welcome["room"], "bot")
+    assert (joined["event"], joined["room"], joined["identity"]) == ("joined", shared["room"], "bot")
     bot.send_signal(signal.SIGINT)
     assert ended(bot)[0] == 0
 
 
-def test_development_server_accepts_a_whip_publisher_at_the_url_that_it_prints(start: Start) -> None:
-    welcome = announced(start(*DEV))
-    begun = asyncio.run(ask(welcome["whip"], body=ENCODER))
+def test_development_server_accepts_a_whip_publisher_at_the_url_that_it_prints(shared: dict[str, Any]) -> None:
+    begun = asyncio.run(ask(shared["whip"], body=ENCODER))
     assert begun.headers["Location"].startswith("/whip/demo/")
-    watching = asyncio.run(ask(welcome["whip"].replace("/whip/", "/whep/"), body=PLAYER))
+    watching = asyncio.run(ask(shared["whip"].replace("/whip/", "/whep/"), body=PLAYER))
     assert watching.status == 201
 
 
-def test_livekit_sdk_connects_with_the_environment_variables_that_the_development_server_prints(start: Start) -> None:
+def test_livekit_sdk_connects_with_the_environment_variables_that_the_development_server_prints(
+    shared: dict[str, Any],
+) -> None:
     from livekit import api  # which only this test needs
 
-    variables = announced(start(*DEV))["livekit"]
+    variables = shared["livekit"]
 
     async def list_rooms() -> list[str]:
         async with api.LiveKitAPI(*variables.values()) as livekit:

@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 import termios
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +27,13 @@ from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture(scope="module")
+def shared_state(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """State directory of node a in a cluster with b, for the tests that only look at a cluster."""
+    with process_cluster(tmp_path_factory.mktemp("shared"), "ab") as cluster:
+        yield str(cluster.directory / "a" / "state")
 
 
 def test_cli_commands_show_the_members_and_state_of_a_cluster(tmp_path: Path) -> None:
@@ -81,48 +89,46 @@ async def test_rooms_command_shows_the_rooms_of_the_cluster_at_any_node(tmp_path
 
 @pytest.mark.parametrize("command", [("top", "--every", "0.1"), ("members", "--watch", "--every", "0.1")])
 def test_live_cli_views_of_the_cluster_fit_80_columns_and_exit_on_ctrl_c(
-    tmp_path: Path, command: tuple[str, ...]
+    shared_state: str, command: tuple[str, ...]
 ) -> None:
-    with process_cluster(tmp_path, "ab"):
-        ours, theirs = pty.openpty()
-        termios.tcsetwinsize(theirs, (24, 80))
-        process = subprocess.Popen(
-            [sys.executable, "-m", "palaver.cli", *command, "--state-dir", str(tmp_path / "a" / "state")],
-            env=clean_environ(TERM="xterm"), stdin=theirs, stdout=theirs, stderr=theirs,
-            preexec_fn=lambda: os.login_tty(theirs),
-        )  # fmt: skip
-        os.close(theirs)
-        seen, interrupted = b"", False
-        with contextlib.suppress(OSError):  # EIO: the terminal's other side has ended
-            while part := os.read(ours, 4096):
-                seen += part
-                if seen.count(b"sessions") >= 3 and not interrupted:
-                    os.write(ours, b"\x03")
-                    interrupted = True
-        os.close(ours)
-        assert process.wait() == 0
+    ours, theirs = pty.openpty()
+    termios.tcsetwinsize(theirs, (24, 80))
+    process = subprocess.Popen(
+        [sys.executable, "-m", "palaver.cli", *command, "--state-dir", shared_state],
+        env=clean_environ(TERM="xterm"), stdin=theirs, stdout=theirs, stderr=theirs,
+        preexec_fn=lambda: os.login_tty(theirs),
+    )  # fmt: skip
+    os.close(theirs)
+    seen, interrupted = b"", False
+    with contextlib.suppress(OSError):  # EIO: the terminal's other side has ended
+        while part := os.read(ours, 4096):
+            seen += part
+            if seen.count(b"sessions") >= 3 and not interrupted:
+                os.write(ours, b"\x03")
+                interrupted = True
+    os.close(ours)
+    assert process.wait() == 0
     text = re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", seen.decode())
     lines = [line.rstrip() for line in re.split(r"[\r\n]+", text)]
     assert any(line.startswith("a (this)  alive") for line in lines)
     assert all(len(line) < 80 and "…" not in line and "Traceback" not in line for line in lines)
 
 
-def test_streaming_command_exits_when_its_stdout_is_closed(tmp_path: Path) -> None:
+def test_streaming_command_exits_when_its_stdout_is_closed(shared_state: str) -> None:
     """As in `palaver monitor | head -1`, where nothing more happens."""
-    with process_cluster(tmp_path, "ab"):
-        for command in (["monitor"], ["members", "--watch", "--every", "3600"]):
-            with subprocess.Popen(
-                [sys.executable, "-m", "palaver.cli", *command, "--state-dir", str(tmp_path / "a" / "state")],
-                env=clean_environ(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-            ) as process:  # fmt: skip
-                assert process.stdout is not None and process.stderr is not None
-                assert process.stdout.readline()
-                process.stdout.close()
-                try:
-                    process.wait(TIMEOUT_SECONDS)
-                finally:
-                    process.kill()
-                assert process.stderr.read() == b""
+    for command in (["monitor"], ["members", "--watch", "--every", "3600"]):
+        with subprocess.Popen(
+            [sys.executable, "-m", "palaver.cli", *command, "--state-dir", shared_state],
+            env=clean_environ(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+        ) as process:  # fmt: skip
+            assert process.stdout is not None and process.stderr is not None
+            assert process.stdout.readline()
+            process.stdout.close()
+            try:
+                process.wait(TIMEOUT_SECONDS)
+            finally:
+                process.kill()
+            assert process.stderr.read() == b""
 
 
 @pytest.mark.parametrize(("killed", "after"), [("b", "dead"), ("bc", "unreachable")])
