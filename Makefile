@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -83,22 +83,34 @@ $(VENV)/.npm: clients/js/package-lock.json | $(VENV)/.tools
 
 # tests/harness/suites.py defines the suites. If ARGS names tests, only those run. Other ARGS are options for pytest.
 NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(ARGS))
-PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 $(ARGS) --suite
+# Each run writes the result and the duration of every test to target/reports.
+PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 --junit-xml=target/reports/$(@:.%=%).xml $(ARGS) --suite
 
 test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about five minutes (ARGS=tests/… runs only those)
-	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 .test-python .test-rust)
+	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
 .PHONY: .test-python .test-rust
 .test-python:
-	@$(PYTEST_SUITE) quick --numprocesses 2 --dist loadfile -p no:benchmark
+	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark
 .test-rust: # the output goes to a file, so that it does not mix with that of pytest
 	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
-test-slow: $(VENV)/.tools ## run the other tests: real processes, networks and browsers (about 40 minutes; some need root)
-	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --ignore=tests/browser
-	$(PYTEST_SUITE) slow benches --benchmark-disable
-	$(PYTEST_SUITE) slow tests/browser
+test-slow: $(VENV)/.tools ## run the other tests: real processes, networks and browsers (about 30 minutes; some need root)
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-alone .test-programs .test-processes .test-browser
+
+.PHONY: .test-packages .test-programs .test-alone .test-processes .test-browser
+.test-packages .test-programs:
+	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
+.test-alone:
+	$(PYTEST_SUITE) alone
+.test-processes:
+	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser
+.test-browser:
+	$(PYTEST_SUITE) slow --numprocesses 2 --dist loadfile -p no:benchmark tests/browser
+
+test-release: $(VENV)/.tools ## run the further seeds and variants of tests, which CI leaves to release-check
+	$(PYTEST_SUITE) release --numprocesses 2 --dist loadfile --benchmark-disable tests benches
 
 test-all: test ## run the quick tests, then the slow tests (ARGS=tests/… runs only those)
 	$(if $(NAMED_TESTS),,@$(MAKE) --no-print-directory test-slow)
@@ -110,7 +122,10 @@ lock: ## update the lock files of the tests' Python and npm packages
 	$(PYTHON) tools/lock.py
 
 lint: $(VENV)/.tools ## run the linters, type checkers and format checks
-	@$(MAKE) --no-print-directory --jobs 2 --output-sync .lint-python .lint-rust
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync .lint-python .lint-rust
+
+# Clippy checks the features of the wheel and those of the first `make run`. The tests are built with the default ones.
+CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 
 .PHONY: .lint-python .lint-rust
 .lint-python:
@@ -121,7 +136,8 @@ lint: $(VENV)/.tools ## run the linters, type checkers and format checks
 	$(BIN)/python -m mypy.stubtest palaver.core._native palaver.media._engine
 .lint-rust:
 	cargo fmt --all --check
-	PYO3_NO_PYTHON=1 cargo clippy -q --workspace --all-targets --features pyo3/extension-module -- -D warnings
+	$(CLIPPY) --workspace --all-targets --features palaver-bindings/media -- -D warnings
+	$(CLIPPY) --package palaver-bindings --no-default-features -- -D warnings
 
 cluster: $(VENV)/.node ## start a cluster on this machine and show its members (NODES=5)
 	@$(BIN)/palaver cluster try --nodes $(or $(NODES),5)

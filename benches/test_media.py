@@ -6,6 +6,8 @@ import pytest
 from compare_media import Bench, BenchSize, measure
 from page import ROOT
 
+from harness.suites import for_release
+
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 SMALL = BenchSize(
     (1, 2),
@@ -24,7 +26,7 @@ SMALL = BenchSize(
 )
 
 
-@pytest.mark.parametrize("part", ["receivers", "audience", "cores", "meeting", "growth", "narrow"])
+@pytest.mark.parametrize("part", ["receivers", *for_release("audience", "cores", "meeting", "growth", "narrow")])
 async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])

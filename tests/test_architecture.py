@@ -1,4 +1,4 @@
-"""Import layering, and the accuracy of docs/architecture.md."""
+"""Rules for imports beyond the layers that `make lint` checks, and the accuracy of docs/architecture.md."""
 
 from __future__ import annotations
 
@@ -8,13 +8,6 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
-
-
-def test_import_linter_contracts_hold() -> None:
-    """Holds the contracts of .importlinter."""
-    command = Path(sys.executable).with_name("lint-imports")
-    run = subprocess.run([command, "--no-cache"], cwd=ROOT, capture_output=True, text=True, check=False)
-    assert run.returncode == 0, run.stdout + run.stderr
 
 
 def test_package_init_files_only_reexport() -> None:

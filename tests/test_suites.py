@@ -15,7 +15,7 @@ from packaging.utils import canonicalize_name
 
 from harness.program_import import import_program
 from harness.skips import EXPECTED_SKIPS
-from harness.suites import QUICK
+from harness.suites import ALONE, QUICK
 
 ROOT = Path(__file__).parent.parent
 lock = import_program("lock")
@@ -26,16 +26,20 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
     for name, text in files.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(f"import pytest\n{text}")
-    (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}\nmarkers = slow\n  newest")
+    (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}\nmarkers = slow\n  newest\n  release")
     plugins = ("--disable-plugin-autoload", "-p", "harness.suites", "-p", "harness.skips")
     command = [sys.executable, "-m", "pytest", "-v", *plugins, *options]
     return subprocess.run(command, cwd=project, capture_output=True, text=True)
 
 
-@pytest.mark.parametrize(("suite", "names"), [("quick", "a"), ("slow", "bce"), ("newest", "d")])
+@pytest.mark.parametrize(
+    ("suite", "names"), [("quick", "a"), ("slow", "bce"), ("newest", "d"), ("alone", "f"), ("release", "gh")]
+)
 def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) -> None:
     files = {
         "tests/unit/test_one.py": "def test_a(): pass\n@pytest.mark.slow\ndef test_b(): pass",
+        "tests/unit/test_two.py": "@pytest.mark.release\ndef test_g(): pass",
+        "tests/integration/test_cluster_hosts.py": "def test_f(): pass\n@pytest.mark.release\ndef test_h(): pass",
         "tests/integration/test_agents.py": "def test_c(): pass\n@pytest.mark.newest\ndef test_d(): pass",
         "tests/unity/test_other.py": "def test_e(): pass",
     }
@@ -43,8 +47,8 @@ def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) 
     assert sorted(re.findall(r"::test_(\w) PASSED", output)) == [*names]
 
 
-@pytest.mark.parametrize("entry", QUICK)
-def test_each_test_listed_in_the_quick_test_suite_exists(entry: str) -> None:
+@pytest.mark.parametrize("entry", [*QUICK, *ALONE])
+def test_each_test_listed_in_a_suite_exists(entry: str) -> None:
     path, _, function = entry.partition("::")
     assert (ROOT / path).exists()
     assert not function or f"def {function}(" in (ROOT / path).read_text()

@@ -13,11 +13,27 @@ from harness.node import running_node
 
 SCENARIOS = FEATURES | BROWSER_FEATURES
 
-# With two peer connections, the SDK behaves like those for phones.
-pytestmark = pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
+NEGOTIATING = (
+    "audio and video",
+    "tracks that come and go",
+    "data, RPC, text streams and files",
+    "resume after a lost connection",
+)
+"""Scenarios that differ most with two peer connections, with which the SDK behaves like those for phones."""
 
 
-@pytest.mark.parametrize("feature", SCENARIOS)
+@pytest.mark.parametrize(
+    ("feature", "has_two_connections"),
+    [
+        *(pytest.param(name, False, id=f"{name}, one connection") for name in SCENARIOS),
+        *(
+            pytest.param(
+                name, True, id=f"{name}, two connections", marks=() if name in NEGOTIATING else pytest.mark.release
+            )
+            for name in SCENARIOS
+        ),
+    ],
+)
 async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
     browser: Browser, feature: str, has_two_connections: bool
 ) -> None:
@@ -25,6 +41,7 @@ async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 
 
+@pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
 async def test_a_call_with_the_livekit_js_sdk_continues_when_a_node_is_killed(
     browser: Browser, tmp_path: Path, has_two_connections: bool
 ) -> None:

@@ -11,11 +11,13 @@ from typing import Any
 import pytest
 import yaml
 
+from harness.go import GO, go_program
+
 Objects = dict[tuple[str, str], dict[str, Any]]
 """Kubernetes objects by kind and name."""
 CHART = Path(__file__).parents[2] / "deploy/helm/palaver"
 RENDERER = Path(__file__).parent / "helm"
-HELM, GO = shutil.which("helm"), shutil.which("go")
+HELM = shutil.which("helm")
 VERSION = "1.37"
 """Kubernetes version. Set explicitly, because a helm built by `go install` assumes a version that is too old for the chart."""
 RELEASE = {"Name": "calls", "Namespace": "talk", "Service": "Helm"}
@@ -51,8 +53,7 @@ def render(values: dict[str, Any]) -> Objects:
 
 
 def _go() -> list[str]:
-    assert GO is not None
-    return [GO, "run", ".", str(CHART)]
+    return [str(go_program(RENDERER)), str(CHART)]
 
 
 def _template_variables(values: dict[str, Any]) -> dict[str, Any]:

@@ -2,9 +2,11 @@
 
 | suite | target of make | tests |
 |---|---|---|
-| quick | `test` | those in `QUICK` without the marker `slow`; they need no root, browser or network |
 | newest | `test-newest` | those with the marker `newest`, which use the newest releases of other programs |
-| slow | `test-slow` | all others |
+| release | `test-release` | those with the marker `release`, which repeat a behaviour with further seeds or variants |
+| quick | `test` | those in `QUICK` without the marker `slow`; they need no root, browser or network |
+| alone | `test-slow` | those in `ALONE`, which run one at a time |
+| slow | `test-slow` | all others, which run in parallel |
 """
 
 from __future__ import annotations
@@ -33,16 +35,49 @@ QUICK = (
 )
 """Folders, files and test functions of the quick suite."""
 
+ALONE = (
+    # Large clusters, in which no healthy member may be suspected.
+    "tests/integration/test_cluster_hosts.py",
+    "tests/integration/test_cluster_processes.py",
+    # Nodes with the default link timeout, which a busy machine would exceed.
+    "tests/integration/test_client_failover.py",
+    "tests/integration/test_livekit_agents.py",
+    "tests/integration/test_nats_nodes.py::test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed",
+    "tests/integration/test_proxy_failover.py",
+    "tests/integration/test_rolling_restart.py",
+    "tests/integration/test_room_ownership_faults.py",
+    "tests/integration/test_room_recording.py::test_recording_continues_during_and_after_a_partition",
+    "tests/integration/test_room_recording.py::test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node",
+    # Media in real time: these tests count lost frames, measure gaps, or depend on a bandwidth estimate.
+    "tests/integration/test_media_across_nodes.py",
+    "tests/integration/test_recorder_after_drain.py",
+    "tests/integration/test_remote_media_node.py",
+    "tests/integration/test_remote_media_partitions.py",
+    "tests/browser/test_high_latency.py",
+    "tests/browser/test_large_meeting.py",
+    "tests/browser/test_many_subscribers.py",
+    "tests/browser/test_native_media.py",
+    "tests/browser/test_network_conditions.py",
+    "tests/browser/test_regions.py",
+    "tests/browser/test_rooms_span_nodes.py",
+)
+"""Files and test functions that fail by chance if other tests take the processor from them."""
 
-def is_quick(node_id: str) -> bool:
-    """Return whether a folder, file or test is an entry of `QUICK`, or inside one."""
-    return any(node_id == entry or node_id.startswith((f"{entry}/", f"{entry}::", f"{entry}[")) for entry in QUICK)
+LISTED_SUITES = {"quick": QUICK, "alone": ALONE}
+
+
+def is_listed(node_id: str, entries: tuple[str, ...]) -> bool:
+    """Return whether a folder, file or test is one of the entries, or inside one."""
+    return any(node_id == entry or node_id.startswith((f"{entry}/", f"{entry}::", f"{entry}[")) for entry in entries)
 
 
 def suite_of(item: pytest.Item) -> str:
-    if item.get_closest_marker("newest"):
-        return "newest"
-    return "quick" if is_quick(item.nodeid) and not item.get_closest_marker("slow") else "slow"
+    for marker in ("newest", "release"):
+        if item.get_closest_marker(marker):
+            return marker
+    if is_listed(item.nodeid, QUICK) and not item.get_closest_marker("slow"):
+        return "quick"
+    return "alone" if is_listed(item.nodeid, ALONE) else "slow"
 
 
 def slow(*values: object) -> list[object]:
@@ -50,22 +85,30 @@ def slow(*values: object) -> list[object]:
     return [pytest.param(value, marks=pytest.mark.slow) for value in values]
 
 
+def for_release(*values: object) -> list[object]:
+    """Return values as parameters that belong to the release suite. Another parameter must show the same behaviour in CI."""
+    return [pytest.param(value, marks=pytest.mark.release) for value in values]
+
+
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
-    """Return `count` seeds as parameters of an expensive test. The first `quick` belong to the quick suite."""
-    return [*range(first, first + quick), *slow(*range(first + quick, first + count))]
+    """Return `count` seeds as parameters. The first `quick` belong to the quick suite, and the others to the release suite."""
+    return [*range(first, first + quick), *for_release(*range(first + quick, first + count))]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--suite", choices=("quick", "slow", "newest"), help="run only the tests of this suite")
+    parser.addoption(
+        "--suite", choices=("quick", "slow", "alone", "release", "newest"), help="run only the tests of this suite"
+    )
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Let the quick suite ignore files without quick tests, because importing all files takes seconds in each process."""
-    if config.getoption("suite") != "quick" or not collection_path.is_relative_to(config.rootpath):
+    """Let a listed suite ignore the files without its tests, because importing all files takes seconds in each process."""
+    entries = LISTED_SUITES.get(config.getoption("suite"))
+    if entries is None or not collection_path.is_relative_to(config.rootpath):
         return None
     path = collection_path.relative_to(config.rootpath).as_posix()
-    contains_entry = any(entry.startswith((f"{path}/", f"{path}::")) for entry in QUICK)
-    return None if is_quick(path) or contains_entry else True
+    contains_entry = any(entry.startswith((f"{path}/", f"{path}::")) for entry in entries)
+    return None if is_listed(path, entries) or contains_entry else True
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item], config: pytest.Config) -> None:

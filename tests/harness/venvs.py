@@ -23,6 +23,8 @@ def python_with(name: str) -> Path:
         if not (python.exists() and marker.exists() and marker.read_text() == locked):
             subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", home], check=True)
             pip = [sys.executable, "-m", "pip", "--python", python]
-            subprocess.run([*pip, "install", "--quiet", "--no-deps", "--requirement", lock_file], check=True)
+            subprocess.run(
+                [*pip, "install", "--quiet", "--no-deps", "--no-compile", "--requirement", lock_file], check=True
+            )
             marker.write_text(locked)  # last, so that an interrupted installation is repeated
     return python

@@ -59,6 +59,7 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
         assert row in output
 
 
+@pytest.mark.release  # test_livekit_agents.py has the same takeovers
 @pytest.mark.timeout(900)  # the first run installs LiveKit's Agents SDK
 def test_voice_agent_benchmark_reports_the_audio_gap_after_a_worker_is_killed_or_frozen() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "voice_takeover.py", "--quick"], text=True)

@@ -18,7 +18,6 @@ import yaml
 
 from harness.chart import (
     CHART,
-    GO,
     HELM,
     VERSION,
     Objects,
@@ -29,6 +28,7 @@ from harness.chart import (
     render_with_helm,
 )
 from harness.command import clean_environ
+from harness.go import GO
 from harness.proxies import SDK_CONNECT_SECONDS
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read

@@ -24,6 +24,7 @@ from harness.npm import (
     repository,
     run,
 )
+from harness.suites import for_release
 from palaver.client import connect
 
 ROOT = CLIENT.parents[1]
@@ -110,7 +111,7 @@ def test_npm_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_pat
 
 
 @needs_npm
-@pytest.mark.parametrize("way", ["nest", "node16", "nodenext", "bundler"])
+@pytest.mark.parametrize("way", ["nest", "nodenext", *for_release("node16", "bundler")])
 def test_typescript_project_compiled_to_commonjs_imports_the_package(way: str, commonjs: Path) -> None:
     """In the settings of a NestJS 10 project, which TypeScript 7 does not have any more, and in those of today."""
     tsc = "../node_modules/.bin/tsc" if way == "nest" else compiler()

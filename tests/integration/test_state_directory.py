@@ -14,6 +14,7 @@ import pytest
 from harness.doctor import DoctorSetup, doctor_process
 from harness.operator import ADMIN_SETTINGS
 from harness.process import serving_process
+from harness.suites import for_release
 
 CLUSTER = ("--set", "cluster.enabled=true", "--gossip-port", "0")
 WITHOUT_RIGHTS = ("setpriv", "--bounding-set", "-dac_override,-dac_read_search,-fowner")
@@ -30,7 +31,7 @@ def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first
         for flags in (CLUSTER, ("--workers", "2")):
             with (
                 pytest.raises(
-                    AssertionError, match=rf"palaver: {state}: .* \(process {pid} on .*\) already uses"
+                    ChildProcessError, match=rf"palaver: {state}: .* \(process {pid} on .*\) already uses"
                 ) as no,
                 serving_process(tmp_path, ADMIN_SETTINGS, *flags),
             ):
@@ -40,7 +41,9 @@ def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first
 
 
 @gives_rights_away
-@pytest.mark.parametrize("name", ["rulings.sqlite", "events.sqlite", "cluster/identity", "cluster/view/incarnation"])
+@pytest.mark.parametrize(
+    "name", ["rulings.sqlite", "cluster/identity", *for_release("events.sqlite", "cluster/view/incarnation")]
+)
 def test_state_file_owned_by_another_os_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
     """As after `sudo palaver serve`."""
     with serving_process(scene.directory, ADMIN_SETTINGS, *CLUSTER):
@@ -49,7 +52,7 @@ def test_state_file_owned_by_another_os_user_is_reported_with_a_remedy(scene: Do
     os.chown(file, 10001, -1)
     whose = f"(it belongs to user 10001, and this process is user 0: chown -R 0 {file.parent})"
     with (
-        pytest.raises(AssertionError) as no,
+        pytest.raises(ChildProcessError) as no,
         serving_process(scene.directory, ADMIN_SETTINGS, *CLUSTER, before=WITHOUT_RIGHTS),
     ):
         pass

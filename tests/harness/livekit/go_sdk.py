@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import shutil
-import subprocess
 from pathlib import Path
 
 import av
 import numpy as np
 import pytest
 
+from harness.go import GO, go_program
 from harness.livekit.client import HERE
 
-GO = shutil.which("go")
 needs_go = pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
 RATE = 48_000
 SECONDS = 150
@@ -20,10 +18,8 @@ SECONDS = 150
 
 
 def build_go_participant(directory: Path) -> list[Path]:
-    """Build the program and write its media files into a directory. Return the command line for `process_client`."""
-    assert GO is not None
-    program, tone, picture = directory / "participant", directory / "tone.ogg", directory / "picture.ivf"
-    subprocess.run([GO, "build", "-mod=readonly", "-o", program, "."], cwd=HERE / "go", check=True)
+    """Build the program, and write its media files into a directory. Return the command line for `process_client`."""
+    program, tone, picture = go_program(HERE / "go"), directory / "tone.ogg", directory / "picture.ivf"
     _write_tone(tone)
     _write_picture(picture)
     return [program, tone, picture]

@@ -1,0 +1,36 @@
+"""Installation of the third-party packages that slow tests use, so that no test waits for a download or a compiler.
+
+    PYTHONPATH=tests python -m harness.prepare packages    # npm projects and LiveKit's Agents SDK
+    PYTHONPATH=tests python -m harness.prepare programs    # Go programs, which take minutes to compile
+
+A test that runs without this step installs what it needs itself.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+
+from harness.go import GO, go_program
+from harness.npm import installed
+from harness.venvs import python_with
+
+HERE = Path(__file__).parent
+
+
+def install_packages() -> None:
+    python_with("livekit-agents")
+    if shutil.which("npm"):
+        for lock_file in HERE.glob("*/package-lock.json"):
+            installed("", lock_file.parent)
+
+
+def build_programs() -> None:
+    if GO is not None:
+        for module in (HERE / "helm", HERE / "livekit/go"):
+            go_program(module)
+
+
+if __name__ == "__main__":
+    {"packages": install_packages, "programs": build_programs}[sys.argv[1]]()
