@@ -158,12 +158,20 @@ def run_release_tests() -> str:
 
 
 def report_coverage() -> str:
-    """Run the Python tests of the quick suite with coverage.py, and report their coverage even if some fail."""
+    """Run the Python tests of the quick suite with coverage.py, and report their coverage.
+
+    Tracing slows Python down, which tests in real time may not bear. Tests that fail must therefore pass without tracing.
+    """
     folder, coverage = OUTPUT / "coverage", BIN / "coverage"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
+    suite = ("--suite", "quick", "-p", "no:benchmark", "-o", f"cache_dir={folder / 'pytest'}")
+    remark = ""
     try:
-        run(coverage, "run", "-m", "pytest", "--suite", "quick", "--numprocesses", "2", "--dist", "loadfile")
+        run(coverage, "run", "-m", "pytest", *suite, "--numprocesses", "2", "--dist", "loadfile")
+    except StepFailed:
+        run(BIN / "pytest", *suite, "--last-failed")
+        remark = "; some tests passed only without tracing"
     finally:
         run(coverage, "combine", "--quiet")
         run(coverage, "html", "--quiet", "--directory", folder / "html")
@@ -172,7 +180,7 @@ def report_coverage() -> str:
             f"The quick suite and the processes that it starts run {percent} % of the statements in python/palaver. Slow, browser"
             f" and release tests are not counted, nor are killed processes. The lines are in {folder / 'html/index.html'}."
         )
-    return f"{percent} % of the Python statements, by the quick suite alone"
+    return f"{percent} % of the Python statements, by the quick suite alone{remark}"
 
 
 def all_steps() -> dict[str, Step]:
