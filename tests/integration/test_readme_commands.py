@@ -56,6 +56,6 @@ async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_wit
 
 def test_make_test_runs_only_the_tests_named_in_the_args_variable(tmp_path: Path) -> None:
     with terminal(tmp_path) as shell:
-        output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_the_readme_starts_with_make_run_and_make_test")
+        output = shell.run(f"{MAKE_TEST} ARGS=tests/test_readme.py::test_each_code_block_of_the_readme_has_a_test")
     assert re.findall(r"\d+ passed", output) == ["1 passed"]
     assert "cargo" not in output

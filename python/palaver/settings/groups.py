@@ -629,11 +629,6 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     leave_seconds: Annotated[LeaveSeconds, "How long a stopping node waits until the others know of its departure."] = (
         5.0
     )
-    link_timeout_seconds: Annotated[
-        LinkTimeoutSeconds,
-        "Time without data from another node or worker after which it counts as failed, and its rooms are taken over. Raise the "
-        "value on busy machines, where processes stall. Rooms then pause that long when a machine fails.",
-    ] = 1.5
     silence_seconds: Annotated[
         SilenceSeconds,
         "Stall of the Python event loop, in seconds, after which the node announces that it accepts no new clients or rooms. "
@@ -660,6 +655,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Relative number of rooms that this node owns: weight 2 means twice as many rooms as weight 1. 0: the node owns no rooms "
         "while another node is available, but can still forward media.",
     ] = 1
+    link_timeout_seconds: Annotated[
+        LinkTimeoutSeconds,
+        "Time without data from another node or worker after which it counts as failed, and its rooms are taken over. Raise the "
+        "value on busy machines, where processes stall. Rooms then pause that long when a machine fails.",
+    ] = 1.5
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -41,7 +41,6 @@ def manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def report(manual: Path, *flags: str, rows: list[object] = ROWS, is_complete: bool = True) -> int:
     parser = page.options("")
-    parser.add_argument("--quick", action="store_true")
     section = page.Section("media", "origin", rows, page=manual)
     return page.report(section, parser.parse_args(flags), is_complete=is_complete)
 
