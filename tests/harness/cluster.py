@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -165,9 +166,9 @@ def process_cluster(
         yield cluster
 
 
-async def _wait_for_node_list(node: NodeProcess, urls: set[str]) -> None:
+async def _wait_for_node_list(node: NodeProcess, urls: set[str], tls: ssl.SSLContext | None) -> None:
     """Join a room again and again until the reply names exactly these URLs."""
-    async with connect(node.url, token := node.token("visitor")) as visitor:
+    async with connect(node.url, token := node.token("visitor"), tls=tls) as visitor:
 
         async def has_joined() -> bool:
             try:
@@ -185,11 +186,11 @@ async def _wait_for_node_list(node: NodeProcess, urls: set[str]) -> None:
         await wait_until(names_all, pause=JOIN_PAUSE_SECONDS)
 
 
-async def wait_until_clients_know_all_nodes(cluster: ProcessCluster) -> None:
+async def wait_until_clients_know_all_nodes(cluster: ProcessCluster, tls: ssl.SSLContext | None = None) -> None:
     """Wait until every node names all others to its clients, which need the list to reconnect elsewhere."""
     names = {node.name for node in cluster.alive}
     # The membership must be complete first, because new nodes still have to establish links.
     await asyncio.to_thread(poll_until, lambda: all(names <= alive_members(node) for node in cluster.alive))
     urls = {node.running.url for node in cluster.alive}
     for node in cluster.alive:
-        await _wait_for_node_list(node.running, urls)
+        await _wait_for_node_list(node.running, urls, tls)

@@ -16,11 +16,12 @@ import pytest
 import trustme
 from livekit import api
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.media import LOOPBACK, Reports
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting
+from harness.video_measurements import NATIVE
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli.record import node_tls_contexts
 from palaver.client import Client, ConnectionLost, RoomRecorder, TestTone, connect
@@ -28,7 +29,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.rooms.room import make_recording_id
 from palaver.signaling.administration import OPERATOR
 
-FLAGS = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1", "--set", "doors.livekit=true")
+FLAGS = (*NATIVE, "--set", "doors.livekit=true")
 
 
 @dataclass
@@ -76,8 +77,8 @@ async def recorded_call(directory: Path, *authorities: trustme.CA) -> AsyncItera
             (directory / name).mkdir()
             file = certificate(directory / name, authorities[0])["tls_certificate"]
             cluster.start(name, "--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}")
-        await wait_until(cluster.is_settled)
         home, tls = cluster.nodes["a"].running, trusting(*authorities)
+        await wait_until_clients_know_all_nodes(cluster, tls)
         token = home.token("alice")
         async with connect(home.url, token, addresses=LOOPBACK, tls=tls) as alice:
             await alice.join("r", call="node")
