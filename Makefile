@@ -97,13 +97,13 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
 test-slow: $(VENV)/.tools ## run the other tests: real processes, networks and browsers (about 30 minutes; some need root)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-alone .test-programs .test-processes .test-browser
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
 
-.PHONY: .test-packages .test-programs .test-alone .test-processes .test-browser
+.PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
 .test-packages .test-programs:
 	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
-.test-alone:
-	$(PYTEST_SUITE) alone
+.test-alone .test-background:
+	$(PYTEST_SUITE) $(@:.test-%=%)
 .test-processes:
 	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser
 .test-browser:

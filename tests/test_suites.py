@@ -15,7 +15,7 @@ from packaging.utils import canonicalize_name
 
 from harness.program_import import import_program
 from harness.skips import EXPECTED_SKIPS
-from harness.suites import ALONE, QUICK
+from harness.suites import LISTED_SUITES
 
 ROOT = Path(__file__).parent.parent
 lock = import_program("lock")
@@ -33,7 +33,8 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
 
 
 @pytest.mark.parametrize(
-    ("suite", "names"), [("quick", "a"), ("slow", "bce"), ("newest", "d"), ("alone", "f"), ("release", "gh")]
+    ("suite", "names"),
+    [("quick", "a"), ("slow", "bce"), ("newest", "d"), ("alone", "f"), ("release", "gh"), ("background", "i")],
 )
 def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) -> None:
     files = {
@@ -41,13 +42,14 @@ def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) 
         "tests/unit/test_two.py": "@pytest.mark.release\ndef test_g(): pass",
         "tests/integration/test_cluster_hosts.py": "def test_f(): pass\n@pytest.mark.release\ndef test_h(): pass",
         "tests/integration/test_agents.py": "def test_c(): pass\n@pytest.mark.newest\ndef test_d(): pass",
+        "tests/test_site.py": "def test_i(): pass",
         "tests/unity/test_other.py": "def test_e(): pass",
     }
     output = run_pytest(tmp_path, files, "--suite", suite).stdout
     assert sorted(re.findall(r"::test_(\w) PASSED", output)) == [*names]
 
 
-@pytest.mark.parametrize("entry", [*QUICK, *ALONE])
+@pytest.mark.parametrize("entry", [entry for entries in LISTED_SUITES.values() for entry in entries])
 def test_each_test_listed_in_a_suite_exists(entry: str) -> None:
     path, _, function = entry.partition("::")
     assert (ROOT / path).exists()

@@ -10,6 +10,7 @@ from playwright.async_api import Browser
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, survive_the_loss_of_a_node
 from harness.node import running_node
+from harness.suites import for_release
 
 SCENARIOS = FEATURES | BROWSER_FEATURES
 
@@ -41,7 +42,7 @@ async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 
 
-@pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
+@pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])
 async def test_a_call_with_the_livekit_js_sdk_continues_when_a_node_is_killed(
     browser: Browser, tmp_path: Path, has_two_connections: bool
 ) -> None:

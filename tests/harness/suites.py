@@ -6,6 +6,7 @@
 | release | `test-release` | those with the marker `release`, which repeat a behaviour with further seeds or variants |
 | quick | `test` | those in `QUICK` without the marker `slow`; they need no root, browser or network |
 | alone | `test-slow` | those in `ALONE`, which run one at a time |
+| background | `test-slow` | those in `BACKGROUND`, which CI runs in the idle time of the tests that run alone |
 | slow | `test-slow` | all others, which run in parallel |
 """
 
@@ -56,6 +57,7 @@ ALONE = (
     "tests/browser/test_high_latency.py",
     "tests/browser/test_large_meeting.py",
     "tests/browser/test_many_subscribers.py",
+    "tests/browser/test_meeting.py",
     "tests/browser/test_native_media.py",
     "tests/browser/test_network_conditions.py",
     "tests/browser/test_regions.py",
@@ -63,7 +65,22 @@ ALONE = (
 )
 """Files and test functions that fail by chance if other tests take the processor from them."""
 
-LISTED_SUITES = {"quick": QUICK, "alone": ALONE}
+BACKGROUND = (
+    "tests/integration/test_admin_schema.py",
+    "tests/integration/test_cli_config.py",
+    "tests/integration/test_cli_token.py",
+    "tests/integration/test_js_package.py",
+    "tests/properties/test_remote_room_owner.py",
+    "tests/test_installed_twice.py",
+    "tests/test_make_builds.py",
+    "tests/test_packaging.py",
+    "tests/test_site.py",
+    "tests/test_suites.py",
+    "tests/unit/signaling",
+)
+"""Folders and files whose slow tests need much processor time, but depend on no timer."""
+
+LISTED_SUITES = {"quick": QUICK, "alone": ALONE, "background": BACKGROUND}
 
 
 def is_listed(node_id: str, entries: tuple[str, ...]) -> bool:
@@ -77,7 +94,7 @@ def suite_of(item: pytest.Item) -> str:
             return marker
     if is_listed(item.nodeid, QUICK) and not item.get_closest_marker("slow"):
         return "quick"
-    return "alone" if is_listed(item.nodeid, ALONE) else "slow"
+    return next((suite for suite in ("alone", "background") if is_listed(item.nodeid, LISTED_SUITES[suite])), "slow")
 
 
 def slow(*values: object) -> list[object]:
@@ -97,7 +114,7 @@ def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--suite", choices=("quick", "slow", "alone", "release", "newest"), help="run only the tests of this suite"
+        "--suite", choices=(*LISTED_SUITES, "slow", "release", "newest"), help="run only the tests of this suite"
     )
 
 

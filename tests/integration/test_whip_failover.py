@@ -14,6 +14,7 @@ from harness.cluster import ClusterNode, process_cluster, wait_until_clients_kno
 from harness.encoder import encoder
 from harness.livekit.server_api import owner_and_other, two_nodes
 from harness.node import running_node
+from harness.suites import for_release
 from harness.video_measurements import NATIVE
 from harness.waiting import wait_until
 from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, WHIP_ENABLED, ask, endpoint_url, player
@@ -45,7 +46,7 @@ def has_sessions(node: ClusterNode, room: str, *identities: str) -> bool:
     return {identity.partition("~")[0] for identity in here} >= set(identities)
 
 
-@pytest.mark.parametrize("signals", ["SIGKILL SIGTERM", "SIGTERM SIGKILL"])
+@pytest.mark.parametrize("signals", ["SIGKILL SIGTERM", *for_release("SIGTERM SIGKILL")])
 async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_where_ffmpeg_exits_with_an_error(
     tmp_path: Path, signals: str
 ) -> None:
