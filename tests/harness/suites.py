@@ -73,12 +73,11 @@ BACKGROUND = (
     "tests/properties/test_remote_room_owner.py",
     "tests/test_installed_twice.py",
     "tests/test_make_builds.py",
-    "tests/test_packaging.py",
     "tests/test_site.py",
     "tests/test_suites.py",
     "tests/unit/signaling",
 )
-"""Folders and files whose slow tests need much processor time, but depend on no timer."""
+"""Folders and files whose slow tests need much processor time, but depend on no timer and on no scheduling priority."""
 
 LISTED_SUITES = {"quick": QUICK, "alone": ALONE, "background": BACKGROUND}
 
