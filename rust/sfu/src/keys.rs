@@ -200,9 +200,14 @@ mod tests {
         let users = || (Arc::strong_count(&configs.server), Arc::strong_count(&configs.client));
         let (servers, clients) = users();
 
-        let _connections = [connect(1_200)?, connect(1_200)?, connect(1_000)?];
+        let _other = connect(1_000)?;
+        assert_eq!(users(), (servers, clients));
+        let _first = connect(1_200)?;
+        let (with_first, _) = users(); // the number of references that one server holds is up to dimpl
+        let _second = connect(1_200)?;
 
-        assert_eq!(users(), (servers + 2, clients + 2));
+        assert!(with_first > servers);
+        assert_eq!(users(), (servers + 2 * (with_first - servers), clients + 2));
         assert_eq!((configs.server.mtu(), DtlsConfigs::shared(Some(1_000))?.client.mtu()), (1_200, 1_000));
         Ok(())
     }
