@@ -28,6 +28,7 @@ DURATIONS: Final = {
     "bench": Duration(4, 12),
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
+    "bench-calls": Duration(2, 30),
     "bench-cluster": Duration(11, 30),
     "bench-core": Duration(7, 25),
     "bench-gateway": Duration(8, 45),

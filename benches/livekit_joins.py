@@ -7,8 +7,6 @@ make bench-livekit ARGS="--write"   # and puts it into docs/internals/benchmarks
 from __future__ import annotations
 
 import asyncio
-import base64
-import gzip
 import json
 import sys
 import tempfile
@@ -22,12 +20,13 @@ from typing import NamedTuple
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from aiohttp import ClientSession
-from livekit.protocol.rtc import JoinRequest, SessionDescription, SignalRequest, SignalResponse, WrappedJoinRequest
+from call_setup import thread_seconds
+from livekit.protocol.rtc import JoinRequest, SessionDescription, SignalRequest, SignalResponse
 from loaded_node import ADMIN_API
 from page import Row, Section, check_condition, describe_origin, format_ratio, options, report
 
-from harness.offers import data_channel, media, offer
 from harness.process import NodeProcess, serving_process
+from harness.scripted_calls import encode_join_request, first_livekit_offer
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from palaver.signaling.tokens import mint
@@ -44,8 +43,7 @@ BAR = 2
 """Maximum ratio between the processor times of a LiveKit join and a Palaver join."""
 HEAD = ("CPU of a Palaver node", "LiveKit's protocol", "Palaver's protocol", "ratio")
 LIMITS = ("--set", "limits.requests_per_second=100000", "--set", "limits.request_burst=100000")
-OFFER = offer(*[media("opus", "a=recvonly")] * 3, *[media("VP8", "a=recvonly")] * 3, data_channel())
-"""First offer of LiveKit's SDKs."""
+OFFER = first_livekit_offer()
 
 Join = Callable[[ClientSession, str, str, bool], Awaitable[None]]
 
@@ -68,9 +66,7 @@ async def join_palaver(http: ClientSession, url: str, token: str, has_media: boo
 
 async def join_livekit(http: ClientSession, url: str, token: str, has_media: bool) -> None:
     description = SessionDescription(type="offer", sdp=OFFER, id=1) if has_media else None
-    request = gzip.compress(JoinRequest(publisher_offer=description).SerializeToString())
-    wrapped = WrappedJoinRequest(compression=WrappedJoinRequest.GZIP, join_request=request)
-    query = {"access_token": token, "join_request": base64.urlsafe_b64encode(wrapped.SerializeToString()).decode()}
+    query = {"access_token": token, "join_request": encode_join_request(JoinRequest(publisher_offer=description))}
     async with http.ws_connect(f"{url}/rtc/v1", params=query) as socket:
         last = "answer" if has_media else "join"
         while SignalResponse.FromString(await socket.receive_bytes()).WhichOneof("message") != last:
@@ -80,24 +76,17 @@ async def join_livekit(http: ClientSession, url: str, token: str, has_media: boo
             pass
 
 
-def cpu_seconds(node: NodeProcess) -> float:
-    """Return the CPU time of all threads of a node so far, in seconds."""
-    # /proc/PID/stat counts in steps of 10 ms, which is too coarse for one round.
-    threads = Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
-
-
 async def measure(node: NodeProcess, join: Join, has_media: bool, numbers: count[int], joins: int) -> float:
     """Return the node's CPU time per join, in milliseconds."""
     url = node.url.removesuffix("/v1").replace("ws:", "http:")
     tokens = [
         mint(KEY_ID, SECRET, identity=f"guest{next(numbers)}", room="bench", now=time.time()) for _ in range(joins)
     ]
-    before = cpu_seconds(node)
+    before = sum(thread_seconds(node))
     async with ClientSession() as http:
         for token in tokens:
             await join(http, url, token, has_media)
-    return (cpu_seconds(node) - before) / joins * 1000
+    return (sum(thread_seconds(node)) - before) / joins * 1000
 
 
 async def compare(node: NodeProcess, has_media: bool, numbers: count[int], amount: WorkAmount) -> Row:

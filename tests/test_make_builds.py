@@ -26,7 +26,16 @@ case "$*" in *palaver-media* | *--workspace*) echo "$3" > "$folder/lib_engine.so
 case "$*" in *palaver-callers*) touch "$folder/palaver-callers";; esac
 """
 BENCH_TARGETS = re.findall(r"^(bench[a-z-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-WITH_MEDIA = {"bench", "bench-page", "bench-agents", "bench-livekit", "bench-media", "bench-networks", "bench-regions"}
+WITH_MEDIA = {
+    "bench",
+    "bench-page",
+    "bench-agents",
+    "bench-calls",
+    "bench-livekit",
+    "bench-media",
+    "bench-networks",
+    "bench-regions",
+}
 
 
 class Clone:

@@ -59,6 +59,12 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
         assert row in output
 
 
+def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_another_room() -> None:
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "call_setup.py", "--quick"], text=True)
+    assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6
+    assert re.search(r"longest wait of another room[^|]+\| [\d,]+ ms", output)
+
+
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers
 @pytest.mark.timeout(900)  # the first run installs LiveKit's Agents SDK
 def test_voice_agent_benchmark_reports_the_audio_gap_after_a_worker_is_killed_or_frozen() -> None:
