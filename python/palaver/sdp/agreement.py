@@ -98,7 +98,8 @@ class NegotiatedSections(Struct, frozen=True):
     def description(self, offer: Offer, *, simulcast: bool = False) -> Description:
         """Rewrite a client's offer for the engine, without unsupported parts. With `simulcast`, all encodings are included."""
         accepted = {section.mid: section for section in offer.accepted}
-        mids = [self.tag, *(mid for mid in accepted if mid != self.tag)]
+        # The native engine requires the group in the order of its sections, where a recycled m-line comes last.
+        mids = [self.tag, *(s.mid for s in self.engine if s.mid in accepted and s.mid != self.tag)]
         lines = [*PLAIN_SESSION, f"a=group:BUNDLE {' '.join(mids)}"]
         if "ice-lite" in offer.session:
             lines += ["a=ice-lite", *_checked_candidates(offer.transport.candidates)]
