@@ -62,6 +62,7 @@ __all__ = [
     "HeartbeatReplyCache",
     "HeartbeatReplyContext",
     "Histogram",
+    "InputCounters",
     "KeyManager",
     "LoadRun",
     "MembershipTable",
@@ -75,12 +76,14 @@ __all__ = [
     "Outbox",
     "Outboxes",
     "PairwiseLinks",
+    "ProcessStallDetector",
     "ProductionNode",
     "RateLimit",
     "RelayReplicationQueue",
     "ReplayGuard",
     "RequestTracker",
     "RoomEventListener",
+    "SocketReader",
     "State",
     "StateStore",
     "WriteAheadLog",
@@ -1468,6 +1471,60 @@ class FrameParser:
 
         Raise FrameError for a protocol violation, and MessageSizeError for a message above ``max_bytes``; the parser cannot be
         used afterwards. Raise ValueError if ``buffer`` is too short.
+        """
+
+@disjoint_base
+class InputCounters:
+    """Base class with the counters of the messages that the clients of a gateway have sent."""
+
+    def __new__(cls, *_arguments: Any, **_named: Any) -> Self: ...
+    messages_in: int
+    bytes_in: int
+    """Payload bytes of received data frames."""
+
+@disjoint_base
+class SocketReader:
+    """Base class for the asyncio protocol of a client's WebSocket. Runs no Python code for messages that the fast path takes.
+
+    Uses ``fast_path`` and ``is_open`` of the connection, and ``read_buffer``, ``counters``, ``may_read`` and
+    ``settings.max_message_bytes`` of the table. The subclass must have these methods:
+
+    - ``_read(buffer, start, end)`` gets the data that the fast path has declined.
+    - ``_defer(buffer, size)`` gets the data that must wait, because ``may_read`` has returned False.
+    - ``_fast_path_failed(error)`` gets an exception of the fast path.
+    """
+
+    def __new__(cls, connection: Any, table: Any, /) -> Self: ...
+    _connection: Any
+    _table: Any
+    _parser: FrameParser
+    _has_activity: bool
+    """Flag that every read sets."""
+
+    def get_buffer(self, sizehint: int, /) -> memoryview: ...
+    def buffer_updated(self, nbytes: int, /) -> None: ...
+    def _may_read(self) -> bool:
+        """Return whether received data may be processed now. A connection that is closing never waits."""
+
+@final
+class ProcessStallDetector:
+    """Detector of periods longer than ``stall_seconds`` in which this process did not run, as in a live migration.
+
+    Call ``check`` several times a second, and ``check`` or ``guard`` before handling any data from a socket.
+    """
+
+    def __new__(cls, clock: Callable[[], float], stall_seconds: float) -> Self: ...
+    def check(self) -> bool:
+        """Return whether the process has stalled since the previous call."""
+
+    @property
+    def has_recently_stalled(self) -> bool:
+        """Whether a stall was detected within the last ``stall_seconds``."""
+
+    def guard(self, may_continue: Callable[[], bool], /) -> bool:
+        """Return True while the process runs normally. After a stall, return ``may_continue()`` until that is True.
+
+        ``may_continue`` must call ``check``, which reports the stall.
         """
 
 @disjoint_base

@@ -28,6 +28,7 @@ REASONS: Final[dict[type, str]] = {
             _native.FastPathContext, _native.FrameParser, _native.HeartbeatReplyCache, _native.HeartbeatReplyContext,
             _native.Histogram, _native.OfferAnswer, _native.Outbox, _native.Outboxes, _native.RateLimit,
             _native.RelayReplicationQueue, _native.RequestTracker, _native.RoomEventListener,
+            _native.InputCounters, _native.ProcessStallDetector, _native.SocketReader,
         ),
         "it belongs to the message path of a running node",
     ),

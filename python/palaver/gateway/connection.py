@@ -26,54 +26,32 @@ from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
 from palaver.gateway.refusal import FIRST_MESSAGE
-from palaver.native import FrameParser, Outbox
+from palaver.native import FrameParser, Outbox, SocketReader
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import FastPathHandler
 
 
-class FrameReader(asyncio.BufferedProtocol):
+class FrameReader(SocketReader, asyncio.BufferedProtocol):
     """asyncio protocol of an upgraded WebSocket. Parses frames and passes whole messages to the message handler.
+
+    The base class receives the data, and lets the native core handle SDP, candidates and heartbeats without Python.
 
     All sockets share one read buffer. A connection allocates memory only while it has an incomplete frame or message.
     """
 
-    __slots__ = (
-        "_connection",
-        "_control_frames",
-        "_has_activity",
-        "_is_binary_known",
-        "_parser",
-        "_table",
-        "awaits_pong",
-    )
+    __slots__ = ("_control_frames", "_is_binary_known", "awaits_pong")
+
+    _connection: WebSocketConnection
+    _table: ConnectionTable
 
     def __init__(self, connection: WebSocketConnection, table: ConnectionTable) -> None:
-        self._table = table
-        self._connection = connection
-        self._parser = FrameParser()
         self._is_binary_known = False  # `connection.binary` is set with the first message
         self._control_frames: RateLimiter | None = None
-        self._has_activity = True
         self.awaits_pong = False
 
     # --- what the transport calls ---
-
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._table.read_buffer
-
-    def buffer_updated(self, nbytes: int) -> None:
-        self._has_activity = True
-        buffer, consumed = self._table.read_buffer, 0
-        if not self._may_read():
-            self._defer(buffer[:nbytes])
-            return
-        fast_path = self._connection.fast_path
-        if fast_path is not None and self._parser.is_between_messages:
-            consumed = self._read_fast_path(fast_path, buffer, nbytes)
-        if consumed < nbytes:
-            self._read(buffer, consumed, nbytes)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._connection.clean_up()
@@ -87,16 +65,15 @@ class FrameReader(asyncio.BufferedProtocol):
     # --- what the connection calls ---
 
     def release(self) -> None:
-        """Drop deferred data and the reference to the connection, after the socket was closed."""
+        """Drop deferred data after the socket was closed."""
         self._table.deferred_data.pop(self, None)
-        del self._connection
 
     def feed(self, data: bytes) -> None:
         """Process data that arrived together with the upgrade request."""
         if self._may_read():
             self._read(data, 0, len(data))
         else:
-            self._defer(data)
+            self._defer(data, len(data))
 
     def feed_deferred(self, data: bytes) -> None:
         """Process data that was buffered while the node recovered from a stall, and resume reading from the socket."""
@@ -129,27 +106,16 @@ class FrameReader(asyncio.BufferedProtocol):
 
     # --- messages and control frames ---
 
-    def _may_read(self) -> bool:
-        may_read = self._table.may_read
-        return may_read is None or may_read() or not self._connection.is_open
-
-    def _defer(self, data: bytes | memoryview) -> None:
+    def _defer(self, buffer: bytes | memoryview, size: int) -> None:
         deferred = self._table.deferred_data
-        deferred[self] = deferred.get(self, b"") + data
+        deferred[self] = deferred.get(self, b"") + buffer[:size]
         self._connection.pause_reading()
 
-    def _read_fast_path(self, fast_path: FastPathHandler, buffer: memoryview, size: int) -> int:
-        """Let the native core handle SDP, candidates and heartbeats without Python. Return the bytes of `buffer` consumed."""
-        table = self._table
+    def _fast_path_failed(self, error: Exception) -> None:
         try:
-            consumed, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
+            raise error  # for the traceback in the log
         except Exception:
-            table.handler_failed(self._connection)
-            return 0
-        counters = table.counters
-        counters.messages_in += messages
-        counters.bytes_in += payload
-        return consumed
+            self._table.handler_failed(self._connection)
 
     def _read(self, buffer: bytes | memoryview, start: int, end: int) -> None:
         connection, table, parser = self._connection, self._table, self._parser

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any
 
 from palaver.gateway.frames import ABNORMAL, NO_STATUS
-from palaver.native import Outboxes
+from palaver.native import InputCounters, Outboxes
 from palaver.protocol.close_codes import CloseCode
 
 OTHER_CODE = 0
@@ -15,7 +15,7 @@ OTHER_CODE = 0
 _NAMED_CODES = frozenset(CloseCode) | {1001, NO_STATUS, ABNORMAL, 1008, 1010, 1012, 1013, 1014}
 
 
-class GatewayCounters:
+class GatewayCounters(InputCounters):
     """Counters since the start. Only `connections_open` and `half_open` can decrease."""
 
     def __init__(self, outboxes: Outboxes[Any]) -> None:
@@ -28,9 +28,6 @@ class GatewayCounters:
         """Ended connections by close code, from either side. 1006: no CLOSE frame, 0: an unregistered code."""
         self.refused: Counter[int] = Counter()
         """Refused handshakes by HTTP status. 0 counts sockets that were closed without a response."""
-        self.bytes_in = 0
-        """Payload bytes of received data frames."""
-        self.messages_in = 0
         self.pings_in = 0
         self.pings_out = 0
         self.pongs_in = 0

@@ -82,6 +82,7 @@ class RoomRouterDriver:
         )
         router.roster.set_location(*self._location)
         self.forwarding.start(router, plane.messages)
+        gateway.table.may_read = router.native_may_read
         if self._worker_handoff is not None:
             gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner))
         self.announce_capacity()

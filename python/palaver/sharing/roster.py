@@ -28,30 +28,6 @@ MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool]
 this node may own rooms yet (`NodeRoster.is_settled`)."""
 
 
-class ProcessStallDetector:
-    """Detector of periods in which this process did not run, as in a live migration of its virtual machine.
-
-    Call `check` several times a second, and before handling any data from a socket.
-    """
-
-    def __init__(self, clock: Callable[[], float]) -> None:
-        self._clock = clock
-        self._checked_at, self._woke_at = clock(), float("-inf")
-
-    def check(self) -> bool:
-        """Return whether the process has stalled since the previous call."""
-        now = self._clock()
-        has_stalled = now - self._checked_at > STALL_SECONDS
-        if has_stalled:
-            self._woke_at = now
-        self._checked_at = now
-        return has_stalled
-
-    @property
-    def has_recently_stalled(self) -> bool:
-        return self._clock() - self._woke_at < STALL_SECONDS
-
-
 @dataclass(eq=False, repr=False, kw_only=True)
 class NodeRoster:
     """List of the members that this node has links with. Decides when this node may own rooms.

@@ -25,7 +25,7 @@ from msgspec.structs import replace
 
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarnation
-from palaver.native import HeartbeatReplyContext
+from palaver.native import HeartbeatReplyContext, ProcessStallDetector
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import placement, wire
 from palaver.sharing.client_links import ClientTrafficLinks
@@ -46,7 +46,7 @@ from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
-from palaver.sharing.roster import PROBE_NUMBER, NodeRoster, ProcessStallDetector
+from palaver.sharing.roster import PROBE_NUMBER, STALL_SECONDS, NodeRoster
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
@@ -108,7 +108,9 @@ class RoomRouter:
         self._write = write
         self._local_nodes: frozenset[str] = frozenset()
         """Ids of the nodes on this machine. These nodes fail together, so replicas go to other machines if there are any."""
-        self._stall_detector = ProcessStallDetector(clock)
+        self._stall_detector = ProcessStallDetector(clock, STALL_SECONDS)
+        self.native_may_read: Callable[[], bool] = partial(self._stall_detector.guard, self.may_read)
+        """Equivalent of `may_read` that runs Python code only after a stall."""
         self._buffered: list[tuple[NodeIncarnation, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
         self._pieces: dict[NodeIncarnation, bytearray] = {}

@@ -61,6 +61,8 @@ mod _native {
         relay_replication::RelayReplicationQueue,
         request_tracker::RequestTracker,
         room_event_listener::{RoomEventListener, broadcast_event},
+        socket_reader::{InputCounters, SocketReader},
+        stall_detector::ProcessStallDetector,
     };
     #[pymodule_export]
     use crate::toolkit::{

@@ -207,7 +207,7 @@ impl FastPath {
     }
 
     #[pyo3(signature = (buffer, size, max_payload, /))]
-    fn take(
+    pub(crate) fn take(
         &mut self,
         py: Python<'_>,
         buffer: PyBuffer<u8>,

@@ -30,7 +30,7 @@ pub(crate) struct FrameParser(palaver_signaling::FrameParser);
 impl FrameParser {
     #[new]
     #[pyo3(signature = (binary = None))]
-    fn new(binary: Option<bool>) -> Self {
+    pub(crate) fn new(binary: Option<bool>) -> Self {
         Self(binary.map_or_else(Default::default, palaver_signaling::FrameParser::resumed))
     }
 
@@ -40,7 +40,7 @@ impl FrameParser {
     }
 
     #[getter]
-    const fn is_between_messages(&self) -> bool {
+    pub(crate) const fn is_between_messages(&self) -> bool {
         self.0.is_between_messages()
     }
 
