@@ -13,9 +13,9 @@ use str0m::error::{ProtoError, SctpError};
 use str0m::format::Codec;
 use str0m::ice::{StunMessage, TransId};
 use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt};
-use str0m::net::{Protocol, Receive};
+use str0m::net::{Protocol, Receive, Transmit};
 use str0m::rtp::Ssrc;
-use str0m::{Candidate, Input, Output, Rtc, RtcError};
+use str0m::{Candidate, IceCreds, Input, Output, Rtc, RtcError};
 
 use crate::capabilities::{negotiable, outgoing_format};
 use crate::data::{
@@ -28,6 +28,7 @@ use crate::leaky_bucket::LeakyBucket;
 use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
+use crate::stun::{DEFAULT_PRIORITY, is_success_response};
 
 /// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
 const UNUSED_SSRC: u32 = 0;
@@ -92,10 +93,12 @@ pub(crate) struct Peer {
     pub(crate) is_paced: bool,
     /// Time at which the peer's bandwidth was last divided because a track that the peer receives was due for its review.
     pub(crate) reviewed_at: Option<Instant>,
-    /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only answers checks.
+    /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only responds to the peer's checks.
     pub(crate) is_full_agent: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
     checks: Option<Vec<ConnectivityCheck>>,
+    /// ICE credentials in the peer's last SDP, which str0m does not expose.
+    remote_credentials: Option<IceCreds>,
     /// STUN user name of the peer, and the time of its latest connectivity check. None until data have arrived.
     last_check: Option<(String, Instant)>,
     /// Arrival time of the latest authentic RTP packet. RTCP sender reports of a peer that has sent no media are ignored.
@@ -116,6 +119,8 @@ struct ConnectivityCheck {
     protocol: Protocol,
     from: SocketAddr,
     user: String,
+    /// Whether the peer has yet to nominate the address, and has got no triggered check there.
+    needs_triggered_check: bool,
 }
 
 impl Peer {
@@ -147,6 +152,7 @@ impl Peer {
             reviewed_at: None,
             is_full_agent,
             checks: (!is_full_agent).then(Vec::new),
+            remote_credentials: None,
             last_check: None,
             last_media: None,
             unsent: SendQueues::default(),
@@ -183,6 +189,8 @@ impl Peer {
 
     pub(crate) fn answer(&mut self, offer: SdpOffer) -> Result<String, RtcError> {
         self.pending = None;
+        self.remote_credentials =
+            offer.media_lines.iter().find_map(|media| media.ice_creds()).or(offer.session.ice_creds());
         let ufrag = self.ufrag();
         self.lend_streams();
         let answer = guarded(|| self.rtc.sdp_api().accept_offer(offer)).map(|answer| answer.to_sdp_string());
@@ -225,6 +233,8 @@ impl Peer {
 
     pub(crate) fn accept(&mut self, answer: SdpAnswer) -> Result<(), RtcError> {
         let (pending, offer) = self.pending.take().ok_or(RtcError::ChangesOutOfOrder)?;
+        self.remote_credentials =
+            answer.media_lines.iter().find_map(|media| media.ice_creds()).or(answer.session.ice_creds());
         let ufrag = self.ufrag();
         self.lend_streams();
         let accepted = guarded(|| self.rtc.sdp_api().accept_answer(pending, answer));
@@ -321,10 +331,32 @@ impl Peer {
             return;
         };
         let user = user.to_owned();
-        checks.retain(|check| (check.protocol, check.from) != (protocol, from));
-        if checks.len() < MAX_CHECKS {
-            checks.push(ConnectivityCheck { protocol, from, user });
+        if let Some(known) = checks.iter_mut().find(|check| (check.protocol, check.from) == (protocol, from)) {
+            known.user = user;
+        } else if checks.len() < MAX_CHECKS {
+            checks.push(ConnectivityCheck { protocol, from, user, needs_triggered_check: !check.use_candidate() });
         }
+    }
+
+    /// Return the triggered check (RFC 8445 § 7.3.1.4) that must follow a STUN message of str0m, if that is the response to the first
+    /// check from an address which the peer has not nominated.
+    ///
+    /// A lite agent need not send checks. But Pion nominates a pair only when it gets a check there, or else with its timer of 200 ms.
+    /// str0m responds only to authenticated checks, and ignores the response to the triggered check.
+    pub(crate) fn triggered_check(&mut self, response: &Transmit) -> Option<Transmit> {
+        let &Transmit { proto, source, destination, .. } = response;
+        let check =
+            self.checks.as_mut()?.iter_mut().find(|check| (check.protocol, check.from) == (proto, destination))?;
+        if !is_success_response(&response.contents) || !std::mem::take(&mut check.needs_triggered_check) {
+            return None;
+        }
+        let ufrag = self.ufrag();
+        let remote = self.remote_credentials.as_ref()?;
+        let user = format!("{}:{ufrag}", remote.ufrag);
+        let check = StunMessage::binding_request(&user, TransId::new(), false, 0, DEFAULT_PRIORITY, false);
+        let mut bytes = [0; MAX_STUN_BYTES];
+        let length = check.to_bytes(Some(remote.pass.as_bytes()), &mut bytes, hmac).ok()?;
+        Some(Transmit { proto, source, destination, contents: bytes[..length].to_vec().into() })
     }
 
     /// Treat the address of the peer's first DTLS packet as nominated, without waiting for the peer's own ICE nomination.

@@ -510,6 +510,7 @@ impl Sfu {
                     break;
                 }
                 Ok(Output::Transmit(transmit)) => {
+                    self.outbox.push(&transmit);
                     if !is_stun(&transmit.contents) {
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
@@ -517,9 +518,10 @@ impl Sfu {
                         peer.packet_rate.add(CHECK_COST, now);
                         if peer.is_full_agent {
                             self.demux.expect(transmit.proto, transmit.destination, id);
+                        } else if let Some(check) = peer.triggered_check(&transmit) {
+                            self.outbox.push(&check);
                         }
                     }
-                    self.outbox.push(&transmit);
                 }
                 Ok(Output::Event(event)) => match event {
                     RtcEvent::RtpPacket(packet) => {

@@ -9,6 +9,8 @@ use crate::sfu::is_stun;
 const HEADER: usize = 20;
 /// Message type of a connectivity check.
 const BINDING_REQUEST: [u8; 2] = [0, 1];
+/// Message type of the response to a successful connectivity check.
+const BINDING_SUCCESS: [u8; 2] = [1, 1];
 /// Types of attributes (RFC 8489 § 18.3, RFC 8445 § 16.1).
 const USERNAME: [u8; 2] = [0, 6];
 const MESSAGE_INTEGRITY: [u8; 2] = [0, 8];
@@ -16,7 +18,7 @@ const PRIORITY: [u8; 2] = [0, 0x24];
 /// Size of the attribute MESSAGE-INTEGRITY with its type and length, in bytes.
 const INTEGRITY_SIZE: usize = 24;
 /// Priority of a peer-reflexive candidate with the highest local preference (RFC 8445 § 5.1.2.1).
-const DEFAULT_PRIORITY: u32 = 110 << 24 | 0xff_ffff;
+pub(crate) const DEFAULT_PRIORITY: u32 = 110 << 24 | 0xff_ffff;
 /// Maximum number of attributes that are searched. A connectivity check has fewer than ten.
 const MAX_ATTRIBUTES: usize = 16;
 
@@ -39,6 +41,10 @@ fn find_attribute(message: &[u8], wanted: [u8; 2]) -> Option<(usize, &[u8])> {
 /// Anybody can send these messages, so they are not parsed or verified further until they name a peer.
 pub(crate) fn local_ufrag(message: &[u8]) -> Option<&[u8]> {
     find_attribute(message, USERNAME)?.1.split(|&byte| byte == b':').next()
+}
+
+pub(crate) fn is_success_response(message: &[u8]) -> bool {
+    message.starts_with(&BINDING_SUCCESS)
 }
 
 /// Return whether a datagram is a connectivity check without the attribute PRIORITY. RFC 8445 § 7.1.1 and str0m require the attribute,

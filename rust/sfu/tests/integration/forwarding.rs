@@ -805,6 +805,64 @@ impl World {
     }
 }
 
+impl World {
+    /// Remove the datagrams from the outbox, and return the connectivity checks among them, which must be valid for a client.
+    fn take_triggered_checks(&mut self, client: usize) -> Vec<SocketAddr> {
+        let Client { name, rtc, .. } = &mut self.clients[client];
+        let credentials = rtc.direct_api().local_ice_credentials();
+        let hmac = |key: &[u8], parts: &[&[u8]]| from_feature_flags().sha1_hmac_provider.sha1_hmac(key, parts);
+        let (mut responded, mut checked) = (Vec::new(), Vec::new());
+        for (route, bytes) in self.sfu.outbox.iter() {
+            let Ok(message) = StunMessage::parse(bytes) else { continue };
+            if message.is_binding_request() {
+                assert!(responded.contains(&route), "Pion nominates only a pair that has already succeeded");
+                assert_eq!(message.username(), Some(format!("{}:{name}", credentials.ufrag).as_str()));
+                assert!(message.verify(credentials.pass.as_bytes(), hmac) && message.ice_controlled().is_some());
+                checked.push(route.to);
+            } else {
+                responded.push(route);
+            }
+        }
+        self.sfu.outbox.clear();
+        checked
+    }
+}
+
+#[test]
+fn the_first_authenticated_check_from_each_address_triggers_a_check_so_that_pion_nominates_at_once() {
+    let mut world = World::new(&[None]);
+    let (first, second) = (world.clients[0].at, SocketAddr::from(([10, 0, 1, 1], 5001)));
+    let check = world.connectivity_check(0);
+    world.receive(second, &binding_request(&format!("{}:x", world.clients[0].name)));
+    assert!(world.sfu.outbox.is_empty(), "a check with a wrong password triggers nothing");
+    for (from, expected) in [(first, &[first][..]), (first, &[]), (second, &[second])] {
+        world.receive(from, &check);
+        assert_eq!(world.take_triggered_checks(0), expected);
+    }
+
+    world.go_on(Duration::from_secs(1));
+    assert!(world.seen.contains(&Event::State(0, State::Connected)));
+    world.receive(SocketAddr::from(([10, 0, 1, 1], 5002)), &check);
+    assert_eq!(world.take_triggered_checks(0), [], "the client has chosen its address");
+}
+
+#[test]
+fn a_check_that_overtakes_the_answer_triggers_a_check_when_the_answer_arrives() {
+    let mut world = World::new(&[]);
+    let offer = world.sfu.offer(0, &[], false, world.now).unwrap();
+    let attribute = |name| offer.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_owned();
+    let (at, mut rtc) = (SocketAddr::from(([10, 0, 1, 1], 5000)), Rtc::new(world.now));
+    let answer = rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();
+    let (name, password) = (attribute("a=ice-ufrag:"), attribute("a=ice-pwd:"));
+    world.clients.push(Client { name, password, ..Client::new(at, rtc) });
+
+    let check = world.connectivity_check(0);
+    world.receive(at, &check);
+    assert_eq!(world.take_triggered_checks(0), []);
+    world.sfu.accept(0, &answer.to_sdp_string(), world.now).unwrap();
+    assert_eq!(world.take_triggered_checks(0), [at]);
+}
+
 #[test]
 fn sfu_drops_a_packet_flood_of_one_peer_and_still_serves_other_peers() {
     let mut world = World::new(&[None, None]);
