@@ -122,6 +122,27 @@ async def test_livekit_go_sdk_receives_more_tracks_after_it_has_published(
             await gus.receives(f"guest{number}", "audio")
 
 
+async def test_livekit_go_sdk_can_send_a_message_as_soon_as_it_has_connected(
+    node: RunningNode, program: list[Path]
+) -> None:
+    async with ours(node, "otto") as otto, process_client(program, has_two_connections=True) as gus:
+        heard: list[str] = []
+        otto.on("message", lambda event: heard.append(event["data"]))
+        await join(gus, node, "gus", greeting="hello")
+        await wait_until(lambda: heard == ["hello"], "the message arrives")
+
+
+async def test_livekit_go_sdk_connects_and_publishes_without_the_grant_to_subscribe(
+    node: RunningNode, program: list[Path]
+) -> None:
+    async with process_client(program, has_two_connections=True) as gus:
+        await join(gus, node, "gus", grants={"can_subscribe": False})
+        await gus.run("speak")
+        (participant,) = node.node.plane.sessions.rooms[ROOM].participants.values()
+        assert not participant.grants.can_subscribe
+        await wait_until(lambda: participant.producers, "the track is published")
+
+
 async def test_idle_livekit_go_sdk_client_keeps_its_connection(
     node: RunningNode, program: list[Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:

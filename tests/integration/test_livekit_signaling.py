@@ -29,6 +29,12 @@ async def test_livekit_client_gets_an_sdp_offer_even_in_an_empty_room() -> None:
         assert offer.sdp.startswith("v=0") and "a=ice-ufrag:" in offer.sdp
 
 
+async def test_livekit_go_sdk_is_told_to_wait_only_for_the_connection_that_the_node_offers() -> None:
+    async with running_node(doors=LIVEKIT) as node, joined(node, node.token("gus", "r"), "/rtc?sdk=go") as gus:
+        assert (await receive(gus, "join")).join.subscriber_primary
+        assert "m=application" in (await receive(gus, "offer")).offer.sdp
+
+
 async def test_livekit_client_learns_why_its_token_is_refused() -> None:
     async with running_node(doors=LIVEKIT) as node, ClientSession() as http:
         root = node.url.removesuffix("/v1").replace("ws:", "http:")

@@ -19,7 +19,7 @@ SUPPORTED = {
     ),
     "JoinResponse": (
         "room participant other_participants server_version ice_servers server_region ping_timeout ping_interval "
-        "server_info enabled_publish_codecs fast_publish"
+        "server_info enabled_publish_codecs fast_publish subscriber_primary"
     ),
     "Room": (
         "sid name max_participants creation_time creation_time_ms metadata num_participants num_publishers "
@@ -111,7 +111,7 @@ SUPPORTED = {
 """Fields that the node fills or honours, by message."""
 DIFFERENT = {
     "SignalResponse": ("trickle subscription_permission_update store_data_blob_response get_data_blob_response"),
-    "JoinResponse": "subscriber_primary alternative_url client_configuration sif_trailer",
+    "JoinResponse": "alternative_url client_configuration sif_trailer",
     "Room": "enabled_codecs empty_timeout departure_timeout turn_password version",
     "Codec": "fmtp_line",
     "ParticipantInfo": "region kind_details",

@@ -251,6 +251,8 @@ class LiveKitParticipant(ClientEventListener):
             server_info=self._server_info,
             server_version=SERVER_INFO.version,
             server_region=self._server_info.region,
+            # Otherwise the Go SDK waits for its own first offer, which it delays, and sends data before its channels are open.
+            subscriber_primary=self._subscriber is not None and request.client_info.sdk == ClientInfo.GO,
             fast_publish=True,
             enabled_publish_codecs=[Codec(mime=mime) for mime in MIME_TYPES if mime.partition("/")[2] not in broken],
             ice_servers=self._ice_servers(joined),

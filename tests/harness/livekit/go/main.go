@@ -20,6 +20,8 @@ type joinOptions struct {
 	SinglePeerConnection bool
 	// SpeakAtJoin puts the microphone into the join request, which needs a single peer connection.
 	SpeakAtJoin bool
+	// Greeting is a reliable message that is sent as soon as the SDK has connected.
+	Greeting string
 }
 
 type participant struct {
@@ -79,7 +81,11 @@ func (p *participant) join(url, token string, options joinOptions) (err error) {
 	callback.OnReconnected = func() { p.note("reconnected") }
 	callback.OnRoomMoved = func(string, string) { p.note("moved") }
 	p.room, err = lksdk.ConnectToRoomWithToken(url, token, callback, connectOptions...)
-	return err
+	if err != nil || options.Greeting == "" {
+		return err
+	}
+	greeting := lksdk.UserData([]byte(options.Greeting))
+	return p.room.LocalParticipant.PublishDataPacket(greeting, lksdk.WithDataPublishReliable(true))
 }
 
 func (p *participant) publish(file string, source livekit.TrackSource) error {
