@@ -248,6 +248,10 @@ fn camera_unit<'a>(origin: &'a mut Option<Origin>, sfu: &'a mut Sfu) -> &'a mut 
     origin.as_mut().map_or(sfu, |origin| &mut origin.sfu)
 }
 
+fn is_check(bytes: &[u8]) -> bool {
+    bytes.starts_with(&[0, 1])
+}
+
 fn is_rtp(bytes: &[u8]) -> bool {
     matches!(bytes, [128..=191, 0..192 | 224.., ..])
 }
@@ -549,7 +553,8 @@ impl Studio {
             }
             self.sfu.wake(self.now);
             let outbox = std::mem::take(&mut self.sfu.outbox);
-            for (route, bytes) in outbox.iter() {
+            // Only Pion needs the unit's triggered check. Here it would shift the patterns of loss and jitter, which count datagrams.
+            for (route, bytes) in outbox.iter().filter(|(_, bytes)| !is_check(bytes)) {
                 self.nonces.observe(route.to, bytes);
                 if route.to == self.camera.at {
                     self.hear(Some(bytes), true);
