@@ -16,6 +16,7 @@
 //! `tracks` knows which section receives which track, and `egress` queues all media towards one peer. `pipe` carries tracks
 //! between nodes.
 
+mod applied_sections;
 mod bandwidth;
 mod bitrate_allocator;
 mod bitrate_meter;

@@ -17,6 +17,7 @@ use str0m::net::{Protocol, Receive, Transmit};
 use str0m::rtp::Ssrc;
 use str0m::{Candidate, IceCreds, Input, Output, Rtc, RtcError};
 
+use crate::applied_sections::AppliedSections;
 use crate::capabilities::{negotiable, outgoing_format};
 use crate::data::{
     DataMessage, MAX_BUFFERED_BYTES, MAX_BURST_BYTES, MAX_BURST_TIME, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendFailure,
@@ -82,6 +83,8 @@ pub(crate) struct Peer {
     pub(crate) egress: Egress,
     /// Offer of the node that has no answer yet, and its SDP.
     pending: Option<(SdpPendingOffer, String)>,
+    /// Media sections of the peer's last offer or answer. Empty after a failure, which may have changed any of them.
+    pub(crate) applied: AppliedSections,
     pub(crate) state: Option<State>,
     /// Time of str0m's next timeout for this connection.
     pub(crate) due: Option<Instant>,
@@ -144,6 +147,7 @@ impl Peer {
             translated: Vec::new(),
             egress: Egress::new(keys, now),
             pending: None,
+            applied: AppliedSections::default(),
             state: None,
             due: None,
             needs_poll: false,

@@ -12,6 +12,7 @@ use str0m::media::{MediaKind, Mid};
 use str0m::net::{Protocol, Receive};
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
+use crate::applied_sections::AppliedSections;
 use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
@@ -128,16 +129,24 @@ impl Sfu {
 
     /// Apply a peer's offer and return the answer. Create the peer if it is new.
     pub fn answer(&mut self, id: PeerId, offer: &str, now: Instant) -> Result<String, NegotiationError> {
-        let parse = || guarded(|| SdpOffer::from_sdp_string(offer).map_err(RtcError::Sdp));
-        let is_from_lite_agent = offer.lines().any(|line| line == "a=ice-lite");
+        let (reduced, applied) = match self.peers.get(id) {
+            Some(peer) => peer.applied.reduce(offer),
+            None => AppliedSections::default().reduce(offer),
+        };
+        let parsed = guarded(|| SdpOffer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?;
+        let is_from_lite_agent = parsed.session.ice_lite();
         // A failing offer leaves str0m half changed, so a new connection tries the offer first, even if the peer exists.
         let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
-        let answer = new_peer.answer(parse()?)?;
         let Some(peer) = self.peers.get(id) else {
+            let answer = new_peer.answer(parsed)?;
+            new_peer.applied = applied;
             self.add_peer(id, new_peer, now);
             return Ok(answer);
         };
-        let answer = peer.answer(parse()?)?;
+        guarded(|| new_peer.rtc.sdp_api().accept_offer((*parsed).clone().into()))?;
+        peer.applied = AppliedSections::default();
+        let answer = peer.answer(parsed)?;
+        peer.applied = applied;
         self.finish_negotiation(id, now);
         Ok(answer)
     }
@@ -163,8 +172,10 @@ impl Sfu {
 
     /// Apply the answer to the latest offer.
     pub fn accept(&mut self, id: PeerId, answer: &str, now: Instant) -> Result<(), NegotiationError> {
-        let answer = guarded(|| SdpAnswer::from_sdp_string(answer).map_err(RtcError::Sdp))?;
-        self.peers.get(id).ok_or(NegotiationError::NothingToNegotiate)?.accept(answer)?;
+        let peer = self.peers.get(id).ok_or(NegotiationError::NothingToNegotiate)?;
+        let (reduced, applied) = std::mem::take(&mut peer.applied).reduce(answer);
+        peer.accept(guarded(|| SdpAnswer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?)?;
+        peer.applied = applied;
         // A section may have got its source before this answer. Forwarding starts with an allocation, which audio never triggers later.
         if self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
             self.tracks.request_keyframes(&mut self.peers, now);
