@@ -32,6 +32,7 @@ __all__ = [
     "media_of_sdp",
     "narrow_sdp",
     "replace_lone_surrogates",
+    "split_sdp",
     "take_messages",
     "token_parts",
     "upgrade_request",

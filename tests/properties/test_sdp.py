@@ -62,7 +62,7 @@ values = st.text(st.characters(exclude_characters="\r\n\0", exclude_categories=[
 def test_sdp_validator_and_sdp_parser_report_the_same_invalid_line_number(
     lines: list[tuple[str, str]], place: int
 ) -> None:
-    """rust/signaling/src/sdp.rs says what a line is, and rtc/sdp_text.py for what is applied here."""
+    """rust/signaling/src/sdp.rs says what a line is, and sdp_sections.rs for what is applied here."""
     whole = [f"a={value}{end}" for value, end in lines]
     place = min(place, len(whole))
     before, after = "v=0\r\n" + "".join(whole[:place]), "".join(whole[place:])
@@ -71,3 +71,45 @@ def test_sdp_validator_and_sdp_parser_report_the_same_invalid_line_number(
     with pytest.raises(SdpError) as unusable:
         ParsedSdp.parse(f"{before}m=no section\r\n{after}")
     assert unusable.value.line == refused.value.body()["data"]["line"] == place + 2
+
+
+words = st.sampled_from(
+    [
+        "a=mid:",
+        "a=sendonly",
+        "a=rtpmap:",
+        "a=extmap:",
+        "a=msid:",
+        "m=audio 9 RTP 0",
+        "x",
+        "é",
+        " ",
+        "\t",
+        "\r",
+        "\x85",
+        "\x1f",
+    ]
+)
+
+
+@given(st.lists(st.tuples(st.lists(words, max_size=3).map("".join), st.sampled_from(["\r\n", "\n"])), max_size=12))
+def test_sdp_model_has_the_lines_of_each_section_and_writes_a_text_with_the_same_model(
+    lines: list[tuple[str, str]],
+) -> None:
+    sdp = "v=0\r\nm=video 9 RTP 96\n" + "".join(map("".join, lines))
+    expected: list[list[str]] = []
+    for line in sdp.replace("\r", " ").replace("\x85", " ").rstrip().split("\n")[1:]:
+        if line.startswith("m="):
+            expected.append([])
+        else:
+            expected[-1].append(line.rstrip())
+    parsed = ParsedSdp.parse(sdp)
+    for section, its_lines in zip(parsed.media, expected, strict=True):
+        assert sorted(section.lines) == sorted(its_lines)
+        mids = [mid for line in its_lines if line.startswith("a=mid:") and (mid := line[6:].strip())]
+        assert (section.mid, section.values("mid")) == (next(iter(mids), None), mids)
+        assert section.stated_direction == ("sendonly" if "a=sendonly" in its_lines else None)
+    again = ParsedSdp.parse(parsed.text)
+    assert [(s.kind, s.mid, [*filter(None, s.lines)]) for s in again.media] == [
+        (s.kind, s.mid, [*filter(None, s.lines)]) for s in parsed.media
+    ]

@@ -100,6 +100,7 @@ __all__ = [
     "sign_ticket",
     "simulate",
     "simulation_scenarios",
+    "split_sdp",
     "take_messages",
     "token_parts",
     "upgrade_request",
@@ -1223,6 +1224,13 @@ def first_bad_sdp_line(sdp: str, /) -> int | None:
 
     Line 1 must be v=0 with a line end. Lines end with CRLF or LF, which the last may lack; a value has no CR, LF or NUL. Takes
     0.3 µs for 2 KB, where regular expressions take 6 to 8. Raise UnicodeEncodeError for lone surrogates.
+    """
+
+def split_sdp(sdp: str, /) -> tuple[str, list[tuple[int, str, str | None, str | None, str, str]]]:
+    """Return the session-level lines and the media sections of an SDP, with CR LF before each line and no blanks after it.
+
+    A section is a tuple: the number of its m= line, that line, the mid, the stated direction, the lines about codecs and header
+    extensions, and all other lines. Raise UnicodeEncodeError for lone surrogates.
     """
 
 def media_of_sdp(sdp: str, /) -> tuple[set[MediaKind], set[MediaKind]]:

@@ -14,12 +14,12 @@ from aiohttp.http import HttpProcessingError
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.entrance import Entrance, HttpError
 from palaver.doors.http_connection import DoorHttpConnection
-from palaver.doors.turn_share import TurnShare
 from palaver.doors.websocket import DoorWebSocket, new_socket_table
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import record_refusal
+from palaver.net.turn_share import TurnShare
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
@@ -166,6 +166,10 @@ class AdmittedRequest:
     def charge_items(self, items: int) -> None:
         """Charge the fields of a parsed message, or other items of work, to the caller's rate limit."""
         self._guard.plane.admission.charge_items(self._budget, items)
+
+    def refund_bytes(self, size: int) -> None:
+        """Take back the charge for bytes of a WebSocket message that are passed on to signaling, which charges them itself."""
+        self._guard.plane.admission.refund_bytes(self._budget, size)
 
     async def wait_for_turn(self) -> None:
         """Let other clients run if the doors have used up their share of this turn. For loops over many items."""

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, Self, cast
 
-from palaver.doors.turn_share import TurnShare
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.message_handler import batch_receiver
+from palaver.net.turn_share import TurnShare
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.ports import Connection
@@ -36,6 +36,7 @@ class DoorWebSocket(WebSocketConnection):
         "_on_lost",
         "_token_timer",
         "_turns",
+        "message_size_factor",
         "on_pong",
     )
 
@@ -58,6 +59,7 @@ class DoorWebSocket(WebSocketConnection):
         """
         super().__init__(table, transport, address, None, "")
         self.inbox = Inbox(self.pause_reading, self.resume_reading)
+        self.message_size_factor = 1
         self.on_pong: Callable[[], None] | None = None
         """Function that is called when the client answers a ping."""
         self._turns = turns
@@ -87,6 +89,11 @@ class DoorWebSocket(WebSocketConnection):
     def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
         self._is_dismissed = True
         super().close(code, reason)
+
+    @property
+    def usual_message_bytes(self) -> int:
+        """Maximum size of a message without `message_size_factor`, in bytes."""
+        return self._table.settings.max_message_bytes
 
     def ping(self) -> None:
         if self.is_open:

@@ -101,7 +101,7 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
     def max_message_bytes(self) -> int:
         settings = self._table.settings
         if self._connection.authenticated:
-            return settings.max_message_bytes
+            return settings.max_message_bytes * self._connection.message_size_factor
         return settings.max_message_bytes_before_auth
 
     # --- messages and control frames ---
@@ -242,6 +242,9 @@ class WebSocketConnection(Outbox):
 
     The handler's `disconnected` is called once, as soon as no more messages can arrive, which is before the socket is closed.
     """
+
+    message_size_factor = 1
+    """Factor by which a message may exceed gateway.max_message_bytes."""
 
     __slots__ = (
         "__weakref__",

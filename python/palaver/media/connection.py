@@ -79,6 +79,11 @@ class MediaConnection(ABC):
         """Number of frames forwarded by this connection, or 0 if the engine counts them for all connections together."""
         return 0
 
+    @property
+    def section_count(self) -> int:
+        """Number of media sections that the engine has for this connection, including stopped ones."""
+        return len(self._negotiated.engine)
+
     def can_answer(self, offer: Offer) -> bool:
         """Return whether this peer connection can apply an offer, or whether the offer needs a new peer connection (False).
 

@@ -9,14 +9,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from typing import Any, NamedTuple
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, nullcontext
+from typing import Any, Final, NamedTuple
+from weakref import WeakValueDictionary
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.media.transport import Consumer, Producer, Transport
+from palaver.net.turn_share import TurnShare
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, reject_all
+from palaver.sdp.text import MAX_SECTIONS
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,
@@ -34,6 +37,14 @@ from palaver.signaling.ports import (
 )
 
 log = logging.getLogger(__name__)
+
+LARGE_SDP_BYTES: Final = 24 * 1024
+"""Size above which an SDP is large, in bytes. The first offer of a browser is smaller."""
+LARGE_SDP_CONSUMERS: Final = 12
+"""Number of consumers above which an offer of the node is large."""
+LARGE_NEGOTIATIONS: Final = 2
+"""Maximum number of a room's negotiations with a large SDP that run at once. A newcomer makes everybody in a meeting negotiate,
+and the offers and packets of other rooms must not wait for all of them."""
 
 
 class MediaHealthIssue(NamedTuple):
@@ -53,6 +64,8 @@ class EmbeddedMediaNode(ABC):
 
     kinds: frozenset[Kind] = frozenset({"audio", "video"})
     data_channels = False
+    max_sections = MAX_SECTIONS
+    """Maximum number of media sections in an SDP."""
     pipe_addresses: tuple[str, ...] = ()
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
@@ -75,6 +88,8 @@ class EmbeddedMediaNode(ABC):
         self._to_route: dict[Consumer, None] = {}
         """Consumers whose source or media section may have changed in this turn. Their producers are in `_to_forward`."""
         self._tasks: set[asyncio.Task[None]] = set()
+        self._turns = TurnShare()
+        self._large_negotiations = WeakValueDictionary[str, asyncio.Semaphore]()
         self._forwarded = 0
         self._closed = False
         self.limitations: list[MediaHealthIssue] = []
@@ -121,11 +136,11 @@ class EmbeddedMediaNode(ABC):
     # negotiation
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
-        with _convert_sdp_errors():
-            offer = Offer.parse(sdp, self.codecs, data=self.data_channels)
         transport = self._ensure_transport(handle)
-        async with transport.lock:
+        async with self._negotiation(transport, is_large=len(sdp) > LARGE_SDP_BYTES):
             transport.check_open()
+            with _convert_sdp_errors():
+                offer = Offer.parse(sdp, self.codecs, data=self.data_channels, max_sections=self.max_sections)
             if offer.is_stopped and transport.was_answered:
                 self._close_connection(transport, "new")
                 return SdpWithConsumerMids(sdp=reject_all(offer), consumers={})
@@ -138,13 +153,13 @@ class EmbeddedMediaNode(ABC):
             with self._use_connection(transport, connection):
                 answer = await connection.answer(offer, direction)
             transport.was_answered = True
-            described = transport.describe(answer)
+            described = transport.describe(answer, self.max_sections)
             await self._flush_candidates(transport)
             return described
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
-        async with transport.lock:
+        async with self._negotiation(transport, is_large=len(transport.consumers) > LARGE_SDP_CONSUMERS):
             transport.check_open()
             connection = transport.connection
             if connection is None or connection.state in ("failed", "closed") or restart == "connection":
@@ -152,16 +167,19 @@ class EmbeddedMediaNode(ABC):
             with self._use_connection(transport, connection):
                 is_new = connection is not transport.connection
                 consumers = transport.consumers.values() if is_new else transport.unassigned_consumers()
-                offer = await connection.offer([consumer.kind for consumer in consumers], restarts_ice=restart == "ice")
-            return transport.describe(offer)
+                kinds = [consumer.kind for consumer in consumers]
+                if len(kinds) > (space := self.max_sections - connection.section_count):
+                    kinds = sorted(kinds)[: max(0, space)]  # audio comes first, and the result shows who has no section
+                offer = await connection.offer(kinds, restarts_ice=restart == "ice")
+            return transport.describe(offer, self.max_sections)
 
     async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
-        with _convert_sdp_errors():
-            answer = Description.parse(sdp)
         transport = self._transports.get(handle)
         if transport is None:
             return
-        async with transport.lock:
+        async with self._negotiation(transport, is_large=len(sdp) > LARGE_SDP_BYTES):
+            with _convert_sdp_errors():
+                answer = Description.parse(sdp, max_sections=self.max_sections)
             if transport.connection is None:
                 raise BadSdp("this transport has no offer to answer")
             try:
@@ -169,6 +187,15 @@ class EmbeddedMediaNode(ABC):
             finally:
                 self._reassign_sections(transport)
             await self._flush_candidates(transport)
+
+    @asynccontextmanager
+    async def _negotiation(self, transport: Transport, *, is_large: bool) -> AsyncIterator[None]:
+        """Wait for the transport's earlier negotiations and for a share of the event loop, and hold the transport's lock."""
+        room = transport.handle.room
+        queue = self._large_negotiations.setdefault(room, asyncio.Semaphore(LARGE_NEGOTIATIONS)) if is_large else None
+        async with transport.lock, nullcontext() if queue is None else queue:
+            await self._turns.wait()
+            yield
 
     def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None:
         transport = self._transports.get(handle)

@@ -42,6 +42,7 @@ from palaver.media.pipes import Pipes
 from palaver.media.transport import Producer
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
+from palaver.sdp.text import MAX_NATIVE_SECTIONS
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,
@@ -97,6 +98,7 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     codecs = CODECS
     data_channels = True
+    max_sections = MAX_NATIVE_SECTIONS
 
     def __init__(
         self,
@@ -482,7 +484,7 @@ class NativeConnection(MediaConnection):
             raise MediaUnavailable("this transport has media sections that only its client can offer")
         offer = await self._engine.request(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
-        description = Description.parse(offer)
+        description = Description.parse(offer, max_sections=MAX_NATIVE_SECTIONS)
         for section in self._new_sections(description):
             self.downtracks[section.mid] = _OutgoingSection(section.kind, (self.peer, section.mid))
             self._receiving.add(section.mid)  # assumed until the answer arrives

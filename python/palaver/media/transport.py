@@ -141,13 +141,13 @@ class Transport:
         downtracks = self.connection.downtracks
         return {mid: cast("Kind", downtracks[mid].kind) for mid in downtracks if self.connection.can_receive(mid)}
 
-    def describe(self, sdp: str) -> SdpWithConsumerMids:
+    def describe(self, sdp: str, max_sections: int) -> SdpWithConsumerMids:
         """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""
         streams = {} if self.connection is None else self.connection.streams
         sections = self.outgoing_sections()
         assign_streams(sections, streams, self._sections_in_use)
         mids = {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
-        return SdpWithConsumerMids(set_stream_ids(sdp, streams), mids, sections, {**streams})
+        return SdpWithConsumerMids(set_stream_ids(sdp, streams), mids, sections, {**streams}, max_sections)
 
     def buffer_candidates(self, candidates: Sequence[Candidate]) -> bool:
         """Buffer trickled ICE candidates up to the limit. Return whether any candidates are pending."""

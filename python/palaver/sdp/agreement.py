@@ -8,29 +8,41 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.sdp.codecs import PayloadFormat
 from palaver.sdp.description import Description, Section
 from palaver.sdp.offer import Offer, OfferedSection
 from palaver.sdp.simulcast import every_encoding
-from palaver.sdp.text import MAX_SECTIONS, PLAIN_SESSION, SdpError
+from palaver.sdp.text import (
+    MAX_SECTIONS,
+    PLAIN_SESSION,
+    Capabilities,
+    SdpError,
+    cached_by_capabilities,
+    join_lines,
+    sdp_text,
+)
 
 MAX_ENGINE_SECTIONS = 2 * MAX_SECTIONS
-"""Maximum number of media sections of one connection in the engine, including stopped ones. More need a new connection."""
+"""Maximum number of media sections of one connection in the engine, including stopped ones, unless that is less than
+twice the sections of the offer. More need a new connection."""
 
 PROTOCOL = "UDP/TLS/RTP/SAVPF"
 """RTP profile in every offer that is passed to a media engine, whichever profile the client wrote (RFC 8829 § 5.1.2)."""
-_FORWARDED_ATTRIBUTE = re.compile(r"a=(extmap:\d+(/\w+)? |msid:|ssrc:\d+ )\S")
+_EXTENSION = re.compile(r"a=extmap:\d+(/\w+)? \S")
+_SOURCE = re.compile(r"\r\na=(?:msid:|ssrc:\d+ )\S[^\r]*")
 _DEPENDENCY_DESCRIPTOR = "#dependency-descriptor-rtp-header-extension"
 """End of the URI of the RTP header extension that describes the layers of AV1."""
 _DATA_ATTRIBUTES = ("a=sctp-port:", "a=sctpmap:", "a=max-message-size:")
 MAX_CHECKED_CANDIDATES = 4
 """Maximum number of candidates of an ICE-lite peer to which the node sends connectivity checks. Such peers have one or two."""
 MAX_FORWARDED_LINES = 128
-"""Maximum number of attribute lines per media section that are passed to the engine. Browsers write fewer than 50."""
+"""Maximum number of lines of one kind (feedback, extensions, sources) per media section that are passed to the engine. Browsers
+write fewer than 50."""
 
 
 class MediaEngineSection(Struct, frozen=True):
@@ -82,9 +94,11 @@ class NegotiatedSections(Struct, frozen=True):
             return None
         if self.engine and self.tag not in live:  # browsers then connect again with the same credentials
             return None
-        engine = [replace(section, is_live=section.is_live and section.mid in live) for section in self.engine]
+        engine = [section if section.mid in live else replace(section, is_live=False) for section in self.engine]
         engine += [section for section in offered if section.is_live and section.mid not in known]
-        if len(engine) > MAX_ENGINE_SECTIONS or any(s.kind == "application" and not s.is_live for s in engine):
+        if len(engine) > max(MAX_ENGINE_SECTIONS, 2 * len(offered)):
+            return None
+        if any(s.kind == "application" and not s.is_live for s in engine):
             return None  # aiortc supports one data section and cannot stop it
         return NegotiatedSections(offered, tuple(engine), self.tag or offer.accepted[0].mid)
 
@@ -103,14 +117,15 @@ class NegotiatedSections(Struct, frozen=True):
         lines = [*PLAIN_SESSION, f"a=group:BUNDLE {' '.join(mids)}"]
         if "ice-lite" in offer.session:
             lines += ["a=ice-lite", *_checked_candidates(offer.transport.candidates)]
-        for section in self.engine:
-            if section.mid in accepted:
-                lines += _engine_lines(accepted[section.mid], offer)
-                lines += every_encoding(accepted[section.mid].text) if simulcast else ()
-            else:
-                lines += [f"m={section.kind} 0 {PROTOCOL} 0", f"a=mid:{section.mid}", "a=inactive"]
+        transport = join_lines([*offer.transport.identity, offer.transport.setup])
+        texts = [
+            _engine_section(accepted[section.mid], offer, transport, simulcast)
+            if section.mid in accepted
+            else join_lines([f"m={section.kind} 0 {PROTOCOL} 0", f"a=mid:{section.mid}", "a=inactive"])
+            for section in self.engine
+        ]
         return Description(
-            text="\r\n".join(lines) + "\r\n",
+            text=sdp_text(lines, texts),
             sections=tuple(
                 Section(s.mid, s.text.kind, s.text.direction(offer.session), s.text.line) for s in offer.accepted
             ),
@@ -136,33 +151,38 @@ def _checked_candidates(candidates: Iterable[str]) -> list[str]:
     return found[:MAX_CHECKED_CANDIDATES]
 
 
-def _engine_lines(section: OfferedSection, offer: Offer) -> Iterator[str]:
+def _engine_section(section: OfferedSection, offer: Offer, transport: str, simulcast: bool) -> str:
+    """Return the text of an accepted section for the engine. `transport` has the lines for ICE and DTLS."""
     text = section.text
+    common = f"\r\nc=IN IP4 0.0.0.0\r\na=mid:{section.mid}{transport}"
     if text.kind == "application":
-        yield f"m=application 9 {text.protocol} {' '.join(text.formats)}"
-        yield from ("c=IN IP4 0.0.0.0", f"a=mid:{section.mid}", *offer.transport.identity, offer.transport.setup)
-        yield from (line for line in text.lines if line.startswith(_DATA_ATTRIBUTES))
-        return
-    types = [format.payload_type for format in section.formats]
-    yield f"m={text.kind} 9 {PROTOCOL} {' '.join(types)}"
-    yield "c=IN IP4 0.0.0.0"
-    yield f"a=mid:{section.mid}"
-    yield f"a={text.direction(offer.session)}"
-    yield "a=rtcp-mux"
-    yield from offer.transport.identity
-    yield offer.transport.setup
-    for format in section.formats:
-        yield from format.lines
+        attributes = join_lines(line for line in text.lines if line.startswith(_DATA_ATTRIBUTES))
+        return f"\r\nm=application 9 {text.protocol} {' '.join(text.formats)}{common}{attributes}"
+    direction, has_simulcast = text.direction(offer.session), text.has("simulcast")
+    types, capabilities = _engine_capabilities(text.capabilities, section.formats, direction, has_simulcast)
+    sources = "".join(_SOURCE.findall(text.body)[:MAX_FORWARDED_LINES])
+    encodings = join_lines(every_encoding(text)) if simulcast and has_simulcast else ""
+    media_line = f"\r\nm={text.kind} 9 {PROTOCOL} {types}"
+    return f"{media_line}{common}\r\na={direction}\r\na=rtcp-mux{capabilities}{sources}{encodings}"
+
+
+@cached_by_capabilities
+def _engine_capabilities(
+    offered: Capabilities, formats: tuple[PayloadFormat, ...], direction: str, has_simulcast: bool
+) -> tuple[str, str]:
+    """Return the payload types for the m= line, and the lines that describe the usable formats and the header extensions."""
+    types, lines = [format.payload_type for format in formats], offered.lines
     feedback_prefixes = tuple(f"a=rtcp-fb:{type} " for type in (*types, "*"))
-    yield from [line for line in text.lines if line.startswith(feedback_prefixes)][:MAX_FORWARDED_LINES]
-    forwarded = [line for line in text.lines if _FORWARDED_ATTRIBUTE.match(line)][:MAX_FORWARDED_LINES]
-    if text.direction(offer.session) != "recvonly" and not _may_send_av1_with_layers(section):
+    feedback = [line for line in lines if line.startswith(feedback_prefixes)][:MAX_FORWARDED_LINES]
+    extensions = [line for line in lines if _EXTENSION.match(line)][:MAX_FORWARDED_LINES]
+    if direction != "recvonly" and not _may_send_av1_with_layers(formats, has_simulcast):
         # Browsers would add the extension to every packet of any codec, and the engine needs it only for AV1.
-        forwarded = [line for line in forwarded if not line.endswith(_DEPENDENCY_DESCRIPTOR)]
-    yield from forwarded
+        extensions = [line for line in extensions if not line.endswith(_DEPENDENCY_DESCRIPTOR)]
+    described = [line for format in formats for line in format.lines]
+    return " ".join(types), join_lines([*described, *feedback, *extensions])
 
 
-def _may_send_av1_with_layers(section: OfferedSection) -> bool:
+def _may_send_av1_with_layers(formats: Iterable[PayloadFormat], has_simulcast: bool) -> bool:
     """Return whether a section prefers AV1, or offers AV1 without simulcast: LiveKit's clients leave the choice to the answer."""
-    is_av1 = [" AV1/" in format.lines[0] for format in section.formats]
-    return any(is_av1[:1] if "simulcast" in section.text.attributes else is_av1)
+    is_av1 = [" AV1/" in format.lines[0] for format in formats]
+    return any(is_av1[:1] if has_simulcast else is_av1)

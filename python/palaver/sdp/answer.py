@@ -7,17 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
+from palaver.sdp.codecs import PayloadFormat, codec_names, without_formats
 from palaver.sdp.offer import Offer, OfferedSection
 from palaver.sdp.simulcast import best_encoding
-from palaver.sdp.text import PLAIN_SESSION, ParsedMediaSection, ParsedSdp, values
+from palaver.sdp.text import (
+    MAX_NATIVE_SECTIONS,
+    PLAIN_SESSION,
+    Capabilities,
+    ParsedMediaSection,
+    ParsedSdp,
+    cached_by_capabilities,
+    join_lines,
+    sdp_text,
+    split_lines,
+)
 
 _TRANSPORT_ATTRIBUTES = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
 
 
 def complete_answer(offer: Offer, engine: str) -> str:
     """Build the SDP answer for the client from `engine`, the media engine's answer, by adding the rejected sections."""
-    text = ParsedSdp.parse(engine, MAX_ENGINE_SECTIONS)
+    text = ParsedSdp.parse(engine, 2 * MAX_NATIVE_SECTIONS)  # the engine keeps stopped sections
     answered = {section.mid or "": section for section in text.media if not section.is_stopped}
     lines = [line for line in text.session if not line.startswith("a=group:")]
     mids = [section.mid for section in offer.accepted if section.mid in answered]
@@ -32,57 +42,65 @@ def reject_all(offer: Offer) -> str:
 
 
 def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, ParsedMediaSection]) -> str:
-    lines = [*session]
     first = next(iter(answered.values()), None)
-    transport = [line for line in first.lines if line.startswith(_TRANSPORT_ATTRIBUTES)] if first is not None else []
-    for section in offer.sections:
-        answer = answered.get(section.mid)
-        lines += _rejected_lines(section, transport) if answer is None else _accepted_lines(section, answer)
-    return "\r\n".join(lines) + "\r\n"
+    transport = [line for line in split_lines(first.body if first else "") if line.startswith(_TRANSPORT_ATTRIBUTES)]
+    texts = [
+        _accepted_section(section, answered[section.mid])
+        if section.mid in answered
+        else join_lines(_rejected_lines(section, transport))
+        for section in offer.sections
+    ]
+    return sdp_text(session, texts)
 
 
-def _accepted_lines(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[str]:
-    unoffered = _unoffered_formats(section, answer)
-    formats = [type for type in answer.formats if type not in unoffered]
-    omitted = {f"a={name}:{type}" for type in unoffered for name in ("rtpmap", "fmtp", "rtcp-fb")}
+def _accepted_section(section: OfferedSection, answer: ParsedMediaSection) -> str:
+    offered, body = section.text, answer.body
+    types, capabilities = _answered_capabilities(offered.capabilities, section.formats, answer.capabilities)
+    if offered.mid is None:
+        body = join_lines(line for line in split_lines(body) if not line.startswith("a=mid:"))
+    if offered.has("simulcast") and not answer.has("simulcast"):
+        present = answer.lines
+        body += join_lines(line for line in best_encoding(offered) if line not in present)
+    return f"\r\nm={answer.kind} {answer.port} {offered.protocol} {types}{body}{capabilities}"
+
+
+@cached_by_capabilities
+def _answered_capabilities(
+    offered: Capabilities, usable: tuple[PayloadFormat, ...], answer: Capabilities
+) -> tuple[str, str]:
+    """Return the payload types for the m= line of the client's answer, and the lines about formats and header extensions."""
+    answer = _without_unoffered(usable, answer)
+    types = answer.formats
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
-        fallbacks = {format.payload_type for format in section.formats if format.is_fallback}
-        formats.sort(key=lambda type: (type in fallbacks, section.text.formats.index(type)))
-    yield f"m={answer.kind} {answer.port} {section.text.protocol} {' '.join(formats)}"
-    has_mid = section.text.mid is not None
+        fallbacks, order = {format.payload_type for format in usable if format.is_fallback}, offered.formats
+        types.sort(key=lambda type: (type in fallbacks, order.index(type)))
     fmtp_overrides = {
-        f"a=fmtp:{f.payload_type}": f.answer_parameters for f in section.formats if f.answer_parameters is not None
+        f"a=fmtp:{f.payload_type}": f.answer_parameters for f in usable if f.answer_parameters is not None
     }
+    lines = []
     for line in answer.lines:
         head = line.partition(" ")[0]
-        if head in omitted:
-            continue
         if fmtp_overrides.get(head):
-            yield f"{head} {fmtp_overrides[head]}"
-        elif head not in fmtp_overrides and (has_mid or not line.startswith("a=mid:")):
-            yield line
-    if "simulcast" not in answer.attributes:
-        yield from (line for line in best_encoding(section.text) if line not in answer.lines)
+            lines.append(f"{head} {fmtp_overrides[head]}")
+        elif head not in fmtp_overrides:
+            lines.append(line)
+    return " ".join(types), join_lines(lines)
 
 
-def _unoffered_formats(section: OfferedSection, answer: ParsedMediaSection) -> set[str]:
-    """Return the payload types in the engine's answer whose codecs the offer does not have there, and their RTX formats.
+def _without_unoffered(usable: Iterable[PayloadFormat], answer: Capabilities) -> Capabilities:
+    """Return the engine's answer without the payload types whose codecs the offer does not have there.
 
     str0m uses one of several equivalent H.264 formats. If another one has the default payload type of a different codec, str0m
-    answers with that codec, too. The result is empty if no format would remain, because a section needs one.
+    answers with that codec, too. Nothing is removed if no format would remain, because a section needs one.
     """
-    offered = {format.payload_type: _codec_name(format.lines[0]) for format in section.formats}
-    unoffered = set()
-    for rtpmap in values(answer.attributes, "rtpmap"):
-        type, codec = rtpmap.partition(" ")[0], _codec_name(rtpmap)
-        if codec not in offered.values() or offered.get(type, codec) != codec:
-            unoffered.add(type)
-    for fmtp in values(answer.attributes, "fmtp"):
-        type, _, repaired_type = fmtp.partition(" apt=")
-        if repaired_type in unoffered:
-            unoffered.add(type)
-    return set() if unoffered.issuperset(answer.formats) else unoffered
+    offered = {format.payload_type: _codec_name(format.lines[0]) for format in usable}
+    answered = {type: name.lower() for type, name in codec_names(answer).items()}
+    unoffered = {
+        type for type, codec in answered.items() if codec not in offered.values() or offered.get(type, codec) != codec
+    }
+    reduced = without_formats(answer, unoffered)
+    return reduced if reduced.format_list else answer
 
 
 def _codec_name(rtpmap: str) -> str:

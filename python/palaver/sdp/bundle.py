@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
 
 from msgspec import Struct
 
@@ -49,17 +50,21 @@ def transport(session: Attributes, members: Sequence[ParsedMediaSection], setup:
     Attributes may be in the first section, the session, or another section. `setup` is the default DTLS role. Without a
     default, the attribute is required.
     """
-    sources = [members[0].attributes, session, *(member.attributes for member in members[1:])]
-    sources.append({"setup": (setup,)})
+    sources: list[Callable[[str], list[str]]] = [
+        members[0].values,
+        partial(values, session),
+        *(member.values for member in members[1:]),
+    ]
+    sources.append(partial(values, {"setup": (setup,)}))
     found: dict[str, tuple[str, ...]] = {}
     for name in ("ice-ufrag", "ice-pwd", "fingerprint", "setup"):
         for source in sources:
-            found[name] = tuple(f"a={name}:{value}" for value in values(source, name))
+            found[name] = tuple(f"a={name}:{value}" for value in source(name))
             if found[name]:
                 break
         else:
             return TransportAttributes(missing_attribute=name)
-    candidates = (values(member.attributes, "candidate") for member in members)
+    candidates = (member.values("candidate") for member in members)
     return TransportAttributes(
         identity=(found["ice-ufrag"][0], found["ice-pwd"][0], *found["fingerprint"]),
         setup=found["setup"][0],

@@ -1,4 +1,4 @@
-"""Selection of the formats in an offered media section that an engine supports, and their parameters.
+"""Formats of a media section: selection of those that an engine supports, and changes to their order and parameters.
 
 The offer passed to the engine has the engine's own format parameters, because the engine can decode more H.264 profiles than it
 declares. The answer to the client has the client's parameters again (RFC 6184 § 8.2.2).
@@ -10,11 +10,11 @@ microphone stays mono, which takes half of the bitrate.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct
 
-from palaver.sdp.text import ParsedMediaSection, values
+from palaver.sdp.text import Capabilities, cached_by_capabilities, join_lines
 
 _STATIC_PAYLOAD_TYPES = {"0": "PCMU/8000", "8": "PCMA/8000", "9": "G722/8000"}
 """Static payload types, which need no a=rtpmap (RFC 3551 § 6), for the codecs that a media engine supports."""
@@ -32,7 +32,7 @@ _DEFAULT_PROFILES = {"AV1": ("profile", "0"), "H265": ("profile-id", "1"), "VP9"
 because the node cannot know which subscribers support them."""
 
 
-class Codec(Struct, frozen=True):
+class Codec(Struct, frozen=True, cache_hash=True):
     """Codec that an engine supports."""
 
     kind: str
@@ -56,7 +56,7 @@ class Codec(Struct, frozen=True):
         return (name.lower(), rest.partition("/")[0]) == (self.name.lower(), str(self.clock_rate))
 
 
-class PayloadFormat(Struct, frozen=True):
+class PayloadFormat(Struct, frozen=True, cache_hash=True):
     """Payload type of an offer that an engine supports."""
 
     payload_type: str
@@ -67,10 +67,11 @@ class PayloadFormat(Struct, frozen=True):
     is_fallback: bool = False
 
 
-def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list[PayloadFormat]:
+@cached_by_capabilities
+def usable_formats(section: Capabilities, codecs: tuple[Codec, ...]) -> tuple[PayloadFormat, ...]:
     """Return the supported formats of a section in the order of the offer, with their RTX and RED formats."""
-    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split_payload_types(values(section.attributes, "rtpmap")))
-    parameters = dict(_split_payload_types(values(section.attributes, "fmtp")))
+    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split_payload_types(section.values("rtpmap")))
+    parameters = dict(_split_payload_types(section.values("fmtp")))
     types = [type for type in dict.fromkeys(section.formats) if _is_payload_type(type)]
     supported = {
         type: codec
@@ -98,7 +99,46 @@ def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list
             primary = supported.get(copied.partition("/")[0])
             if primary is not None and primary.accepts_redundancy:
                 formats.append(PayloadFormat(type, (f"a=rtpmap:{type} {rtpmaps[type]}", f"a=fmtp:{type} {copied}")))
-    return formats
+    return tuple(formats)
+
+
+@cached_by_capabilities
+def codec_names(section: Capabilities) -> Mapping[str, str]:
+    """Return the codec name of each payload type of a section, in the order of its m= line."""
+    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split_payload_types(section.values("rtpmap")))
+    return {type: rtpmaps[type].partition("/")[0] for type in section.formats if type in rtpmaps}
+
+
+def prefer_codec(section: Capabilities, codec: str) -> Capabilities:
+    """Return a section's capabilities with the payload types of a codec first."""
+    preferred = [type for type, name in codec_names(section).items() if name == codec]
+    return Capabilities(section.kind, " ".join(dict.fromkeys([*preferred, *section.formats])), section.text)
+
+
+def without_codecs(section: Capabilities, codecs: Collection[str]) -> Capabilities:
+    """Return a section's capabilities without some codecs and their RTX formats."""
+    return without_formats(section, {type for type, name in codec_names(section).items() if name in codecs})
+
+
+def without_formats(section: Capabilities, types: Collection[str]) -> Capabilities:
+    """Return a section's capabilities without some payload types and their RTX formats."""
+    parameters = _split_payload_types(section.values("fmtp"))
+    removed = {*types, *(type for type, text in parameters if _parse_fmtp(text).get("apt") in types)}
+    heads = {f"a={name}:{type}" for type in removed for name in ("rtpmap", "fmtp", "rtcp-fb")}
+    lines = (line for line in section.lines if line.partition(" ")[0] not in heads)
+    return Capabilities(
+        section.kind, " ".join(type for type in section.formats if type not in removed), join_lines(lines)
+    )
+
+
+def add_parameter(section: Capabilities, codec: str, parameter: str) -> Capabilities:
+    """Return a section's capabilities with one more format parameter, such as "stereo=1", in the a=fmtp lines of a codec."""
+    heads = {f"a=fmtp:{type}" for type, name in codec_names(section).items() if name == codec}
+    lines = []
+    for line in section.lines:
+        head, _, parameters = line.partition(" ")
+        lines.append(f"{line};{parameter}" if head in heads and parameter not in parameters.split(";") else line)
+    return Capabilities(section.kind, section.format_list, join_lines(lines))
 
 
 def _payload_format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:

@@ -12,7 +12,9 @@ from itertools import zip_longest
 from msgspec import Struct
 
 from palaver.sdp.bundle import TransportAttributes, groups, transport
-from palaver.sdp.text import ParsedMediaSection, ParsedSdp, SdpError
+from palaver.sdp.text import MAX_SECTIONS, ParsedMediaSection, ParsedSdp, SdpError, sdp_text, split_lines
+
+_CANDIDATE_LINES = ("a=candidate:", "a=end-of-candidates")
 
 
 class Section(Struct, frozen=True):
@@ -37,35 +39,33 @@ class Description(Struct, frozen=True):
     """ICE credentials and certificate fingerprints. If they change, the peer has created a new connection."""
 
     @staticmethod
-    def parse(sdp: str, offered: Sequence[str] = ()) -> Description:
+    def parse(sdp: str, offered: Sequence[str] = (), *, max_sections: int = MAX_SECTIONS) -> Description:
         """Parse and validate an SDP.
 
         Raise SdpError. `offered` contains the mids of the offer if this is an answer. An answer may omit the mids and
         the DTLS role, which is then "passive" (RFC 4145 § 4.1).
         """
-        text = ParsedSdp.parse(sdp)
-        lines = list(text.session)
+        text = ParsedSdp.parse(sdp, max_sections)
+        session = [*text.session]
+        texts: dict[str, str] = {}
         sections: list[Section] = []
         for media, offered_mid in zip_longest(text.media, offered[: len(text.media)]):
             section = _check_section(text, media, media.mid or offered_mid)
-            if section.mid in [other.mid for other in sections]:
+            if section.mid in texts:
                 raise SdpError(f"mid {section.mid!r} is used twice", section.line)
+            if not section.is_stopped:
+                _check_candidates(sdp, media)
             sections.append(section)
-            lines.append(f"m={media.kind} {media.port} {media.protocol} {' '.join(media.formats)}")
-            lines += [x for x in media.lines if not x.startswith(("a=candidate:", "a=end-of-candidates"))]
-            if media.kind != "application" and section.direction not in media.attributes:
-                lines.append(f"a={section.direction}")
-            if not media.mid:
-                lines.append(f"a=mid:{section.mid}")
+            texts[section.mid] = _engine_text(media, section)
         members = _bundled_sections(text, sections)
         role = "passive" if offered else ""
         shared = transport(text.attributes, members, setup=role) if members else TransportAttributes()
         if shared.missing_attribute is not None:
             raise SdpError(f"the media section has no a={shared.missing_attribute}", members[0].line)
         if offered and shared.setup:  # for sections without a DTLS role
-            lines.insert(len(text.session), shared.setup)
+            session.append(shared.setup)
         return Description(
-            text="\r\n".join(lines) + "\r\n",
+            text=sdp_text(session, texts.values()),
             sections=tuple(sections),
             candidates=shared.candidates,
             identity=shared.identity,
@@ -79,12 +79,25 @@ def _check_section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) 
         raise SdpError("the media section has no a=mid", media.line)
     if media.is_stopped:
         return Section(mid, media.kind, "inactive", media.line, is_stopped=True)
-    if media.kind != "application" and "rtcp-mux" not in media.attributes:
+    if media.kind != "application" and not media.has("rtcp-mux"):
         raise SdpError("the media section has no a=rtcp-mux", media.line)
-    for number, line in enumerate(media.lines, media.line + 1):
-        if line.startswith("a=candidate:") and len(line.split()) < 8:  # RFC 8839 § 5.1
-            raise SdpError("not a candidate", number)
     return Section(mid, media.kind, media.direction(text.attributes), media.line)
+
+
+def _check_candidates(sdp: str, media: ParsedMediaSection) -> None:
+    for line in split_lines(media.body) if media.has("candidate") else ():
+        if line.startswith("a=candidate:") and len(line.split()) < 8:  # RFC 8839 § 5.1
+            following = enumerate(sdp.split("\n")[media.line :], media.line + 1)
+            raise SdpError("not a candidate", next((n for n, text in following if text.split() == line.split()), None))
+
+
+def _engine_text(media: ParsedMediaSection, section: Section) -> str:
+    """Return the text of a media section without candidates, and with its direction and mid."""
+    if media.has("candidate") or media.has("end-of-candidates"):
+        media = media.with_body(x for x in split_lines(media.body) if not x.startswith(_CANDIDATE_LINES))
+    if media.kind != "application" and media.stated_direction != section.direction:
+        media = media.with_direction(section.direction)
+    return media.text + ("" if media.mid else f"\r\na=mid:{section.mid}")
 
 
 def _bundled_sections(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:

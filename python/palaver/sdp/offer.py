@@ -6,14 +6,14 @@ BUNDLE group with the most supported sections, or a single section.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.sdp.bundle import TransportAttributes, groups, transport
 from palaver.sdp.codecs import Codec, PayloadFormat, usable_formats
-from palaver.sdp.text import Attributes, ParsedMediaSection, ParsedSdp, SdpError
+from palaver.sdp.text import MAX_SECTIONS, Attributes, ParsedMediaSection, ParsedSdp, SdpError
 
 _PROTOCOLS = frozenset(
     below + profile
@@ -68,11 +68,13 @@ class Offer(Struct, frozen=True):
         return frozenset(index for index, section in enumerate(self.sections) if section.mid in names)
 
     @staticmethod
-    def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False) -> Offer:
+    def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False, max_sections: int = MAX_SECTIONS) -> Offer:
         """Parse an offer, and accept or reject each media section. `data` enables data channels. Raise SdpError."""
-        text = ParsedSdp.parse(sdp)
+        text = ParsedSdp.parse(sdp, max_sections)
+        codecs = tuple(codecs)
+        kinds = {codec.kind for codec in codecs}
         sections = {
-            mid: _accept_or_reject(mid, media, codecs, data)
+            mid: _accept_or_reject(mid, media, codecs, kinds, data)
             for mid, media in zip(_mids(text.media), text.media, strict=True)
         }
         offer = Offer(text.attributes, (), (), (), TransportAttributes())
@@ -90,8 +92,9 @@ class Offer(Struct, frozen=True):
                 offer = replace(
                     offer, accepted=tuple(usable), group=group.mids if group.is_bundle else (), transport=shared
                 )
+        accepted = {section.mid for section in offer.accepted}
         for section in sections.values():
-            if section.refusal is None and section not in offer.accepted:
+            if section.refusal is None and section.mid not in accepted:
                 sections[section.mid] = replace(section, refusal="not in one BUNDLE group with the others")
         return replace(offer, sections=tuple(sections.values()))
 
@@ -118,25 +121,24 @@ def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
         if mid and named.setdefault(mid, section.line) != section.line:
             raise SdpError(f"mid {mid!r} is used twice", section.line)
     for index, section in enumerate(media):
-        generated = str(index)
-        while generated in named:
-            generated += "."
-        yield section.mid or generated
+        mid = section.mid or str(index)
+        while not section.mid and mid in named:
+            mid += "."
+        yield mid
 
 
-def _accept_or_reject(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:
-    def refused(reason: str, missing_attribute: str | None = None) -> OfferedSection:
-        return OfferedSection(media, mid, refusal=reason, missing_attribute=missing_attribute)
-
+def _accept_or_reject(
+    mid: str, media: ParsedMediaSection, codecs: tuple[Codec, ...], kinds: Collection[str], data: bool
+) -> OfferedSection:
     if media.is_stopped:
-        return refused("stopped (port 0)")
+        return OfferedSection(media, mid, refusal="stopped (port 0)")
     if data and media.kind == "application" and media.protocol in _DATA_PROTOCOLS:
         return OfferedSection(media, mid)
-    if media.kind not in {codec.kind for codec in codecs} or media.protocol not in _PROTOCOLS:
-        return refused(f"{media.protocol[:32]} is not supported")
-    formats = tuple(usable_formats(media, codecs))
+    if media.kind not in kinds or media.protocol not in _PROTOCOLS:
+        return OfferedSection(media, mid, refusal=f"{media.protocol[:32]} is not supported")
+    formats = usable_formats(media.capabilities, codecs)
     if not formats:
-        return refused("no codec in common")
-    if not {"rtcp-mux", "rtcp-mux-only"} & media.attributes.keys():
-        return refused("no a=rtcp-mux", "rtcp-mux")
+        return OfferedSection(media, mid, refusal="no codec in common")
+    if not (media.has("rtcp-mux") or media.has("rtcp-mux-only")):
+        return OfferedSection(media, mid, refusal="no a=rtcp-mux", missing_attribute="rtcp-mux")
     return OfferedSection(media, mid, formats)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from palaver.sdp.text import ParsedMediaSection, values
+from palaver.sdp.text import ParsedMediaSection
 
 _STREAM_ID = "urn:ietf:params:rtp-hdrext:sdes:rtp-stream-id"
 """RTP header extension that identifies the encoding of a packet (RFC 8852)."""
@@ -37,12 +37,13 @@ def best_encoding(offered: ParsedMediaSection) -> Iterator[str]:
 
 def _offered_rids(offered: ParsedMediaSection) -> list[str]:
     """Return the offered simulcast rids in order, with "~" before paused ones. Of alternatives ("a,b"), keep only the first."""
-    if not _extension(offered):
+    stated = offered.values("simulcast")
+    if not stated or not _extension(offered):
         return []
-    words = " ".join(values(offered.attributes, "simulcast")[:1]).split()
+    words = stated[0].split()
     streams = dict(zip(words[::2], words[1::2], strict=False)).get("send", "")
     return [stream.partition(",")[0] for stream in streams.split(";") if stream.strip("~,")]
 
 
 def _extension(offered: ParsedMediaSection) -> list[str]:
-    return [line for line in offered.lines if line.startswith("a=extmap:") and _STREAM_ID in line.split()]
+    return [f"a=extmap:{value}" for value in offered.capabilities.values("extmap") if _STREAM_ID in value.split()]

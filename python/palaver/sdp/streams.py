@@ -8,13 +8,15 @@ sections.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
+from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedMediaSection, ParsedSdp
+
 CROWDED_SECTIONS: Final = 48
-"""Number of media sections at which a connection gives up lip sync to reuse any free section. An offer can have at most 64."""
-_MSID = re.compile(r"(a=(?:ssrc:\d+ )?msid:)\S+")
+"""Number of media sections at which a connection gives up lip sync to reuse any free section. Most offers can have at most 64."""
 
 
 def find_section(
@@ -65,10 +67,14 @@ def assign_streams(sections: Mapping[str, str], streams: dict[str, str], in_use:
 
 def set_stream_ids(sdp: str, streams: Mapping[str, str]) -> str:
     """Return the SDP with the stream id in each section's a=msid replaced by that in `streams`, which is keyed by mid."""
-    first, *sections = re.split(r"^(?=m=)", sdp, flags=re.MULTILINE)
-    named = [first]
-    for section in sections:
-        mid = re.search(r"^a=mid:(\S+)", section, re.MULTILINE)
-        stream = streams.get(mid[1]) if mid is not None else None
-        named.append(section if stream is None else _MSID.sub(rf"\g<1>{stream}", section))
-    return "".join(named)
+    if not streams:
+        return sdp
+    text = ParsedSdp.parse(sdp, MAX_NATIVE_SECTIONS)
+    return text.with_media(_with_stream(section, streams.get(section.mid or "")) for section in text.media).text
+
+
+def _with_stream(section: ParsedMediaSection, stream: str | None) -> ParsedMediaSection:
+    """Return a section of the node's SDP with another stream id in its a=msid and a=ssrc lines."""
+    if stream is None or not (ids := section.values("msid")):
+        return section
+    return replace(section, body=section.body.replace(f"msid:{ids[0].split()[0]}", f"msid:{stream}"))

@@ -265,7 +265,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     sdp_bytes: Annotated[
         Bytes,
         "Maximum size of an SDP, below gateway.max_message_bytes. A browser's SDP has 5 to 10 KiB, plus 2 to 3 KiB for each "
-        "further track.",
+        "further track. A LiveKit client receives all tracks on one connection, and may send eight times as much.",
     ] = 200 * 1024
     log_events: Annotated[
         Count,

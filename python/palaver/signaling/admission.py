@@ -205,6 +205,11 @@ class AdmissionController:
         if size > LARGE_BYTES:
             self._charge_received(budget.states[-1], size, now)
 
+    def refund_bytes(self, budget: RequestBudget, size: int) -> None:
+        """Take back what `charge_request` has charged for `size` bytes of a message."""
+        if size > LARGE_BYTES:
+            budget.states[-1].times[_RECEIVED_BYTES] -= size / self._settings.limits.received_bytes_per_second
+
     def charge_body(self, budget: RequestBudget, size: int, now: float) -> None:
         """Count bytes of a large HTTP body against all who share the caller's token. Raise ProtocolError rate_limited."""
         if budget.holder is not None:

@@ -56,6 +56,10 @@ log = logging.getLogger(__name__)
 MAX_TURN_NAME: Final = 64
 """Maximum length of an identity in a TURN username, in characters. Longer identities are shortened and end with a hash."""
 HASH_DIGITS: Final = 8
+SHARED_TRANSPORTS: Final = ("livekit", "livekit-subscriber")
+"""Ids of the transports of LiveKit's clients, which receive all tracks on one connection. Other clients can open several."""
+SHARED_TRANSPORT_FACTOR: Final = 8
+"""Factor by which the SDP of a shared transport, and a message that contains such an SDP, may exceed the configured limits."""
 _UNSAFE: Final = re.compile(r"[^A-Za-z0-9._~@:+/=-]")
 """Characters that are replaced in TURN usernames. coturn does not answer at all for blanks, quotes and
 backslashes, and logs others inconsistently."""
@@ -341,7 +345,9 @@ def declare_consumer(room: Room, subscriber: Participant, consumer: Consumer, me
     """Register a consumer with the subscriber's media node, and open a pipe if needed. Return the result of `consume`."""
     assert room.media.router is not None, "the subscriber has a media node"
     handle, source = room.media.handle(subscriber, consumer.transport), consumer.source.media_id
-    mid = media.consume(handle, consumer.media_id, source, consumer.kind, consumer.paused, consumer.sync_group)
+    # LiveKit's door names the streams of a shared transport itself, so any free section will do.
+    sync_group = "" if consumer.transport in SHARED_TRANSPORTS else consumer.sync_group
+    mid = media.consume(handle, consumer.media_id, source, consumer.kind, consumer.paused, sync_group)
     room.media.apply_layers(consumer)
     room.media.router.add_consumer(consumer, subscriber.media_at)
     return mid
@@ -391,15 +397,18 @@ class MediaNegotiator:
     settings: LiveSettings
     with_timeout: TimeLimitedAwait
 
-    def check(self, sdp: str, *, for_peer: bool = True) -> None:
+    def check(self, sdp: str, *, for_peer: bool = True, transport: str = "") -> None:
         """Validate an SDP. Raise ProtocolError too_large or bad_sdp.
 
         Media nodes accept blanks at line ends and blank lines at the end (sdp/text.py). A browser rejects such SDP without the
         sender's knowledge, so SDP that goes to a peer (`for_peer`) is checked strictly.
         """
+        max_bytes = self.settings.limits.sdp_bytes
         if not for_peer:
-            sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"
-        check_sdp(sdp, self.settings.limits.sdp_bytes)
+            max_bytes *= SHARED_TRANSPORT_FACTOR if transport in SHARED_TRANSPORTS else 1
+            if len(sdp) > max_bytes or first_bad_sdp_line(sdp) is not None:
+                sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"
+        check_sdp(sdp, max_bytes)
 
     async def ask(self, request: Awaitable[T]) -> T:
         """Await a request to a media node. Raise ProtocolError bad_sdp, codec_unsupported, media_unavailable or timeout."""
@@ -418,7 +427,8 @@ class MediaNegotiator:
         for consumer in participant.consumers.values():
             if consumer.media_id in answer.consumers:
                 consumer.mid = mids[consumer.id] = answer.consumers[consumer.media_id]
-        result = SdpOfferResult(answer.sdp, generation, self.streams.ice_servers(participant.identity), mids)
+        servers = self.streams.ice_servers(participant.identity)
+        result = SdpOfferResult(answer.sdp, generation, servers, mids, answer.max_sections)
         transport.generation, transport.answer, transport.fingerprints = generation, result, None
         transport.awaits_answer = False
         return result

@@ -137,6 +137,8 @@ class SdpWithConsumerMids(Struct, frozen=True):
     """Kind of media by mid, for all sections on which the client receives, in the order in which new consumers are assigned."""
     streams: dict[str, str] = {}
     """MediaStream id (a=msid) of each section on which the client receives, by mid."""
+    max_sections: int = 64
+    """Number of media sections that the media node accepts in one SDP."""
 
 
 class MediaEventListener(Protocol):

@@ -49,8 +49,8 @@ mod _native {
         fast_path::{FastPath, FastPathContext},
         frame_parser::FrameParser,
         functions::{
-            first_bad_sdp_line, hs256, json_shape, media_of_sdp, narrow_sdp, replace_lone_surrogates, token_parts,
-            upgrade_request,
+            first_bad_sdp_line, hs256, json_shape, media_of_sdp, narrow_sdp, replace_lone_surrogates, split_sdp,
+            token_parts, upgrade_request,
         },
         heartbeat_cache::{HeartbeatReplyCache, HeartbeatReplyContext},
         histogram::Histogram,

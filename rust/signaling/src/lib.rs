@@ -5,7 +5,7 @@
 //! | `upgrade`, `frame_parser`, `client_frames`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
 //! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request` | parsing of messages in both encodings |
 //! | `fast_path`, `heartbeat`, `relay`, `relay_frames`, `frame_writer` | messages that are answered or relayed on the fast path |
-//! | `sdp`, `sdp_media`, `offer_answer` | session descriptions, and the negotiation of two peers |
+//! | `sdp`, `sdp_media`, `sdp_sections`, `offer_answer` | session descriptions, and the negotiation of two peers |
 //! | `jws`, `rate_limit`, `histogram` | tokens, rate limits, and request durations |
 //! | `log_tail` | the log of a room |
 //! | `node_message`, `message_kind`, `heartbeat_cache`, `relay_replication` | clients whose room is on another node, and replicas |
@@ -38,6 +38,7 @@ mod relay_replication;
 mod request;
 mod sdp;
 mod sdp_media;
+mod sdp_sections;
 mod shape;
 mod upgrade;
 
@@ -63,5 +64,6 @@ pub use relay_replication::{RelayBatcher, ReplicatedRelayMessage};
 pub use request::RequestId;
 pub use sdp::first_bad_line;
 pub use sdp_media::{AUDIO, DATA, MediaKind, MediaKindsByDirection, VIDEO, media_of, narrow};
+pub use sdp_sections::{SdpSection, split_sections};
 pub use shape::{JsonDecodeHints, json_shape};
 pub use upgrade::UpgradeRequest;

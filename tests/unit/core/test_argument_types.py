@@ -46,6 +46,7 @@ HOT = {
     "media_of_sdp",
     "replace_lone_surrogates",
     "narrow_sdp",
+    "split_sdp",
     "take_messages",
     "broadcast_event",
     "token_parts",

@@ -1182,6 +1182,8 @@ export interface RequestOfferResult {
     iceServers: IceServer[];
     /** Mid of the media section by consumer id. */
     consumers?: Record<string, string> | undefined;
+    /** Number of media sections that the SDP of this transport may have. */
+    maxSections?: number | undefined;
 }
 export interface Resolution {
     maxWidth: number;
@@ -1340,6 +1342,8 @@ export interface SdpOfferResult {
     generation: number;
     iceServers: IceServer[];
     consumers?: Record<string, string> | undefined;
+    /** Number of media sections that the SDP of this transport may have. */
+    maxSections?: number | undefined;
 }
 export interface SendMessage {
     topic: string;

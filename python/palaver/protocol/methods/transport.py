@@ -72,11 +72,15 @@ class SdpOffer(Params):
     to: Name | None = None
 
 
+MaxSections = Annotated[int, Meta(description="Number of media sections that the SDP of this transport may have.")]
+
+
 class SdpOfferResult(Result):
     sdp: str
     generation: int
     ice_servers: list[IceServer]
     consumers: dict[str, str] = {}
+    max_sections: MaxSections = 64
 
 
 class RequestOffer(Params):
@@ -92,6 +96,7 @@ class RequestOfferResult(Result):
     generation: Annotated[int, Meta(description="Generation for the answer.")]
     ice_servers: list[IceServer]
     consumers: Annotated[dict[str, str], Meta(description="Mid of the media section by consumer id.")] = {}
+    max_sections: MaxSections = 64
 
 
 class RelayDeliveryResult(Result):

@@ -81,7 +81,7 @@ class TransportHandler:
         self, message: Message, params: SdpOffer
     ) -> RelayDeliveryResult | SdpOfferResult | Coroutine[Any, Any, SdpOfferResult]:
         room, participant = message.room_and_participant
-        self.negotiation.check(params.sdp, for_peer=params.direction == "p2p")
+        self.negotiation.check(params.sdp, for_peer=params.direction == "p2p", transport=params.transport)
         if params.direction == "p2p":
             return self._offer_to_peer(room, participant, params)
         self.streams.assign_node(room, participant)
@@ -144,7 +144,7 @@ class TransportHandler:
         """Wait for the media node's offer, and mark the transport as waiting for the client's answer."""
         offer = await work
         transport.answer, transport.awaits_answer = None, True
-        return RequestOfferResult(offer.sdp, offer.generation, offer.ice_servers, offer.consumers)
+        return RequestOfferResult(offer.sdp, offer.generation, offer.ice_servers, offer.consumers, offer.max_sections)
 
     def _negotiate(
         self,
@@ -216,7 +216,7 @@ class TransportHandler:
 
     def answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
         room, participant = message.room_and_participant
-        self.negotiation.check(params.sdp, for_peer=params.to is not None)
+        self.negotiation.check(params.sdp, for_peer=params.to is not None, transport=params.transport)
         if params.to is None:
             transport = _existing_transport(participant, params.transport)
             if not transport.awaits_answer:

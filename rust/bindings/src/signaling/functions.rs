@@ -4,13 +4,36 @@ use std::collections::HashSet;
 
 use palaver_signaling::{self as signaling, Encoding, MediaKind, MediaKindsByDirection, UpgradeRequest};
 use pyo3::prelude::*;
-use pyo3::types::PyBytes;
+use pyo3::types::{PyBytes, PyString};
 
 /// Return the number, from 1, of the first SDP line that is not `<type>=<value>` (RFC 8866 § 5), or None if all are valid.
 #[pyfunction]
 #[pyo3(signature = (sdp, /))]
 pub(crate) fn first_bad_sdp_line(sdp: &str) -> Option<usize> {
     signaling::first_bad_line(sdp.as_bytes())
+}
+
+/// Python tuple of a media section: line number, m= line, mid, direction, capabilities and other lines.
+type SectionFields<'py> = (usize, String, Option<String>, Option<&'static str>, Bound<'py, PyString>, String);
+/// Number of preceding sections in which `split_sdp` looks for equal capabilities. Audio and video usually alternate.
+const COMPARED_SECTIONS: usize = 4;
+
+/// Return the session-level lines and the media sections of an SDP.
+#[pyfunction]
+#[pyo3(signature = (sdp, /))]
+pub(crate) fn split_sdp<'py>(py: Python<'py>, sdp: &str) -> (String, Vec<SectionFields<'py>>) {
+    let (session, sections) = signaling::split_sections(sdp);
+    // Equal capabilities share one string, which Python then hashes only once.
+    let mut shared: Vec<Bound<'py, PyString>> = Vec::with_capacity(sections.len());
+    for (index, section) in sections.iter().enumerate() {
+        let mut recent = index.saturating_sub(COMPARED_SECTIONS)..index;
+        let equal = recent.find(|&other| sections[other].capabilities == section.capabilities);
+        shared.push(equal.map_or_else(|| PyString::new(py, &section.capabilities), |other| shared[other].clone()));
+    }
+    let fields = sections.into_iter().zip(shared).map(|(section, capabilities)| {
+        (section.line, section.media_line, section.mid, section.direction, capabilities, section.body)
+    });
+    (session, fields.collect())
 }
 
 const KINDS: [(&str, MediaKind); 3] =

@@ -1,4 +1,4 @@
-"""Limit on the part of each turn of the event loop that requests of other protocols (doors) may use."""
+"""Limit on the part of each turn of the event loop that one kind of work, such as requests at the doors, may use."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections.abc import Callable
 from typing import Final
 
 SHARE_SECONDS: Final = 0.005
-"""Time after which the doors begin no further request in the same turn of the event loop, in seconds."""
+"""Time after which no further work begins in the same turn of the event loop, in seconds."""
 MAX_POLLING: Final = 32
 """Maximum number of waiting tasks that check in each turn whether they may continue. The others sleep, at no cost."""
 
 
 class TurnShare:
-    """Share of each turn of the event loop for all doors together. Await `wait` before each request or message.
+    """Share of each turn of the event loop for a group of tasks. Await `wait` before each piece of work.
 
     Tasks run until they have to wait, so without this limit, a client with buffered requests would hold up all other clients.
     """

@@ -1,4 +1,4 @@
-"""The doors get a bounded share of each turn of the event loop, however many requests wait."""
+"""A group of tasks gets a bounded share of each turn of the event loop, however many requests wait."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from palaver.doors.turn_share import SHARE_SECONDS, TurnShare
+from palaver.net.turn_share import SHARE_SECONDS, TurnShare
 
 
 @pytest.mark.parametrize(("tasks", "requests"), [(1, 300), (300, 1), (40, 10)])
