@@ -311,6 +311,8 @@ class LiveKitCaller(Caller):
         """Last offer of the publisher connection."""
         self._answered = asyncio.Event()
         self._needs_offer = asyncio.Event()
+        self.omitted: set[str] = set()
+        """Ids of the tracks for which the node has reported a failed subscription, and which have not been received since."""
         self._announced: set[str] = set()
         """Ids of the own tracks that the node lists in its updates of this participant."""
 
@@ -393,6 +395,8 @@ class LiveKitCaller(Caller):
                     for kind in ["audio"] * required.num_audios + ["video"] * required.num_videos:
                         self._publisher.add_receiver(kind)
                     self._needs_offer.set()
+                case "subscription_response":
+                    self.omitted.add(message.subscription_response.track_sid)
                 case "track_published":
                     self.published.add(message.track_published.track.sid)
                 case "update":
@@ -412,4 +416,6 @@ class LiveKitCaller(Caller):
         self._read_tracks(offer, subscriber)
 
     def _read_tracks(self, description: rtc.SessionDescription, connection: ScriptedConnection) -> None:
-        self.received = {sid for mid, sid in description.mid_to_track_id.items() if mid in connection.receiving}
+        received = {sid for mid, sid in description.mid_to_track_id.items() if mid in connection.receiving}
+        self.omitted -= received - self.received
+        self.received = received

@@ -7,7 +7,7 @@ from collections import Counter, deque
 
 import pytest
 
-from palaver.doors.livekit.media_sections import RequiredMediaSections, SubscriberSectionMap
+from palaver.doors.livekit.section_map import RequiredMediaSections, SubscriberSectionMap
 
 
 class MediaNodeModel:

@@ -27,6 +27,7 @@ globalThis.participant = (() => {
     messages.push([who?.identity ?? "", topic ?? "", new TextDecoder().decode(data)]));
   room.on(RoomEvent.Reconnecting, () => log.push("reconnecting"));
   room.on(RoomEvent.SignalReconnecting, () => log.push("reconnecting"));
+  room.on(RoomEvent.TrackSubscriptionFailed, (sid) => log.push(`not subscribed to ${sid}`));
   room.on(RoomEvent.Moved, () => log.push("moved"));
   room.on(RoomEvent.Reconnected, () => log.push("reconnected"));
   room.on(RoomEvent.Disconnected, (reason) => log.push(`disconnected ${DisconnectReason[reason]}`));
@@ -67,7 +68,8 @@ globalThis.participant = (() => {
         tracks: Object.fromEntries([...trackPublications.values()].map((track) => [names[track.source], !track.isMuted])),
       }]);
       const speakers = room.activeSpeakers.map(({ identity }) => identity);
-      return { room: room.name, participants: Object.fromEntries(participants), received, heights, speakers, messages, log };
+      const subscribed = everybody.slice(1).flatMap(({ trackPublications }) => [...trackPublications.values()].filter(({ track }) => track)).length;
+      return { room: room.name, subscribed, participants: Object.fromEntries(participants), received, heights, speakers, messages, log };
     },
     async publish() {
       await me.publishTrack(film(180), { source: Track.Source.Camera, name: "picture" });

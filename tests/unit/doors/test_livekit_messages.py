@@ -18,6 +18,7 @@ from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
     first_tracks,
     name_tracks,
+    parse_sdp,
     receiving_sections,
     sent_tracks,
     shown_tracks,
@@ -30,6 +31,7 @@ from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import JoinResult, OwnPeerInfo, PeerInfo, RoomProperties, SessionInfo
 from palaver.protocol.types import Resolution
+from palaver.sdp.text import ParsedSdp
 
 
 def wrapped(data: bytes) -> dict[str, str]:
@@ -52,17 +54,19 @@ def test_invalid_or_oversized_compressed_livekit_join_request_is_refused() -> No
 
 
 def section(kind: str, mid: str, direction: str, *lines: str) -> str:
-    return "".join(f"{line}\r\n" for line in (f"m={kind} 9 UDP 1", f"a=mid:{mid}", f"a={direction}", *lines))
+    return "".join(f"{line}\r\n" for line in (f"m={kind} 9 UDP 1", f"a=mid:{mid}", *lines, f"a={direction}"))
+
+
+def sdp(*sections: str) -> ParsedSdp:
+    return parse_sdp("v=0\r\n" + "".join(sections))
 
 
 def test_published_tracks_are_read_only_from_the_sending_media_sections_of_a_livekit_offer() -> None:
-    offer = "v=0\r\n" + "".join(
-        (
-            section("audio", "0", "recvonly"),
-            section("video", "1", "sendonly", "a=msid:stream camera-1"),
-            section("audio", "2", "inactive", "a=msid:- ended"),
-            section("application", "3", "sendrecv"),
-        )
+    offer = sdp(
+        section("audio", "0", "recvonly"),
+        section("video", "1", "sendonly", "a=msid:stream camera-1"),
+        section("audio", "2", "inactive", "a=msid:- ended"),
+        section("application", "3", "sendrecv"),
     )
     assert sent_tracks(offer) == {"1": PublishedTrack("video", "camera-1")}
 
@@ -72,44 +76,42 @@ def test_published_tracks_are_read_only_from_the_sending_media_sections_of_a_liv
 )
 def test_simulcast_layers_with_livekits_rids_are_sorted_by_size(offered: str, forwarded: str) -> None:
     before, after = (section("video", "0", "sendonly", f"a=simulcast:send {rids}") for rids in (offered, forwarded))
-    assert sort_layers(before) == after
+    assert sort_layers(sdp(before)).text == sdp(after).text
 
 
 def test_sdp_answer_for_livekit_has_track_ids_in_msid_and_deactivates_unused_media_sections() -> None:
-    answer = "v=0\r\n" + "".join(
-        (
-            section("audio", "0", "sendonly", "a=msid:stream-0 x", "a=ssrc:1 msid:stream-0 x", "a=ssrc:1 cname:c"),
-            section("video", "1", "sendonly", "a=msid:stream-0 y"),
-            section("video", "2", "recvonly"),
-        )
+    answer = sdp(
+        section("audio", "0", "sendonly", "a=msid:stream-0 x", "a=ssrc:1 msid:stream-0 x", "a=ssrc:1 cname:c"),
+        section("video", "1", "sendonly", "a=msid:stream-0 y"),
+        section("video", "2", "recvonly"),
     )
-    named = name_tracks(answer, {"0": SubscribedTrack("p1", "my microphone")})
+    named = name_tracks(answer, {"0": SubscribedTrack("p1", "my microphone")}).text
     assert "a=msid:PA_p1|TR_my%20microphone TR_my%20microphone\r\n" in named
     assert "stream-0" not in named and "a=ssrc:1 cname:c" in named
     assert section("video", "1", "inactive") in named and section("video", "2", "recvonly") in named
-    assert shown_tracks(named) == {"0": "my microphone"}
-    in_sync = name_tracks(answer, {"0": SubscribedTrack("p1", "mic", "camera")})
+    assert shown_tracks(parse_sdp(named)) == {"0": "my microphone"}
+    in_sync = name_tracks(answer, {"0": SubscribedTrack("p1", "mic", "camera")}).text
     assert "a=msid:PA_p1|camera TR_mic\r\n" in in_sync
-    assert shown_tracks(in_sync) == {"0": "mic"}
-    assert first_tracks(named) == {"0": "", "1": "", "2": ""}
-    assert first_tracks(in_sync) == {"0": "mic", "1": "", "2": ""}
+    assert shown_tracks(parse_sdp(in_sync)) == {"0": "mic"}
+    assert first_tracks(parse_sdp(named)) == {"0": "", "1": "", "2": ""}
+    assert first_tracks(parse_sdp(in_sync)) == {"0": "mic", "1": "", "2": ""}
 
 
 def test_sdp_for_livekit_clients_has_the_msid_line_before_the_ssrc_lines() -> None:
     ssrcs = ("a=ssrc-group:FID 1 2", "a=ssrc:1 cname:c", "a=ssrc:2 cname:c")
-    named = name_tracks(section("video", "0", "sendonly", *ssrcs), {"0": SubscribedTrack("p1", "cam", "camera")})
-    assert named == section("video", "0", "sendonly", "a=msid:PA_p1|camera TR_cam", *ssrcs)
+    named = name_tracks(sdp(section("video", "0", "sendonly", *ssrcs)), {"0": SubscribedTrack("p1", "cam", "camera")})
+    assert named.media[0].lines == ("a=mid:0", "a=sendonly", "a=msid:PA_p1|camera TR_cam", *ssrcs)
 
 
 def test_sendrecv_media_section_of_a_livekit_offer_counts_as_receiving() -> None:
     directions = ("recvonly", "sendrecv", "sendonly", "inactive")
-    offer = "".join(section("audio", str(mid), direction) for mid, direction in enumerate(directions))
-    assert receiving_sections(offer + section("application", "4", "sendrecv")) == {"audio": 2}
+    audio = [section("audio", str(mid), direction) for mid, direction in enumerate(directions)]
+    assert receiving_sections(sdp(*audio, section("application", "4", "sendrecv"))) == {"audio": 2}
 
 
 def test_sdp_rewriting_for_livekit_leaves_the_data_channel_section_unchanged() -> None:
     data = section("application", "0", "sendrecv")
-    assert name_tracks(data, {}) == data
+    assert name_tracks(sdp(data), {}).text == "v=0\r\n" + data
 
 
 def test_producer_id_with_special_characters_round_trips_through_a_livekit_track_sid() -> None:

@@ -24,9 +24,10 @@ from palaver.doors.livekit.device_codecs import broken_encoders
 from palaver.doors.livekit.ids import participant_sid
 from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
-    SubscriberSectionMap,
     first_tracks,
     name_tracks,
+    parse_resumed_sdp,
+    parse_sdp,
     receiving_sections,
     shown_tracks,
     sort_layers,
@@ -47,6 +48,7 @@ from palaver.doors.livekit.room_view import (
     traits_of,
     with_metadata,
 )
+from palaver.doors.livekit.section_map import NegotiationPacer, SectionCapacity, SubscriberSectionMap
 from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, SignalSocket
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
 from palaver.doors.livekit.subscriptions import Subscriptions
@@ -59,6 +61,7 @@ from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
+from palaver.sdp import SdpError
 from palaver.signaling.plane import SignalingPlane
 
 log = logging.getLogger(__name__)
@@ -74,9 +77,20 @@ RECOUNT_SECONDS: Final = 1.0
 """Delay before a client is told new numbers of participants and publishers, in seconds, so that many joins share one message."""
 COUNTED: Final = (events.PeerJoined, events.PeerLeft, events.ProducerAdded, events.ProducerClosed)
 """Events that can change the numbers of participants and publishers."""
+RESELECTING: Final = (
+    events.ProducerClosed,
+    events.PeerLeft,
+    events.ProducerPaused,
+    events.ProducerResumed,
+    events.MediaMuted,
+    events.MediaUnmuted,
+)
+"""Events that can change which tracks a client receives, if not all fit into its connection."""
 DIRECTIVES: Final = {kind.method: kind for kind in (events.YouMoved, events.YouSubscriptions)}
 """Events that a resumed connection must handle if the client has missed them, because the state of the room lacks them."""
 DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
+BAD_SDP: Final = ("bad_sdp", "too_large", "codec_unsupported")
+"""Errors for an offer or answer that would be refused again."""
 IGNORED: Final = frozenset({"trickle", "update_layers"})
 """Request types that need no action. Trickled candidates are unused: the node learns the client's address from ICE checks."""
 
@@ -120,11 +134,18 @@ class LiveKitParticipant(ClientEventListener):
         self._replay = DataReplay(admin)
         self._socket = socket
         self._sections = SubscriberSectionMap()
+        self._capacity = SectionCapacity(plane.auth.settings)
+        self._pacer = NegotiationPacer(plane.auth.settings)
+        self._negotiation_timer: asyncio.TimerHandle | None = None
+        self._refund_bytes = request.refund_bytes
+        self._log_fields = request.log_fields
         self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
         # Clients that send `join_request` use one peer connection. Most send it to /rtc/v1, but the Go SDK to /rtc.
         if request.http.path == "/rtc" and "join_request" not in request.http.query:
-            self._subscriber = SubscriberConnection(self.client, self._sections, self._tracks_of, socket.send)
+            self._subscriber = SubscriberConnection(
+                self.client, self._sections, self._capacity, self._tracks_of, socket.send, self._count_sdp
+            )
         self._view: RoomView | None = None
         self._early_events: list[events.Event] = []
         """Events that arrived before the result of the join was processed."""
@@ -273,6 +294,7 @@ class LiveKitParticipant(ClientEventListener):
             return False
         self._generation = state.generation + GENERATION_STEP
         self._sections.awaits_sync_state = True
+        self._socket.allow_large_sdp()
         if self._subscriber is not None:
             self._subscriber.restart = "ice"
         self._open_view(RoomView(joined, state.version + VERSION_STEP, traits_of(self._client_info)))
@@ -323,6 +345,7 @@ class LiveKitParticipant(ClientEventListener):
             self.client,
             view,
             self._sections,
+            self._capacity,
             transport=TRANSPORT if self._subscriber is None else SUBSCRIBER,
             auto_subscribe=self._auto_subscribe,
             is_adaptive=self._is_adaptive,
@@ -407,6 +430,8 @@ class LiveKitParticipant(ClientEventListener):
         self.data_tracks.on_event(event)
         if isinstance(event, COUNTED) and self._recount is None:
             self._recount = asyncio.get_running_loop().call_later(RECOUNT_SECONDS, self._send_counts)
+        if isinstance(event, RESELECTING) and self.subscriptions.omits_tracks:
+            self.subscriptions.update()
         match event:
             case events.ConsumerLayers():
                 self.subscriptions.report_layers(event)
@@ -440,8 +465,9 @@ class LiveKitParticipant(ClientEventListener):
             self._socket.send(self.view.room_update())
 
     def on_close(self, code: int, reason: str) -> None:
-        if self._recount is not None:
-            self._recount.cancel()
+        for timer in (self._recount, self._negotiation_timer):
+            if timer is not None:
+                timer.cancel()
         if self._subscriptions is not None:
             self._subscriptions.close()
             self.data_tracks.close()
@@ -469,7 +495,12 @@ class LiveKitParticipant(ClientEventListener):
             return
         try:
             await handler(request)
-        except RequestRefused as error:
+        except (RequestRefused, SdpError) as error:
+            if isinstance(error, SdpError) or (kind in ("offer", "answer") and error.reason in BAD_SDP):
+                # No SDK reads the response to an SDP. The client waits in vain, and then reconnects.
+                log.warning("the SDP of a LiveKit client was refused: %s", error, extra=self._log_fields)
+                self._respond(0, RequestResponse.UNCLASSIFIED_ERROR, f"the {kind} was refused: {error}")
+                return
             log.debug("a request %s of a LiveKit client was refused: %s", kind, error)
             if request_id := getattr(request, "request_id", 0):
                 reason = REFUSALS.get(error.reason, RequestResponse.UNCLASSIFIED_ERROR)
@@ -529,22 +560,32 @@ class LiveKitParticipant(ClientEventListener):
 
     async def _accept_offer(self, offer: rtc.SessionDescription) -> None:
         """Answer an offer, and publish and unpublish tracks according to its sections."""
+        offered = parse_sdp(offer.sdp)
+        in_order = sort_layers(offered)
         if self._subscriber is None:
             await self.subscriptions.wait()
         self._generation += 1
-        answer = await self.client.call(
-            "sdpOffer", SdpOffer(TRANSPORT, "send", sort_layers(offer.sdp), self._generation), SdpOfferResult
-        )
-        sdp = await self.publications.publish(offer.sdp, answer.sdp)
-        description = rtc.SessionDescription(type="answer", sdp=sdp, id=offer.id)
+        self._count_sdp(offer.sdp)
+        request = SdpOffer(TRANSPORT, "send", offer.sdp if in_order is offered else in_order.text, self._generation)
+        answer = await self.client.call("sdpOffer", request, SdpOfferResult)
+        sdp = await self.publications.publish(offered, parse_sdp(answer.sdp))
+        description = rtc.SessionDescription(type="answer", id=offer.id)
         if self._subscriber is None:
-            tracks = self._tracks_of(self._sections.negotiate(answer.consumers, receiving_sections(offer.sdp)))
-            description.sdp = name_tracks(sdp, tracks)
+            receiving = receiving_sections(offered)
+            self._capacity.measure(offered, receiving, answer.max_sections)
+            tracks = self._tracks_of(self._sections.negotiate(answer.consumers, receiving))
+            sdp = name_tracks(sdp, tracks)
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
+        description.sdp = sdp.text
         self._socket.send(SignalResponse(answer=description))
         if self._sent_resume_state is not None and self._sent_resume_state.announced:
             self.refresh_token()
-        self._request_offer()
+        self._continue_negotiation()
+
+    def _count_sdp(self, sdp: str) -> None:
+        """Account for an SDP that is about to go to the room's owner, which charges its bytes to the rate limit again."""
+        self._refund_bytes(len(sdp))
+        self._pacer.record(len(sdp), asyncio.get_running_loop().time())
 
     # --- receiving ---
 
@@ -565,13 +606,33 @@ class LiveKitParticipant(ClientEventListener):
     async def _accept_answer(self, answer: rtc.SessionDescription) -> None:
         if self._subscriber is not None:
             await self._subscriber.accept(answer)
+            self._continue_negotiation()
+
+    def _continue_negotiation(self) -> None:
+        """Subscribe to the tracks for which a completed negotiation has made space, and then negotiate again if necessary."""
+        if self._sections.awaits_sync_state:
             self._request_offer()
+        else:
+            self.subscriptions.update()
 
     def _request_offer(self) -> None:
-        """Start a negotiation if the received tracks have changed, or if the client needs more media sections."""
+        """Schedule a negotiation if the received tracks have changed, or if the client needs more media sections."""
+        if self._subscriber is not None and self._subscriber.is_new:
+            self._negotiate()
+        elif self._negotiation_timer is None and self._sections.needs_offer(self._kind_of):
+            loop = asyncio.get_running_loop()
+            if (delay := self._pacer.delay(self._sections.shown_tracks, loop.time())) > 0:
+                self._negotiation_timer = loop.call_later(delay, self._negotiate)
+            else:
+                self._negotiate()
+
+    def _negotiate(self) -> None:
+        self._negotiation_timer = None
         if self._subscriber is not None and self._subscriber.is_busy:
             return
         needed = self._sections.request_sections(self._kind_of)
+        if self._sections.assigned:
+            self._socket.allow_large_sdp()
         if self._subscriber is not None:
             if needed is not None or self._subscriber.is_new:
                 self._subscriber.offer()
@@ -594,9 +655,10 @@ class LiveKitParticipant(ClientEventListener):
         kind = "answer" if self._subscriber is None else "offer"
         # With one peer connection, the Go SDK sends the node's answer in the field `offer`.
         last = state.offer if state.offer.type == kind else getattr(state, kind)
-        received = shown_tracks(last.sdp)
+        sdp = parse_resumed_sdp(last.sdp)
+        received = shown_tracks(sdp)
         self._sections.restore(received)
-        self._first_producers = first_tracks(last.sdp)
+        self._first_producers = first_tracks(sdp)
         self.subscriptions.restore(state, received)
         await self.data_tracks.restore(state)
         await self._replay.request(self.view, state)

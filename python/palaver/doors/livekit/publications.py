@@ -50,6 +50,7 @@ from palaver.protocol.methods.producer import (
 )
 from palaver.protocol.types import Kind
 from palaver.rooms.rights import Grants
+from palaver.sdp.text import ParsedSdp
 from palaver.signaling.admission import require_publishing
 
 log = logging.getLogger(__name__)
@@ -293,7 +294,7 @@ class Publications:
         if result.paused.moderator and not request.muted:
             self.send(mute_request(id))  # participants cannot lift the mute of a moderator
 
-    async def publish(self, offer: str, answer: str) -> str:
+    async def publish(self, offer: ParsedSdp, answer: ParsedSdp) -> ParsedSdp:
         """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending.
 
         Return the media node's `answer`, changed so that the client sends each track in the codec of its producer.

@@ -13,6 +13,7 @@ from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
+from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
 
 M = TypeVar("M", bound=Message)
 
@@ -22,6 +23,8 @@ SILENT_SECONDS: Final = 15
 """Time after which a client that has received no pong considers the node lost, in seconds."""
 CLOSE_SECONDS: Final = 1.0
 """Time that a client has to close its WebSocket after a request to resume, in seconds."""
+WITH_SDP: Final = ("offer", "answer", "sync_state")
+"""Request types that contain the SDP of a connection."""
 
 
 class SignalSocket:
@@ -35,6 +38,7 @@ class SignalSocket:
         self._request = request
         self._early: list[bytes] = []
         self._is_finished = False
+        self._size_factor = 1
         self._ponged = asyncio.Event()
 
     def open(self, on_pong: Callable[[], None]) -> None:
@@ -46,11 +50,18 @@ class SignalSocket:
             on_pong()
 
         socket.on_pong = handle_pong
+        socket.message_size_factor = self._size_factor
         for message in self._early:
             socket.send(message)
         self._early.clear()
         if self._is_finished:
             socket.close()
+
+    def allow_large_sdp(self) -> None:
+        """Accept larger messages with an SDP from now on, because the client receives tracks, each of which adds a section."""
+        self._size_factor = SHARED_TRANSPORT_FACTOR
+        if self._request.socket is not None:
+            self._request.socket.message_size_factor = self._size_factor
 
     def send(self, message: SignalResponse, *, droppable: bool = False) -> None:
         socket = self._request.socket
@@ -95,6 +106,9 @@ async def receive_message(request: AdmittedRequest, kind: type[M]) -> M | None:
         message, fields = parse_protobuf(kind, data)
     except ProtocolError as error:
         socket.close(CloseCode.TOO_BIG if error.reason == "too_large" else CloseCode.INVALID_TEXT, str(error))
+        return None
+    if len(data) > (limit := socket.usual_message_bytes) and message.WhichOneof("message") not in WITH_SDP:
+        socket.close(CloseCode.TOO_BIG, f"a message without an SDP can have at most {limit} bytes")
         return None
     request.charge_items(fields)
     return message

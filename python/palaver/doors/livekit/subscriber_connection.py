@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -12,7 +12,8 @@ from typing import Final
 from livekit.protocol.rtc import SessionDescription, SignalResponse
 
 from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.livekit.media_sections import SubscribedTrack, SubscriberSectionMap, name_tracks
+from palaver.doors.livekit.media_sections import SubscribedTrack, name_tracks, parse_sdp, reactivate_sections
+from palaver.doors.livekit.section_map import SectionCapacity, SubscriberSectionMap
 from palaver.protocol.methods.session import Empty
 from palaver.protocol.methods.transport import RequestOffer, RequestOfferResult, SdpAnswer
 from palaver.protocol.types import Restart
@@ -21,7 +22,6 @@ log = logging.getLogger(__name__)
 
 SUBSCRIBER: Final = "livekit-subscriber"
 """Id of the transport on which clients with two peer connections receive."""
-_INACTIVE: Final = re.compile(r"^a=inactive\b", re.MULTILINE)
 
 
 @dataclass(eq=False)
@@ -36,9 +36,12 @@ class SubscriberConnection:
 
     client: InProcessClient
     sections: SubscriberSectionMap
+    capacity: SectionCapacity
     tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]]
     """Function that maps producers by mid to tracks by mid, and skips closed producers."""
     send: Callable[[SignalResponse], None]
+    on_answer: Callable[[str], None]
+    """Function that is called with the SDP of each answer that goes to the media node."""
 
     def __post_init__(self) -> None:
         self.restart: Restart | None = None
@@ -63,11 +66,12 @@ class SubscriberConnection:
         self._negotiation = asyncio.get_running_loop().create_task(self._send_offer(restart), name="LiveKit offer")
 
     async def accept(self, answer: SessionDescription) -> None:
-        """Pass the client's SDP answer to the node's pending offer on to the media node. Raise RequestRefused."""
+        """Pass the client's SDP answer to the node's pending offer on to the media node. Raise RequestRefused or SdpError."""
         if self._pending_generation is None:
             return
         generation, self._pending_generation = self._pending_generation, None
-        sdp = _INACTIVE.sub("a=recvonly", answer.sdp)
+        sdp = reactivate_sections(parse_sdp(answer.sdp)).text
+        self.on_answer(sdp)
         await self.client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
 
     def close(self) -> None:
@@ -78,13 +82,15 @@ class SubscriberConnection:
         try:
             offer = await self._request_offer(restart)
         except RequestRefused as error:
-            log.debug("the media node made no offer to a LiveKit client: %s", error)
+            log.info("the media node made no offer to a LiveKit client: %s", error)
             return
         self._pending_generation = offer.generation
+        sdp = parse_sdp(offer.sdp)
+        self.capacity.measure(sdp, Counter(section.kind for section in sdp.media), offer.max_sections)
         tracks = self.tracks_of(self.sections.negotiate(offer.consumers))
         description = SessionDescription(
             type="offer",
-            sdp=name_tracks(offer.sdp, tracks),
+            sdp=name_tracks(sdp, tracks).text,
             id=offer.generation,
             mid_to_track_id={mid: track.sid for mid, track in tracks.items()},
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Final
@@ -12,8 +13,8 @@ from livekit.protocol.models import SubscriptionError, VideoQuality
 
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
-from palaver.doors.livekit.media_sections import SubscriberSectionMap
 from palaver.doors.livekit.room_view import RoomView
+from palaver.doors.livekit.section_map import SectionCapacity, SubscriberSectionMap
 from palaver.protocol import events
 from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.consumer import (
@@ -28,6 +29,8 @@ from palaver.protocol.methods.consumer import (
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.participant import MAX_LAYER
 
+log = logging.getLogger(__name__)
+
 SPATIAL_LAYERS: Final[Mapping[int, int]] = {VideoQuality.LOW: 0, VideoQuality.MEDIUM: 1}
 """Spatial layer for each quality that a client can request. Other qualities select the highest layer."""
 MAX_PRIORITY: Final = 255
@@ -36,6 +39,8 @@ MAX_PIXELS: Final = 16384
 """Greatest width and height that `preferredLayers` accepts."""
 FULL_FPS: Final = 1000
 """Frame rate that selects all temporal layers."""
+MAX_WAITING: Final = 64
+"""Maximum number of consumers that wait for a media section. The engine forwards nothing while it reads new sections."""
 
 
 @dataclass(eq=False)
@@ -45,11 +50,15 @@ class Subscriptions:
     Preferences are stored until a track has a consumer, because clients send them as soon as they know of the track. Each
     consumer has the id of its producer. Call `update` after a producer was added or the grants have changed, and `forget` after
     a producer was closed. The client is told of subscriptions that fail.
+
+    If not all tracks fit into the client's connection, audio comes first. The client is told of each track that is left out, and
+    receives it as soon as there is space. Call `update` after each negotiation, too.
     """
 
     client: InProcessClient
     view: RoomView
     sections: SubscriberSectionMap
+    capacity: SectionCapacity
     _: KW_ONLY
     transport: str
     auto_subscribe: bool
@@ -72,7 +81,17 @@ class Subscriptions:
         """Producers whose preferences in `_is_paused` and `_layers` have not been applied to their consumer yet."""
         self._is_flowing: dict[str, bool] = {}
         """Stream state of each video as last reported to the client: False if the client's bandwidth is too low for the video."""
+        self._resumed: set[str] = set()
+        """Producers that the client has been receiving before it resumed."""
+        self._omitted: set[str] = set()
+        """Producers that the client wants but does not receive, and has been told so."""
+        self._has_warned = False
         self._task: asyncio.Task[None] | None = None
+
+    @property
+    def omits_tracks(self) -> bool:
+        """Whether the client does not receive all tracks that it wants, so that a mute may change which ones it receives."""
+        return bool(self._omitted)
 
     def update(self) -> asyncio.Task[None]:
         """Start the task that reconciles the consumers with the preferences, unless the task is running. Return the task."""
@@ -98,11 +117,13 @@ class Subscriptions:
         ):
             preferences.pop(producer, None)
         self._unapplied.discard(producer)
+        self._omitted.discard(producer)
 
     def subscribe(self, request: rtc.UpdateSubscription) -> None:
         sids = [*request.track_sids, *(sid for tracks in request.participant_tracks for sid in tracks.track_sids)]
         known = dict.fromkeys(self._known_producers(sids), request.subscribe)
         self._is_subscribed |= known
+        self._omitted -= known.keys()  # each request gets its answer
         if request.subscribe:
             for id in dict.fromkeys(map(producer_of, sids[:MAX_CONSUMERS_PER_REQUEST])):
                 if id not in known:
@@ -144,6 +165,7 @@ class Subscriptions:
         exceptions = self._known_producers(state.subscription.track_sids)
         self._is_subscribed |= dict.fromkeys(exceptions, not self.auto_subscribe) | self.assigned_by_server
         disabled = set(self._known_producers(state.track_sids_disabled))
+        self._resumed = set(received.values())
         for mid, id in received.items():
             if id in self.view.tracks:
                 self._is_paused[id] = id in disabled
@@ -194,27 +216,68 @@ class Subscriptions:
         is_kept = self.sections.awaits_sync_state and producer in self.sections.assigned
         return self._is_subscribed.get(producer, self.auto_subscribe or is_kept)
 
+    def _select(self) -> tuple[dict[str, None], list[str]]:
+        """Return the wanted producers that fit into the connection, with audio first, and those that do not fit."""
+        tracks, assigned = self.view.tracks, self.sections.assigned
+        wanted = [id for id in tracks if self._wants(id)]
+        audio, videos = ([id for id in wanted if tracks[id].kind == kind] for kind in ("audio", "video"))
+        selected, omitted = [], []
+        for candidates, limit in zip((audio, videos), self.capacity.tracks_that_fit(len(audio)), strict=True):
+            if len(candidates) > limit:
+                if self.capacity.is_measured:
+                    candidates.sort(key=self._priority, reverse=True)
+                    omitted += candidates[limit:]
+                else:  # an estimate is no reason to end a track, or to report a failure
+                    kept = {id for id in candidates if id in assigned or id in self._resumed}
+                    candidates.sort(key=kept.__contains__, reverse=True)
+                    limit = max(limit, len(kept))
+            selected += candidates[:limit]
+        return dict.fromkeys(selected), omitted
+
+    def _priority(self, producer: str) -> tuple[bool, ...]:
+        """Return a key by which the more important of two tracks is greater. Among equals, a received track keeps its place."""
+        track = self.view.tracks[producer]
+        is_shared_screen = track.source in ("screen", "screenAudio")
+        is_received = producer in self.sections.assigned
+        return not track.is_muted, is_shared_screen, self._is_subscribed.get(producer, False), is_received
+
     async def _reconcile(self) -> None:
         assigned = self.sections.assigned
         refused: set[str] = set()
         while True:
-            if surplus := [id for id in assigned if not self._wants(id)]:
+            selected, omitted = self._select()
+            missing = [id for id in selected if id not in assigned and id not in refused]
+            if missing and self.capacity.is_measured:
+                missing = missing[: max(0, MAX_WAITING - sum(mid is None for mid in assigned.values()))]
+            if surplus := [id for id in assigned if id not in selected]:
                 for id in surplus:
                     self.sections.release(id)
                     self._is_flowing.pop(id, None)
                 await self.client.try_call("closeConsumer", ConsumerIdsParams(ids=surplus), ChangedFlagResult)
-            elif missing := [
-                id for id in self.view.tracks if id not in assigned and id not in refused and self._wants(id)
-            ]:
+            elif missing:
                 refused |= await self._create_consumers(missing[:MAX_CONSUMERS_PER_REQUEST])
             elif changed := self._unapplied & assigned.keys():
                 self._unapplied -= changed
                 await self._apply_preferences(sorted(changed))
             else:
                 break
-        for id in refused & self.view.tracks.keys():
-            self._report_failure(id, SubscriptionError.SE_UNKNOWN)
+        self._report_omitted([*omitted, *refused & self.view.tracks.keys()])
+        if omitted and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "a LiveKit client receives only %d of %d tracks, because no more fit into its connection (limits.sdp_bytes, "
+                "limits.consumers_per_peer, and the media engine's number of sections)",
+                len(selected),
+                len(selected) + len(omitted),
+                extra={"room": self.view.room.name, "peer": self.view.own_peer},
+            )
         self.on_updated()
+
+    def _report_omitted(self, producers: list[str]) -> None:
+        for id in producers:
+            if id not in self._omitted:
+                self._report_failure(id, SubscriptionError.SE_UNKNOWN)
+        self._omitted = set(producers)
 
     async def _create_consumers(self, producers: list[str]) -> set[str]:
         """Create a consumer for each producer. Return the producers for which the node has refused one."""

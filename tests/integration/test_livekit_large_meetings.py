@@ -1,0 +1,139 @@
+"""A LiveKit client receives a meeting of 100. Beyond a limit it gets audio first, and is told what it misses."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from harness.node import running_node
+from harness.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
+from harness.silent_publishers import silent_publishers
+from harness.spanning_rooms import ROOM, room_in_regions
+from harness.waiting import wait_until
+
+NODE = {"doors": {"livekit": True}, "media": {"engine": "native"}}
+both_modes = pytest.mark.parametrize("has_subscriber", [False, True], ids=["one connection", "two connections"])
+
+
+def sids(name: str, numbers: Iterable[int]) -> set[str]:
+    return {f"TR_{name}-{number}" for number in numbers}
+
+
+def all_sids(people: int) -> set[str]:
+    return sids("mic", range(people)) | sids("camera", range(people))
+
+
+async def enter(call: ScriptedCall, has_subscriber: bool = False) -> LiveKitCaller:
+    caller = LiveKitCaller(call, has_subscriber=has_subscriber)
+    call.callers.append(caller)
+    await caller.enter()
+    return caller
+
+
+async def wait_until_accounted_for(caller: LiveKitCaller, tracks: set[str]) -> None:
+    """Wait until the caller receives each of the tracks, or has been told that it does not."""
+    await wait_until(
+        lambda: caller.received == tracks - caller.omitted,
+        lambda: f"{len(caller.received)} received and {len(caller.omitted)} omitted make {len(tracks)} tracks",
+    )
+
+
+@both_modes
+async def test_livekit_client_receives_a_meeting_of_100_and_each_later_track(has_subscriber: bool) -> None:
+    async with (
+        running_node(**NODE) as node,
+        silent_publishers(node.url, ROOM, 99) as others,
+        scripted_call(node.url, ROOM) as call,
+    ):
+        caller = await enter(call, has_subscriber)
+        await caller.wait_for_tracks(all_sids(99))
+        assert call.offers <= 10
+        await others.clients[0].leave()
+        await others.add()
+        await caller.wait_for_tracks(all_sids(100) - all_sids(1))
+        assert not caller.omitted
+
+
+async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_node(tmp_path: Path) -> None:
+    async with room_in_regions(tmp_path, "ab", "--set", "doors.livekit=true") as cluster:
+        owner, home = (cluster.nodes[name].running.url for name in "ab")
+        async with silent_publishers(owner, ROOM, 99), scripted_call(home, ROOM) as call:
+            caller = await enter(call)
+            await caller.wait_for_tracks(all_sids(99))
+
+
+@both_modes
+async def test_livekit_client_beyond_the_limit_of_sections_gets_all_audio_and_is_told_of_each_missing_video(
+    has_subscriber: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with (
+        running_node(**NODE) as node,
+        silent_publishers(node.url, ROOM, 125) as others,
+        scripted_call(node.url, ROOM) as call,
+    ):
+        caller = await enter(call, has_subscriber)
+        await wait_until_accounted_for(caller, all_sids(125))
+        assert caller.omitted and caller.omitted <= sids("camera", range(100, 125))
+
+        await others.add(5)
+        await wait_until_accounted_for(caller, all_sids(130))
+        assert sids("mic", range(130)) <= caller.received
+
+        omitted = len(caller.omitted)
+        await others.clients[0].leave()
+        await wait_until(lambda: len(caller.omitted) == omitted - 1, "an omitted camera takes the free section")
+        await wait_until_accounted_for(caller, all_sids(130) - all_sids(1))
+    (warning,) = [
+        record for record in caplog.records if record.levelno >= logging.WARNING and "tracks" in record.message
+    ]
+    assert "no more fit into its connection" in warning.message
+
+
+@both_modes
+async def test_livekit_client_stays_within_a_lowered_limit_of_sdp_bytes(has_subscriber: bool) -> None:
+    async with (
+        running_node(**NODE, limits={"sdp_bytes": 12 * 1024}) as node,
+        silent_publishers(node.url, ROOM) as others,
+        scripted_call(node.url, ROOM) as call,
+    ):
+        caller = await enter(call, has_subscriber)
+        await others.add(30)
+        await wait_until_accounted_for(caller, all_sids(30))
+        videos = caller.received & sids("camera", range(30))
+        assert 5 < len(videos) < len(caller.received - videos)
+
+
+async def test_microphone_displaces_a_video_and_then_a_muted_microphone_at_the_limit_of_consumers() -> None:
+    async with (
+        running_node(**NODE, limits={"consumers_per_peer": 4}) as node,
+        silent_publishers(node.url, ROOM, 2) as others,
+        scripted_call(node.url, ROOM) as call,
+    ):
+        caller = await enter(call)
+        await caller.wait_for_tracks(all_sids(2))
+        await others.add()
+        await caller.wait_for_tracks(sids("mic", range(3)) | sids("camera", [0]))
+        assert caller.omitted == sids("camera", [1, 2])
+        await others.add(2)
+        await caller.wait_for_tracks(sids("mic", range(4)))
+        await others.clients[1].call("pauseProducer", id="mic-1")
+        await caller.wait_for_tracks(sids("mic", [0, 2, 3, 4]))
+        assert caller.omitted == all_sids(5) - caller.received
+
+
+@both_modes
+async def test_tracks_that_arrive_together_share_one_negotiation(
+    has_subscriber: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running_node(**NODE) as node, scripted_call(node.url, ROOM) as call:
+        await call.fill(partial(LiveKitCaller, has_subscriber=has_subscriber), 2)
+        monkeypatch.setattr("palaver.doors.livekit.section_map.GATHER_SECONDS", 2.0)  # also on a busy machine
+        before = call.offers
+        async with silent_publishers(node.url, ROOM, 1):
+            for caller, other in call.callers, reversed(call.callers):
+                await caller.wait_for_tracks(all_sids(1) | other.published)
+            assert call.offers == before + 2
