@@ -165,8 +165,8 @@ class ProgressFile:
 def build_core(step: InstallationStep, venv: Path, kind: str, activity: ActivityParser = cargo_activity) -> None:
     """Compile the native core and replace its library at once, so that a running node keeps the previous one.
 
-    The kind `node` has no load generator and no simulator. The kind `tested` has debug assertions, and also builds all programs
-    that `cargo test` runs.
+    The kind `node` has no load generator, no simulator and no native TLS. The kind `tested` has debug assertions, and also builds
+    all programs that `cargo test` runs.
     """
     profile, what = CORE_BUILDS[kind]
     libraries = LIBRARIES.get(kind, {"_native": CORE})

@@ -25,6 +25,8 @@ __all__ = [
     "RequestTracker",
     "RoomEventListener",
     "SocketReader",
+    "TlsServerConfig",
+    "TlsStream",
     "broadcast_event",
     "first_bad_sdp_line",
     "hs256",

@@ -31,7 +31,8 @@ class Echo:
 
 
 async def main() -> None:
-    gateway = ClientGateway(GatewaySettings(path="/", port=0), Echo())
+    certificate = "".join(sys.argv[1:])  # optional file with a certificate and its key
+    gateway = ClientGateway(GatewaySettings(path="/", port=0, tls_certificate=certificate), Echo())
     await gateway.start()
     print(gateway.address[1], flush=True)
     # Ends when whoever started it goes away and closes our standard input.

@@ -1,4 +1,4 @@
-"""Runs Autobahn's fuzzing client, cases 1-7 and 10, against the gateway; exits 1 if a case fails unexplained.
+"""Runs Autobahn's fuzzing client, cases 1-7 and 10, without and with TLS; exits 1 if a case fails unexplained.
 
     python tests/autobahn/run.py [case ...]        a case may be a pattern: 7.* or 6.4.3
 
@@ -14,7 +14,11 @@ import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+import trustme
 
 HERE = Path(__file__).resolve().parent
 WORK = HERE.parents[1] / ".autobahn"
@@ -57,10 +61,10 @@ def install(python2: Path) -> bool:
     return result.returncode == 0
 
 
-def fuzz(python2: Path, port: int, cases: list[str]) -> None:
+def fuzz(python2: Path, urls: dict[str, str], cases: list[str]) -> None:
     spec = {
         "outdir": str(WORK / "reports"),
-        "servers": [{"agent": "palaver", "url": f"ws://127.0.0.1:{port}/"}],
+        "servers": [{"agent": agent, "url": url} for agent, url in urls.items()],
         "cases": cases,
         "exclude-cases": [],
         "exclude-agent-cases": {},
@@ -75,6 +79,7 @@ def fuzz(python2: Path, port: int, cases: list[str]) -> None:
         subprocess.run(
             [str(python2), "-c", wstest, *arguments],
             cwd=WORK,
+            env=os.environ | {"SSL_CERT_FILE": str(WORK / "authority.pem")},
             stdout=log,
             stderr=subprocess.STDOUT,
             timeout=MINUTES * 60,
@@ -82,9 +87,9 @@ def fuzz(python2: Path, port: int, cases: list[str]) -> None:
         )
 
 
-def judge() -> bool:
+def judge(agent: str) -> bool:
     """Prints what did not simply pass and the sum; True if all of it passes or is explained."""
-    results = json.loads((WORK / "reports" / "index.json").read_text())["palaver"]
+    results = json.loads((WORK / "reports" / "index.json").read_text())[agent]
     counts: dict[str, int] = {}
     unexplained = 0
     for case, result in sorted(results.items(), key=lambda item: [int(part) for part in item[0].split(".")]):
@@ -96,8 +101,17 @@ def judge() -> bool:
         unexplained += not fine
         if not fine or behaviour != "OK":
             print(f"{case}: {behaviour}, close {closing}{'' if fine else '  <- not explained'}")
-    print(", ".join(f"{count} {name}" for name, count in sorted(counts.items())), f"of {len(results)} cases")
+    print(", ".join(f"{count} {name}" for name, count in sorted(counts.items())), f"of {len(results)} cases: {agent}")
     return bool(results) and not unexplained
+
+
+@contextmanager
+def echo_server(*arguments: str) -> Iterator[int]:
+    """Run the gateway with an echo handler, and yield its port."""
+    command = [sys.executable, str(HERE / "echo.py"), *arguments]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as echo:
+        assert echo.stdout is not None, "it was opened as a pipe"
+        yield int(echo.stdout.readline())
 
 
 def main() -> int:
@@ -108,16 +122,14 @@ def main() -> int:
     if not install(python2):
         print("skipped: the Autobahn suite could not be installed for Python 2.7 (see above)")
         return 0
-    echo = subprocess.Popen(
-        [sys.executable, str(HERE / "echo.py")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    )
-    try:
-        assert echo.stdout is not None, "it was opened as a pipe"
-        port = int(echo.stdout.readline())
-        fuzz(python2, port, sys.argv[1:] or CASES)
-    finally:
-        echo.communicate(input="")
-    return 0 if judge() else 1
+    authority, certificate = trustme.CA(), WORK / "certificate.pem"
+    authority.cert_pem.write_to_path(WORK / "authority.pem")
+    authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(certificate)
+    with echo_server() as plain, echo_server(str(certificate)) as secure:
+        urls = {"palaver": f"ws://127.0.0.1:{plain}/", "palaver with TLS": f"wss://localhost:{secure}/"}
+        fuzz(python2, urls, sys.argv[1:] or CASES)
+    verdicts = [judge(agent) for agent in urls]
+    return 0 if all(verdicts) else 1
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from livekit.protocol.room import ListParticipantsRequest
 from livekit.protocol.rtc import SignalRequest, SignalResponse
 
 from harness.settings import KEY_ID, SECRET
+from harness.tls import trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER
 from palaver.signaling.tokens import mint
@@ -251,7 +252,8 @@ class RawConnection:
 async def raw_connection(url: str, data: bytes = b"") -> AsyncIterator[RawConnection]:
     """Connect to the port of a gateway's URL during the block, and send `data`."""
     address = urlsplit(url)
-    reader, writer = await asyncio.open_connection(address.hostname, address.port)
+    tls = trusting_anybody() if address.scheme == "wss" else None
+    reader, writer = await asyncio.open_connection(address.hostname, address.port, ssl=tls)
     try:
         writer.write(data)
         yield RawConnection(reader, writer)

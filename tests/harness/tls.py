@@ -16,6 +16,12 @@ def certificate(directory: Path, authority: trustme.CA, name: str = "127.0.0.1",
     return {"tls_certificate": str(file), "tls_key": str(file)}
 
 
+def trusting_anybody() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 def trusting(*authorities: trustme.CA) -> ssl.SSLContext:
     context = ssl.create_default_context()
     for authority in authorities:

@@ -16,6 +16,7 @@ from typing import Any
 
 import jwt
 import pytest
+import trustme
 from aiohttp.test_utils import make_mocked_request
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -39,6 +40,7 @@ from harness.entrances import (
 )
 from harness.node import RunningNode, running_node
 from harness.settings import SECRET
+from harness.tls import certificate
 from harness.waiting import wait_until
 from harness.whip import FRAGMENT
 from palaver.protocol.close_codes import CloseCode
@@ -54,6 +56,8 @@ every_client = each(CLIENTS)
 every_websocket = each(client for client in CLIENTS if client.opcode)
 every_body = each(client for client in CLIENTS if client.body)
 FOREIGN = {"Origin": "https://evil.example"}
+GATEWAY: dict[str, str] = {}
+"""Gateway settings of all nodes of the current test."""
 
 
 @pytest.fixture(autouse=True)
@@ -62,9 +66,19 @@ def no_tracebacks(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     assert not [record.getMessage() for record in caplog.get_records("call") if record.levelno >= logging.ERROR]
 
 
+@pytest.fixture(autouse=True, params=["plain", "TLS"])
+def with_and_without_tls(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "TLS":
+        for name, file in certificate(tmp_path, trustme.CA()).items():
+            monkeypatch.setitem(GATEWAY, name, file)
+
+
 @asynccontextmanager
 async def node_with(doors: dict[str, Any] = {}, **groups: Any) -> AsyncIterator[RunningNode]:  # noqa: B006
+    groups["gateway"] = GATEWAY | groups.get("gateway", {})
     async with running_node(doors=DOORS | doors, **groups) as node:
+        if GATEWAY:
+            node.url = node.url.replace("ws:", "wss:")
         yield node
 
 

@@ -12,11 +12,13 @@ from types import FrameType
 from typing import Any
 
 import pytest
+import trustme
 
 import palaver
 from harness.clock import Clock
 from harness.plane import SDP, Stage
 from harness.settings import node_settings
+from harness.tls import certificate, trusting_anybody
 from palaver.native import ProcessStallDetector
 from properties.test_fast_path import LIMITS, next_event, said, sit_down
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, frame, serving
@@ -47,14 +49,20 @@ def counted_frames() -> Iterator[Counter[str]]:
         sys.setprofile(previous)
 
 
-async def test_relayed_messages_run_no_python_code_except_one_flush_for_each_loop_turn() -> None:
+@pytest.mark.parametrize("is_secure", [False, True], ids=["plain", "TLS"])
+async def test_relayed_messages_run_no_python_code_except_one_flush_for_each_loop_turn(
+    is_secure: bool, tmp_path: Path
+) -> None:
+    tls, trust = (certificate(tmp_path, trustme.CA()), trusting_anybody()) if is_secure else ({}, None)
     stage, clock = Stage(node_settings(limits=LIMITS)), Clock()
     async with AsyncExitStack() as stack:
-        gateway = await stack.enter_async_context(serving(stage.plane.messages, clock))
+        gateway = await stack.enter_async_context(serving(stage.plane.messages, clock, **tls))
         gateway.table.may_read = partial(ProcessStallDetector(clock, 1.0).guard, lambda: False)  # as in a cluster
         pairs: list[tuple[RawWebSocket, RawWebSocket, dict[str, Any]]] = []
         for number in range(PAIRS):
-            sender, receiver = [await stack.enter_async_context(RawWebSocket.open(gateway)) for _ in range(2)]
+            sender, receiver = [
+                await stack.enter_async_context(RawWebSocket.open(gateway, ssl=trust)) for _ in range(2)
+            ]
             await sit_down(sender, stage, f"sender-{number}")
             to = {"to": await sit_down(receiver, stage, f"receiver-{number}"), "transport": "p"}
             pairs.append((sender, receiver, to))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import ssl
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 import trustme
 
 from harness.clock import Clock
-from harness.tls import certificate, trusting
+from harness.tls import certificate, trusting, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
@@ -19,16 +20,12 @@ from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame,
 pytestmark = pytest.mark.uvloop
 
 
-@pytest.fixture
-def tls(tmp_path: Path) -> dict[str, str]:
-    """Settings of a gateway with a certificate for 127.0.0.1."""
+@pytest.fixture(params=["rustls", "ssl"])
+def tls(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """Settings of a gateway with a certificate for 127.0.0.1, for both of its TLS libraries."""
+    if request.param == "ssl":
+        monkeypatch.setenv("SSLKEYLOGFILE", str(tmp_path / "keys.log"))
     return certificate(tmp_path, trustme.CA())
-
-
-def trusting_anybody() -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
 
 
 def client_hello() -> bytes:
@@ -113,7 +110,7 @@ async def test_failed_tls_handshake_leaves_no_pending_socket_or_timer_in_the_gat
         writer.transport.abort()
         await wait_until(lambda: gateway.counters.half_open == 0)
         assert len(gateway.table.wheel) == 0
-    (told,) = [each.message for each in caplog.records if each.levelname != "DEBUG"]
+    (told,) = [each.message for each in caplog.records if each.levelno > logging.INFO]
     assert "a client uses ws://, but this port requires TLS" in told
 
 

@@ -86,6 +86,8 @@ __all__ = [
     "SocketReader",
     "State",
     "StateStore",
+    "TlsServerConfig",
+    "TlsStream",
     "WriteAheadLog",
     "broadcast_event",
     "first_bad_sdp_line",
@@ -1535,6 +1537,54 @@ class ProcessStallDetector:
         ``may_continue`` must call ``check``, which reports the stall.
         """
 
+@final
+class TlsServerConfig:
+    """Certificate chain, private key and ticket keys of a gateway, for TLS 1.2 and 1.3 with rustls."""
+
+    def __new__(cls, chain: bytes, key: bytes) -> Self:
+        """Read the certificates in ``chain`` and the first private key in ``key``, both PEM.
+
+        Raise CoreError if rustls cannot use them, or if the core was built without TLS.
+        """
+
+@disjoint_base
+class TlsStream:
+    """Base class for the TLS layer of one socket. Decrypts what a plain transport reads into ``buffer``, for ``_protocol``.
+
+    The subclass must write all ciphertext that a method returns, in order, and must have these methods:
+
+    - ``send_pending()`` writes the result of ``_encrypt(b"")``.
+    - ``_fail(reason)`` gets a fatal error, by OpenSSL's name if there is one. The reason is empty if the peer has only left.
+    - ``_close_notify_received()`` is called after the last plaintext of the peer was delivered.
+    """
+
+    def __new__(cls, config: TlsServerConfig, buffer: memoryview, /, *_arguments: Any) -> Self: ...
+    _protocol: Any
+    """asyncio.BufferedProtocol that gets the plaintext, or None."""
+    _direct_descriptor: int
+    """File descriptor to which an Outbox may write ciphertext. Must be negative while the plain transport buffers data."""
+    _is_paused: bool
+    """Whether plaintext is kept until ``_deliver``. The subclass must stop reading from the socket meanwhile."""
+    _is_closing: bool
+    """Whether plaintext is discarded, and no Outbox writes to the socket. Must be set before the socket is closed."""
+
+    def get_buffer(self, sizehint: int, /) -> memoryview: ...
+    def buffer_updated(self, nbytes: int, /) -> None: ...
+    @property
+    def _is_handshaking(self) -> bool: ...
+    @property
+    def _has_unread(self) -> bool:
+        """Whether plaintext or the peer's close_notify waits for ``_deliver``."""
+
+    def _deliver(self) -> None:
+        """Pass the waiting plaintext to the protocol, until that pauses the stream."""
+
+    def _encrypt(self, plaintext: bytes, /) -> bytes:
+        """Return all ciphertext that waits to be sent, followed by the records for ``plaintext``."""
+
+    def _close_notify(self) -> bytes:
+        """Return all ciphertext that waits to be sent, followed by the alert close_notify."""
+
 @disjoint_base
 class EventLogTail:
     """Base class for a room's event log, which keeps its newest entries, limited by number and size.
@@ -1741,6 +1791,8 @@ class Outbox:
     descriptor: int
     """File descriptor of the client's socket for native writes; negative (the default) if only the asyncio transport may write.
     Must stay open while ``is_clear`` is True."""
+    tls: TlsStream | None
+    """TLS layer of the client's socket. If set, native writes are encrypted, and use its descriptor instead of ``descriptor``."""
     is_clear: bool
     """Whether frames may be queued and written straight to the socket (the default). Must be False while the socket closes or its
     asyncio transport has buffered data."""
@@ -1803,7 +1855,8 @@ class Outboxes(Generic[_T]):
 
         Return what transports must write: outboxes with the bytes that their sockets have not accepted. After a socket error,
         these are all bytes, and the transport will get the same error. The bytes are b"" if nothing was written, because the
-        outbox has no descriptor, is not clear, is empty, or is longer than ``piece_bytes``.
+        outbox has no descriptor, is not clear, is empty, or is longer than ``piece_bytes``. The bytes are also b"" for an
+        outbox with ``tls``, which keeps the unsent ciphertext until the caller calls its ``send_pending``.
         """
 
 @final

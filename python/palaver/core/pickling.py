@@ -11,7 +11,10 @@ from palaver.core.async_cluster import AsyncCluster
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
     **dict.fromkeys(
-        (_native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode),
+        (
+            _native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode, _native.TlsServerConfig,
+            _native.TlsStream,
+        ),
         "a copy would spread secret keys and repeat nonces",
     ),
     **dict.fromkeys((AsyncCluster, _native.ClusterDriver, _native.LoadRun), "it owns a thread and sockets"),

@@ -18,12 +18,13 @@ from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
+from palaver.gateway.tls import GatewayTls
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
 from palaver.net.acceptor import Acceptor, open_transport
 from palaver.net.listening import Address, explain_bind_error
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
-from palaver.settings.tls import read_certificate, server_tls
+from palaver.settings.tls import read_certificate
 from palaver.signaling.ports import Connection
 
 MIN_STEP_SECONDS: Final = 0.05
@@ -153,7 +154,7 @@ class ClientGateway:
             self._accept_queue = handler.accepted
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
-        self._ssl = server_tls("gateway", settings.tls_certificate, settings.tls_key)
+        self._tls = GatewayTls.load(settings)
         self.certificate = read_certificate(settings.tls_certificate)
         """Certificate that clients see, in PEM format. Empty without TLS."""
         self.table = ConnectionTable(
@@ -244,11 +245,11 @@ class ClientGateway:
         handshakes; existing connections are not affected.
         """
         policy = self._make_policy(settings, token_in_query)
-        context = server_tls("gateway", settings.tls_certificate, settings.tls_key)
+        tls = GatewayTls.load(settings)
         certificate = read_certificate(settings.tls_certificate)
 
         def apply() -> None:
-            self._policy, self._ssl, self.certificate = policy, context, certificate
+            self._policy, self._tls, self.certificate = policy, tls, certificate
             self.settings = settings
             self.table.reconfigure(settings)
 
@@ -390,8 +391,8 @@ class ClientGateway:
     def _accepted(self, client: socket.socket, address: Address) -> None:
         peer, steering = address[0], self._steering
         upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
-        if steering is None or self._ssl is not None:
-            upgrade.open(client, self._ssl)
+        if steering is None or self._tls is not None:
+            upgrade.open(client, self._tls)
         else:
             upgrade.open_or_steer(client, lambda room: steering(room, client, peer))
 

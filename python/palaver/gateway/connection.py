@@ -26,6 +26,7 @@ from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
 from palaver.gateway.refusal import FIRST_MESSAGE
+from palaver.gateway.tls import TlsTransport
 from palaver.native import FrameParser, Outbox, SocketReader
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
@@ -271,6 +272,8 @@ class WebSocketConnection(Outbox):
         "wheel_slot",
     )
 
+    tls: TlsTransport | None
+
     def __new__(cls, table: ConnectionTable, *_: object) -> Self:
         return super().__new__(cls, table.outboxes)
 
@@ -337,7 +340,7 @@ class WebSocketConnection(Outbox):
 
     @property
     def is_secure(self) -> bool:
-        """Whether the connection uses TLS, so that only the transport may write to the socket."""
+        """Whether the connection uses TLS."""
         return self.descriptor < 0
 
     @property
@@ -348,12 +351,14 @@ class WebSocketConnection(Outbox):
     def attach(self, descriptor: int) -> FrameReader:
         """Take over the socket after the handshake, and return the reader, which must be fed with data that followed the request.
 
-        `descriptor` is the socket's file descriptor, or negative with TLS, where only the transport may write.
+        `descriptor` is the socket's file descriptor, or negative with TLS, so that no plaintext can be written to it.
         """
         self.descriptor = descriptor
+        if isinstance(self._transport, TlsTransport):
+            self.tls = self._transport
         table = self._table
-        # With these limits, `_is_transport_blocked` tells whether the transport buffers anything. A TLS transport pauses when
-        # its buffer reaches the limit, so a limit of 0 would pause an empty one.
+        # With these limits, `_is_transport_blocked` tells whether the transport buffers anything. The TLS transport of asyncio
+        # pauses when its buffer reaches the limit, so a limit of 0 would pause an empty one.
         self._transport.set_write_buffer_limits(high=0 if descriptor >= 0 else 1, low=0)
         self._transport.set_protocol(self._reader)
         table.add(self, min(self._next_keepalive, self._auth_deadline))
@@ -423,6 +428,8 @@ class WebSocketConnection(Outbox):
         self.fail(CloseCode.TOO_BIG, reason)
 
     def flush(self) -> None:
+        if self.tls is not None:
+            self.tls.send_pending()
         while self.waiting_bytes and not self._is_transport_blocked:
             self.write(self.take_frames())
         if self.is_open or self.waiting_bytes or self._is_transport_blocked:

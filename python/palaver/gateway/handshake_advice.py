@@ -57,7 +57,7 @@ def advice_for_first_bytes(data: bytes | bytearray) -> str:
 
 def advice_for_tls_error(error: BaseException) -> str:
     """Return advice about a failed TLS handshake, or an empty string if the client has only disconnected."""
-    if not isinstance(error, ssl.SSLError) or error.reason is None:
+    if not isinstance(error, ssl.SSLError) or not error.reason:
         return ""
     if error.reason == "HTTP_REQUEST":
         return "a client uses ws://, but this port requires TLS: the URL must begin with wss://"

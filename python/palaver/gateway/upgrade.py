@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import ssl
 from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
@@ -28,6 +27,7 @@ from palaver.gateway.handshake import (
 )
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
+from palaver.gateway.tls import GatewayTls
 from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
@@ -76,7 +76,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._is_answered = False
         self.wheel_slot = -1
 
-    def open(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
+    def open(self, client: socket.socket, tls: GatewayTls | None) -> None:
         """Start the handshake on an accepted socket, or close the socket if too many handshakes are pending."""
         if self._admit(client):
             self._open(client, tls)
@@ -130,15 +130,12 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._table.refusal_log.warn(kind, advice, self._peer)
         client.close()
 
-    def _open(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
-        self._descriptor = -1 if tls else client.fileno()
-        table = self._table
-        # The timer wheel enforces the time limit, so asyncio's own timeout must be longer.
-        limits = {}
-        if tls:
-            limits["ssl_handshake_timeout"] = 2 * table.settings.handshake_seconds
-            limits["ssl_shutdown_timeout"] = table.linger_seconds
-        self._opening = open_transport(table.loop, client, self, self._opening_failed, ssl=tls, **limits)
+    def _open(self, client: socket.socket, tls: GatewayTls | None) -> None:
+        if tls is None:
+            self._descriptor = client.fileno()
+            self._opening = open_transport(self._table.loop, client, self, self._opening_failed)
+        else:
+            self._opening = tls.open(self._table, client, self, self._opening_failed)
 
     def handle_request(self, transport: asyncio.Transport, head: bytes) -> None:
         """Answer an upgrade request whose request line and headers (`head`) were read at another HTTP port of this process."""

@@ -81,6 +81,11 @@ def server_tls(group: str, certificate: str, key: str) -> ssl.SSLContext | None:
     return context
 
 
+def read_chain(file: str) -> list[bytes]:
+    """Return the PEM blocks of all certificates in a file. Raises OSError."""
+    return [found[0] for found in _CERTIFICATE.finditer(read_pem(file))]
+
+
 def read_certificate(file: str) -> str:
     """Return the first certificate in a file as PEM, without a private key that the file may contain. Empty without a file.
 
@@ -89,10 +94,10 @@ def read_certificate(file: str) -> str:
     if not file:
         return ""
     try:
-        found = _CERTIFICATE.search(read_pem(file))
+        chain = read_chain(file)
     except OSError as error:
         raise SettingsError(f"{file} cannot be read: {error.strerror or error}") from error
-    return found[0].decode("ascii", "replace") if found else ""
+    return chain[0].decode("ascii", "replace") if chain else ""
 
 
 @lru_cache(maxsize=8)

@@ -8,7 +8,6 @@ use pyo3::prelude::*;
 
 pyo3::import_exception!(palaver.core.errors, ArgumentError);
 pyo3::import_exception!(palaver.core.errors, CapacityError);
-#[cfg(not(feature = "tools"))]
 pyo3::import_exception!(palaver.core.errors, CoreError);
 pyo3::import_exception!(palaver.core.errors, DecodeError);
 pyo3::import_exception!(palaver.core.errors, SignatureError);

@@ -16,6 +16,7 @@ mod media;
 mod names;
 mod pickling;
 mod signaling;
+mod tls;
 mod toolkit;
 #[cfg_attr(not(feature = "tools"), path = "without_tools.rs")]
 mod tools;
@@ -64,6 +65,8 @@ mod _native {
         socket_reader::{InputCounters, SocketReader},
         stall_detector::ProcessStallDetector,
     };
+    #[pymodule_export]
+    use crate::tls::stream::{TlsServerConfig, TlsStream};
     #[pymodule_export]
     use crate::toolkit::{
         backoff::GossipBackoff,

@@ -40,6 +40,8 @@ HOT = {
     "InputCounters",
     "ProcessStallDetector",
     "SocketReader",
+    "TlsServerConfig",
+    "TlsStream",
     "first_bad_sdp_line",
     "hs256",
     "json_shape",

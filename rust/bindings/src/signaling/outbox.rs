@@ -14,8 +14,9 @@ use pyo3::types::PyBytes;
 
 use crate::signaling::client_frames::join;
 use crate::signaling::sender::{BatchSender, MAX_BATCH, SocketWrite};
+use crate::tls::stream::TlsStream;
 
-/// Maximum size of the buffer in which small frames are concatenated for one batch of socket writes, in bytes.
+/// Size of the concatenated or encrypted frames at which a batch of socket writes ends, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
 
 /// Base class for the queue of outgoing WebSocket frames of one client, which are joined into few writes.
@@ -25,6 +26,8 @@ pub(crate) struct Outbox {
     frames: FrameQueue<Py<PyBytes>>,
     #[pyo3(get, set)]
     descriptor: RawFd,
+    #[pyo3(get, set)]
+    tls: Option<Py<TlsStream>>,
     #[pyo3(get, set)]
     is_clear: bool,
     #[pyo3(get, set)]
@@ -44,15 +47,34 @@ impl Outbox {
         frames
     }
 
-    /// Empty the queue for one socket write. If there are several frames, they are concatenated at the end of `joined`.
-    fn take_all(&mut self, py: Python<'_>, joined: &mut Vec<u8>) -> WriteBuffer {
+    /// Return the descriptor to which the result of `take_all` may be written, or a negative number.
+    fn writable_descriptor(&self, py: Python<'_>) -> RawFd {
+        self.tls.as_ref().map_or(self.descriptor, |tls| tls.borrow(py).writable_descriptor())
+    }
+
+    /// Empty the queue for one socket write. Several frames are concatenated at the end of `joined`, and so are TLS records.
+    fn take_all(&mut self, py: Python<'_>, joined: &mut Vec<u8>, plaintext: &mut Vec<u8>) -> WriteBuffer {
         let start = joined.len();
-        let single = self.frames.take_all(|frame| joined.extend_from_slice(frame.as_bytes(py)));
-        single.map_or_else(|| WriteBuffer::Joined(start..joined.len()), WriteBuffer::Frame)
+        let Some(tls) = &self.tls else {
+            let single = self.frames.take_all(|frame| joined.extend_from_slice(frame.as_bytes(py)));
+            return single.map_or_else(|| WriteBuffer::Joined(start..joined.len()), WriteBuffer::Frame);
+        };
+        plaintext.clear();
+        let single = self.frames.take_all(|frame| plaintext.extend_from_slice(frame.as_bytes(py)));
+        tls.borrow_mut(py).encrypt_into(single.as_ref().map_or(plaintext, |frame| frame.as_bytes(py)), joined);
+        WriteBuffer::Joined(start..joined.len())
+    }
+
+    /// Return what the transport must write after the socket has not accepted `rest`. Ciphertext stays in the TLS stream instead, so
+    /// that it is neither encrypted again nor overtaken.
+    fn remainder<'py>(&self, py: Python<'py>, rest: &[u8]) -> Bound<'py, PyBytes> {
+        let Some(tls) = &self.tls else { return PyBytes::new(py, rest) };
+        tls.borrow_mut(py).keep_unsent(rest);
+        PyBytes::new(py, b"")
     }
 }
 
-/// Bytes for one socket write: a single frame, or a range in the buffer of concatenated frames.
+/// Bytes for one socket write: a single frame, or a range in the buffer of concatenated or encrypted frames.
 enum WriteBuffer {
     Frame(Py<PyBytes>),
     Joined(Range<usize>),
@@ -109,6 +131,7 @@ impl Outbox {
             shared: outboxes,
             frames: FrameQueue::default(),
             descriptor: -1,
+            tls: None,
             is_clear: true,
             is_slow: false,
             binary: false,
@@ -178,7 +201,8 @@ impl Outbox {
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        visit.call(&self.shared)
+        visit.call(&self.shared)?;
+        visit.call(&self.tls)
     }
 }
 
@@ -194,8 +218,10 @@ pub(crate) struct Outboxes {
     #[pyo3(get)]
     bytes_out: u64,
     due: Vec<Py<Outbox>>,
-    /// Reusable buffer in which the frames of each outbox are concatenated.
+    /// Reusable buffer for the bytes of a batch. It keeps its size, because growing again would fault in new pages in every turn.
     joined: Vec<u8>,
+    /// Reusable buffer in which the frames of one outbox are concatenated before their encryption.
+    plaintext: Vec<u8>,
     sender: BatchSender,
 }
 
@@ -216,9 +242,10 @@ impl Outboxes {
             let mut outbox = handle.borrow_mut(py);
             outbox.is_due = false;
             let waiting = outbox.frames.bytes();
-            if outbox.is_clear && outbox.descriptor >= 0 && (1..=self.piece_bytes).contains(&waiting) {
+            let descriptor = outbox.writable_descriptor(py);
+            if outbox.is_clear && descriptor >= 0 && (1..=self.piece_bytes).contains(&waiting) {
                 self.bytes_out += waiting as u64;
-                batch.push((handle, outbox.descriptor, outbox.take_all(py, &mut self.joined)));
+                batch.push((handle, descriptor, outbox.take_all(py, &mut self.joined, &mut self.plaintext)));
             } else {
                 unwritten.push((handle.clone_ref(py), PyBytes::new(py, b"")));
             }
@@ -236,11 +263,10 @@ impl Outboxes {
         for (write, (outbox, ..)) in writes.iter().zip(&batch) {
             let rest = &write.bytes[write.sent.unwrap_or(0)..];
             if !rest.is_empty() {
-                unwritten.push((outbox.clone_ref(py), PyBytes::new(py, rest)));
+                unwritten.push((outbox.clone_ref(py), outbox.borrow(py).remainder(py, rest)));
             }
         }
         self.joined.clear();
-        self.joined.shrink_to(self.piece_bytes);
     }
 }
 
@@ -256,6 +282,7 @@ impl Outboxes {
             bytes_out: 0,
             due: Vec::new(),
             joined: Vec::new(),
+            plaintext: Vec::new(),
             sender: BatchSender::default(),
         }
     }

@@ -1,0 +1,273 @@
+"""TLS of client sockets: rustls in the native core, or Python's `ssl` where rustls cannot be used."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import socket
+import ssl
+from collections.abc import Callable, Iterable
+from typing import Any, cast
+
+from palaver.core import CoreError
+from palaver.gateway.connection_table import READ_BYTES, ConnectionTable, log
+from palaver.native import TlsServerConfig, TlsStream
+from palaver.net.acceptor import open_transport
+from palaver.settings import GatewaySettings
+from palaver.settings.tls import read_chain, read_pem, server_tls
+
+FailureCallback = Callable[[BaseException], None]
+
+
+class GatewayTls:
+    """Certificate and key of a gateway, with which it opens TLS connections.
+
+    OpenSSL always loads the files, so the same files are valid, with the same errors, whichever library serves the clients.
+    """
+
+    def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None) -> None:
+        self.context = context
+        self._config = config
+        self._ciphertext = memoryview(bytearray(READ_BYTES))
+        """Shared buffer into which all sockets read. The plaintext goes to the read buffer of the connection table."""
+
+    @classmethod
+    def load(cls, settings: GatewaySettings) -> GatewayTls | None:
+        """Read the files in the settings. Return None without a certificate. Raises SettingsError."""
+        context = server_tls("gateway", settings.tls_certificate, settings.tls_key)
+        if context is None:
+            return None
+        try:
+            return cls(context, _native_config(settings, context))
+        except (CoreError, OSError) as error:
+            log.info("the gateway uses Python's TLS, which costs more CPU and memory", extra={"reason": str(error)})
+            return cls(context, None)
+
+    def open(
+        self,
+        table: ConnectionTable,
+        client: socket.socket,
+        protocol: asyncio.BufferedProtocol,
+        on_failure: FailureCallback,
+    ) -> asyncio.Future[Any] | None:
+        """Connect an accepted socket to a protocol through TLS, like `open_transport`. The caller must limit the time.
+
+        `on_failure` also gets the error of a failed handshake.
+        """
+        if self._config is None:
+            return open_transport(
+                table.loop,
+                client,
+                protocol,
+                on_failure,
+                ssl=self.context,
+                ssl_handshake_timeout=2 * table.settings.handshake_seconds,  # must not expire before the caller's limit
+                ssl_shutdown_timeout=table.linger_seconds,
+            )
+        layer = TlsTransport(self._config, self._ciphertext, self.context, table, client.fileno())
+        layer.serve(protocol, on_failure)
+        return open_transport(table.loop, client, layer, on_failure)
+
+
+def _native_config(settings: GatewaySettings, context: ssl.SSLContext) -> TlsServerConfig:
+    """Return the configuration for rustls. Raises CoreError if rustls cannot serve these files as OpenSSL does, and OSError."""
+    if context.keylog_filename:
+        raise CoreError("SSLKEYLOGFILE is set")
+    chain = read_chain(settings.tls_certificate)
+    if not all(entry.startswith(b"-----BEGIN CERTIFICATE") for entry in chain):  # rustls would skip the other entries
+        raise CoreError("the chain has a TRUSTED CERTIFICATE or an X509 CERTIFICATE")
+    key = read_pem(settings.tls_key or settings.tls_certificate).replace(codecs.BOM_UTF8, b"")
+    return TlsServerConfig(b"\n".join(chain), key)
+
+
+class TlsTransport(TlsStream, asyncio.BufferedProtocol):
+    """TLS layer of one socket: the protocol of a plain transport, and the transport of a BufferedProtocol.
+
+    Unlike with the TLS transport of asyncio, the protocol's `connection_made` is called before the handshake, and
+    the protocol must not write until it has received data. The limits of the write buffer are always 0, so the protocol is
+    paused whenever the socket has not accepted everything.
+    """
+
+    __slots__ = (
+        "_close_timer",
+        "_context",
+        "_descriptor",
+        "_has_sent_eof",
+        "_is_blocked",
+        "_on_failure",
+        "_plain",
+        "_table",
+    )
+
+    _plain: asyncio.Transport
+
+    def __init__(
+        self,
+        config: TlsServerConfig,
+        buffer: memoryview,
+        context: ssl.SSLContext,
+        table: ConnectionTable,
+        descriptor: int,
+    ) -> None:
+        self._context = context
+        self._table = table
+        self._descriptor = descriptor
+        self._is_blocked = False
+        """Whether the plain transport buffers data, so that nothing else may write to the socket."""
+        self._has_sent_eof = False
+        self._on_failure: FailureCallback | None = None
+        self._close_timer: asyncio.TimerHandle | None = None
+
+    def serve(self, protocol: asyncio.BufferedProtocol, on_failure: FailureCallback) -> None:
+        """Set the first protocol, and the function that gets the error if the handshake fails."""
+        self._protocol, self._on_failure = protocol, on_failure
+
+    # --- what the plain transport calls ---
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._plain = cast(asyncio.Transport, transport)
+        self._plain.set_write_buffer_limits(high=0, low=0)
+        self._direct_descriptor = self._descriptor
+        self._protocol.connection_made(self)
+
+    def pause_writing(self) -> None:
+        self._is_blocked, self._direct_descriptor = True, -1
+        self._protocol.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._is_blocked, self._direct_descriptor = False, -1 if self._has_sent_eof else self._descriptor
+        self._protocol.resume_writing()
+
+    def eof_received(self) -> None:
+        self._shut_down()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_closing = True
+        if self._close_timer is not None:
+            self._close_timer.cancel()
+        self._report_failure(exc or ConnectionResetError("the client has closed the connection"))
+        protocol, self._protocol = self._protocol, None
+        protocol.connection_lost(exc)
+
+    # --- what the base class calls ---
+
+    def send_pending(self) -> None:
+        """Write handshake messages, alerts, and the ciphertext that a direct write has left over."""
+        self.write(b"")
+
+    def _fail(self, reason: str) -> None:
+        error = ssl.SSLError(ssl.SSL_ERROR_SSL, reason)
+        error.reason = reason
+        self._report_failure(error)
+        self.abort()
+
+    def _close_notify_received(self) -> None:
+        self._table.loop.call_soon(self._shut_down)  # after the replies to the last messages were written
+
+    # --- what the protocol calls ---
+
+    def get_protocol(self) -> asyncio.BaseProtocol | None:
+        return cast("asyncio.BaseProtocol | None", self._protocol)
+
+    def set_protocol(self, protocol: asyncio.BufferedProtocol) -> None:
+        self._protocol = protocol
+        if not self._is_handshaking:
+            self._on_failure = None  # releases the first protocol
+        if self._is_blocked:
+            protocol.pause_writing()
+
+    def get_extra_info(self, name: str, default: object = None) -> Any:
+        """Return information about the socket. "sslcontext" is not None, by which aiohttp and the doors recognize TLS."""
+        return self._context if name == "sslcontext" else self._plain.get_extra_info(name, default)
+
+    def pause_reading(self) -> None:
+        if not self._is_closing:
+            self._is_paused = True
+            self._plain.pause_reading()
+
+    def resume_reading(self) -> None:
+        if self._is_paused:
+            self._is_paused = False
+            if self._has_unread:
+                self._table.loop.call_soon(self._deliver_unread)
+            else:
+                self._plain.resume_reading()
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._may_write() and (ciphertext := self._encrypt(bytes(data))):
+            self._plain.write(ciphertext)
+
+    def writelines(self, pieces: Iterable[bytes | bytearray | memoryview]) -> None:
+        self.write(b"".join(pieces))
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Keep the limits at 0. Direct writes must know whether the plain transport buffers anything."""
+
+    def get_write_buffer_size(self) -> int:
+        return self._plain.get_write_buffer_size()
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        """Send close_notify, and close the sending direction of the socket. Incoming data still reach the protocol."""
+        if self._send_close_notify():
+            self._plain.write_eof()
+
+    def is_closing(self) -> bool:
+        return self._is_closing or self._plain.is_closing()
+
+    def close(self) -> None:
+        """Send close_notify, and discard incoming data until the peer closes, for at most `linger_seconds`.
+
+        Closing a socket that still receives data makes the kernel send a reset, which can overtake the last response.
+        """
+        if self._has_sent_eof:  # the protocol has lingered already
+            self._shut_down()
+        elif not self.is_closing():
+            self._close_timer = self._table.loop.call_later(self._table.linger_seconds, self._plain.close)
+            try:
+                self.write_eof()
+            except OSError:  # asyncio's own event loop raises this if the peer has already disconnected
+                self.abort()
+            self._is_closing = True
+            self._plain.resume_reading()
+
+    def abort(self) -> None:
+        self._is_closing = True
+        self._plain.abort()
+
+    # --- internal ---
+
+    def _deliver_unread(self) -> None:
+        """Pass on the plaintext that has waited during a pause. The socket stays paused until then, which bounds the memory."""
+        try:
+            self._deliver()
+        except Exception:
+            self.abort()  # as a plain transport does if its protocol raises
+            raise
+        if not (self._is_paused or self.is_closing()):
+            self._plain.resume_reading()
+
+    def _may_write(self) -> bool:
+        return not (self._has_sent_eof or self.is_closing())
+
+    def _send_close_notify(self) -> bool:
+        """End the encrypted stream. Return False if the stream has ended already."""
+        if not self._may_write():
+            return False
+        self._has_sent_eof, self._direct_descriptor = True, -1
+        self._plain.write(self._close_notify())
+        return True
+
+    def _shut_down(self) -> None:
+        """Send close_notify, and close the socket without waiting for the peer."""
+        if not self._is_handshaking:
+            self._send_close_notify()
+        self._is_closing = True
+        self._plain.close()
+
+    def _report_failure(self, error: Exception) -> None:
+        on_failure, self._on_failure = self._on_failure, None
+        if on_failure is not None and self._is_handshaking:
+            on_failure(error)
