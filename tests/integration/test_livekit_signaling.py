@@ -12,6 +12,7 @@ from livekit.protocol.rtc import LeaveRequest, Ping, SignalRequest, UpdatePartic
 
 from harness.livekit.raw_client import joined, receive, send
 from harness.node import running_node
+from harness.scripted_calls import LiveKitCaller, scripted_call
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import endpoint_url
 from palaver.client import connect
@@ -33,6 +34,22 @@ async def test_livekit_go_sdk_is_told_to_wait_only_for_the_connection_that_the_n
     async with running_node(doors=LIVEKIT) as node, joined(node, node.token("gus", "r"), "/rtc?sdk=go") as gus:
         assert (await receive(gus, "join")).join.subscriber_primary
         assert "m=application" in (await receive(gus, "offer")).offer.sdp
+
+
+async def test_livekit_client_subscribes_to_all_tracks_of_one_offer_with_one_request(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    batches: list[int] = []
+    create = subscriptions.Subscriptions._create_consumers
+
+    async def count(self: subscriptions.Subscriptions, producers: list[str]) -> set[str]:
+        batches.append(len(producers))
+        return await create(self, producers)
+
+    monkeypatch.setattr(subscriptions.Subscriptions, "_create_consumers", count)
+    async with running_node(doors=LIVEKIT) as node, scripted_call(node.url, "r") as call:
+        await call.fill(LiveKitCaller, 2)
+    assert batches == [2, 2]
 
 
 async def test_livekit_client_learns_why_its_token_is_refused() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import secrets
@@ -318,8 +319,12 @@ class Publications:
                 await self.client.call("closeProducer", CloseProducer(track.id), ChangedFlagResult)
             elif track.backup_mid not in kept:
                 await self._set_backup_mid(track, None)
-        for mid, announcement in announced.items():
-            await self._publish_section(mid, announcement)
+        # Together, so that each subscriber learns of microphone and camera at once, and needs one request and one offer for both.
+        new = [self._publish_section(mid, pending) for mid, pending in announced.items() if not pending.request.sid]
+        await asyncio.gather(*new)
+        for mid, pending in announced.items():
+            if pending.request.sid:  # a backup codec needs the producer of its track
+                await self._publish_section(mid, pending)
         if announced or len(view.tracks_of(view.own_peer)) != len(own):
             self.send(view.own_update())
         return request_formats(answer, self._sending_formats())
