@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 
 import uvloop
 from broadcast_members import MESSAGE_BYTES, broadcast_cluster, floor_cost
+from call_setup import fill, measured_node
 from compare_core import format_figure, measure_python
 from compare_gateway import FANOUT, JOIN, RELAY, Comparison, measure_life
 from compare_media import CALLERS, MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize
@@ -264,6 +265,17 @@ def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterat
         skipped[what] = NOTHING_ARRIVED
 
 
+def measure_call_setup(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
+    """Compare a person's share of setting up a call of four with the cost of a person who stays alone."""
+    with measured_node() as node:
+        for protocol, name in (("palaver", "Palaver's"), ("livekit", "LiveKit's")):
+            pairs = [
+                CostPair(*(fill(node, protocol, size).total / size * 1e6 for size in (4, 1)))
+                for _ in rounds(amount.media_pairs)
+            ]
+            yield HeadlineFigure(f"set-up of a call of 4 by {name} protocol, each person", "one person alone", pairs)
+
+
 def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
     """Measure all figures. Figures that this machine cannot measure before the time limit are skipped."""
     parts: dict[str, Callable[[WorkAmount, Skipped], Iterator[HeadlineFigure]]] = {
@@ -273,6 +285,7 @@ def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator
         "core": measure_core,
         "broadcasts": measure_broadcasts,
         "media": partial(measure_media, callers),
+        "calls": measure_call_setup,
     }
     left = list(parts)
     try:
@@ -334,6 +347,7 @@ def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, fold
         "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline is"
         " one thread that signs each batch of nine messages, and for each reader seals, sends, receives and opens the batch and"
         " creates the events. The baseline has no acknowledgements, queues or switches between threads.",
+        "The set-up of a call includes the joins, ICE, DTLS and all offers for microphones and cameras, but no media.",
     ]
     if foreign > BUSY_SHARE:
         notes.append(

@@ -38,7 +38,7 @@ SPARE_SECTIONS: Final = 3
 """Number of receiving sections of each kind in the first offer of livekit-client."""
 
 
-class CallFailed(Exception):
+class CallFailed(ConnectionError):
     """Refused request, lost connection or missing track of a scripted participant."""
 
 

@@ -33,6 +33,8 @@ FIGURES = (
     "signature",
     "broadcast",
     "media",
+    "set-up",
+    "set-up",
 )
 
 
