@@ -14,11 +14,12 @@ from livekit.protocol.rtc import SignalResponse
 
 from harness.livekit.raw_client import joined, send
 from harness.node import RunningNode, running_node
-from harness.offers import media, offer
+from harness.offers import data_channel, media, offer
 from harness.operator import ADMIN_TOKEN
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.doors.livekit.ids import producer_of
+from palaver.doors.livekit.subscriptions import Subscriptions
 from palaver.rooms.participant import Participant
 
 LAYERS = [
@@ -224,6 +225,29 @@ async def test_livekit_sync_state_on_resume_makes_up_for_lost_subscription_reque
         )
         consumers = ann.participant.consumers
         await wait_until(lambda: {id: consumers[id].paused for id in consumers} == {"disabled": True, "enabled": False})
+
+
+async def test_livekit_sync_state_that_arrives_during_an_offer_of_the_node_keeps_the_tracks_in_that_offer(
+    ann: Ann, bob: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The Go SDK resumes with its own offer, which starts an offer of the node, and sends `sync_state` right after it."""
+    await create_camera(bob)
+    async with ann.connected():
+        last_offer = (await ann.receive("offer")).offer
+    create = Subscriptions._create_consumers
+    is_offered = asyncio.Event()
+
+    async def create_after_offer(self: Subscriptions, producers: list[str]) -> set[str]:
+        await is_offered.wait()
+        return await create(self, producers)
+
+    monkeypatch.setattr(Subscriptions, "_create_consumers", create_after_offer)
+    async with ann.connected():
+        await ann.send(offer={"type": "offer", "sdp": offer(data_channel())})
+        await ann.send(sync_state={"offer": last_offer})
+        tracks = (await ann.receive("offer")).offer.mid_to_track_id
+        is_offered.set()
+        assert [*tracks.values()] == ["TR_camera"]
 
 
 @pytest.mark.parametrize(

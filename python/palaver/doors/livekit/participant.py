@@ -652,6 +652,9 @@ class LiveKitParticipant(ClientEventListener):
 
     async def _restore_subscriptions(self, state: rtc.SyncState) -> None:
         """Restore the media sections and subscriptions of a resuming client."""
+        if self._subscriber is not None:
+            # An offer that ended between `restore` and the return of the consumers would mark their sections as inactive.
+            await self._subscriber.wait()
         kind = "answer" if self._subscriber is None else "offer"
         # With one peer connection, the Go SDK sends the node's answer in the field `offer`.
         last = state.offer if state.offer.type == kind else getattr(state, kind)

@@ -65,6 +65,11 @@ class SubscriberConnection:
         restart, self.restart = self.restart, None
         self._negotiation = asyncio.get_running_loop().create_task(self._send_offer(restart), name="LiveKit offer")
 
+    async def wait(self) -> None:
+        """Wait until the offer that is being created, if any, has been sent or refused."""
+        if self._negotiation is not None:
+            await asyncio.wait([self._negotiation])
+
     async def accept(self, answer: SessionDescription) -> None:
         """Pass the client's SDP answer to the node's pending offer on to the media node. Raise RequestRefused or SdpError."""
         if self._pending_generation is None:
