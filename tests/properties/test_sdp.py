@@ -96,7 +96,8 @@ words = st.sampled_from(
 def test_sdp_model_has_the_lines_of_each_section_and_writes_a_text_with_the_same_model(
     lines: list[tuple[str, str]],
 ) -> None:
-    sdp = "v=0\r\nm=video 9 RTP 96\n" + "".join(map("".join, lines))
+    # The parser recognizes runs of lines that repeat, also if they are continued differently.
+    sdp = "v=0\r\n" + "".join("m=video 9 RTP 96\n" + "".join(map("".join, part)) for part in (lines[:6], lines, lines))
     expected: list[list[str]] = []
     for line in sdp.replace("\r", " ").replace("\x85", " ").rstrip().split("\n")[1:]:
         if line.startswith("m="):
@@ -104,6 +105,9 @@ def test_sdp_model_has_the_lines_of_each_section_and_writes_a_text_with_the_same
         else:
             expected[-1].append(line.rstrip())
     parsed = ParsedSdp.parse(sdp)
+    assert [section.line for section in parsed.media] == [
+        number for number, line in enumerate(sdp.split("\n"), 1) if line.startswith("m=")
+    ]
     for section, its_lines in zip(parsed.media, expected, strict=True):
         assert sorted(section.lines) == sorted(its_lines)
         mids = [mid for line in its_lines if line.startswith("a=mid:") and (mid := line[6:].strip())]

@@ -425,9 +425,10 @@ class EmbeddedMediaNode(ABC):
 
     def _reassign_sections(self, transport: Transport) -> None:
         """Match a transport's producers and consumers to its media sections again, and update the affected forwarding."""
-        transport.assign()
+        moved = transport.assign()
+        unpadded = [consumer for consumer in transport.consumers.values() if consumer.padding_codec]
         self._schedule_forwarding(transport.handle.room, transport.producers)
-        self._schedule_routing(transport.handle.room, transport.consumers.values())
+        self._schedule_routing(transport.handle.room, [*moved, *unpadded])
 
     def _schedule_forwarding(self, room: str, producers: Iterable[str]) -> None:
         """Schedule an update of the engine's state of these producers, for the end of this event-loop turn."""

@@ -74,13 +74,16 @@ class Transport:
         if self.closed:
             raise MediaUnavailable("the transport was closed in the meantime")
 
-    def assign(self) -> None:
+    def assign(self) -> list[Consumer]:
         """Assign a media section to each producer and consumer, as far as the connection has suitable sections.
 
         Existing assignments stay. Producers and consumers without a section get a free one of their kind, the oldest first.
+        Return the consumers whose section has changed.
         """
+        before = [(consumer, consumer.downtrack) for consumer in self.consumers.values()]
         self._assign_producers(self.connection.sources if self.connection is not None else {})
         self._assign_consumers(self.connection.downtracks if self.connection is not None else {})
+        return [consumer for consumer, downtrack in before if consumer.downtrack is not downtrack]
 
     def _assign_producers(self, sources: Mapping[str, IncomingSection]) -> None:
         producers = self.producers.values()
@@ -105,11 +108,11 @@ class Transport:
         in_use = self._sections_in_use = {
             consumer.mid: consumer.sync_group for consumer in self.consumers.values() if consumer.mid is not None
         }
-        if self.connection is None:
+        if self.connection is None or not (waiting := self.unassigned_consumers()):
             return
         sections, streams = self.outgoing_sections(), self.connection.streams
         free = sections.keys() - in_use.keys()
-        for consumer in self.unassigned_consumers():
+        for consumer in waiting:
             if not free:
                 break
             mid = find_section(consumer.kind, consumer.sync_group, sections, streams, in_use)

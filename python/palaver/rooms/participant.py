@@ -370,6 +370,8 @@ class WebRtcTransport(Struct, eq=False):
     """Times of recent iceRestart calls, for the rate limit."""
     score: float | None = None
     """Mean opinion score from the media node's latest measurement of the transport."""
+    negotiated_with: object = None
+    """Media node of the last negotiation by this process, which has been told of all producers and consumers since."""
 
     @property
     def next_generation(self) -> int:

@@ -55,7 +55,7 @@ class SdpError(ValueError):
         self.line = line
 
 
-class Capabilities(Struct, frozen=True):
+class Capabilities(Struct, frozen=True, cache_hash=True):
     """Codecs and RTP header extensions of a media section."""
 
     kind: str
@@ -169,21 +169,21 @@ class ParsedSdp(Struct, frozen=True):
                 raise SdpError(f"more than {max_lines} lines", max_lines + 1)
         if not sdp.startswith("v=0"):
             raise SdpError("an SDP starts with v=0", 1)
-        head, sections = split_sdp(sdp)
+        session_text, sections = split_sdp(sdp)
         if not sections:
             raise SdpError("there is no media section (m= line)")
         if len(sections) > max_sections:
             raise SdpError(f"more than {max_sections} media sections", sections[max_sections][0])
         media = []
-        for line, media_line, mid, direction, capabilities, body in sections:
-            if (match := _M_LINE.fullmatch(media_line)) is None:
-                raise SdpError("not a media section (m=<kind> <port> <protocol> <formats>)", line)
-            kind, port, protocol, formats = match.groups()
-            described = Capabilities(kind, formats, capabilities)
-            media.append(ParsedMediaSection(line, kind, int(port), protocol, mid, direction, body, described))
+        heads: dict[tuple[str, str], tuple[str, int, str, Capabilities]] = {}
+        for line, media_line, mid, direction, text, body in sections:
+            if (head := heads.get((media_line, text))) is None:
+                head = heads[media_line, text] = _parse_head(media_line, text, line)
+            kind, port, protocol, capabilities = head
+            media.append(ParsedMediaSection(line, kind, port, protocol, mid, direction, body, capabilities))
         if len(media) > MAX_SECTIONS:
             _check_repetition(media)
-        session = tuple(split_lines(head))
+        session = tuple(split_lines(session_text))
         return ParsedSdp(session, _parse_attributes(session), tuple(media))
 
     @property
@@ -192,6 +192,14 @@ class ParsedSdp(Struct, frozen=True):
 
     def with_media(self, media: Iterable[ParsedMediaSection]) -> ParsedSdp:
         return ParsedSdp(self.session, self.attributes, tuple(media))
+
+
+def _parse_head(media_line: str, capabilities: str, line: int) -> tuple[str, int, str, Capabilities]:
+    """Return the kind, port, protocol and capabilities of a section. Raise SdpError."""
+    if (match := _M_LINE.fullmatch(media_line)) is None:
+        raise SdpError("not a media section (m=<kind> <port> <protocol> <formats>)", line)
+    kind, port, protocol, formats = match.groups()
+    return kind, int(port), protocol, Capabilities(kind, formats, capabilities)
 
 
 def _check_repetition(media: Iterable[ParsedMediaSection]) -> None:

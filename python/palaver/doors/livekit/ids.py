@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from urllib.parse import quote, unquote
 
 
@@ -13,6 +14,7 @@ def peer_of(sid: str) -> str:
     return sid.removeprefix("PA_")
 
 
+@lru_cache(maxsize=4096)  # each negotiation needs the ids of all received tracks
 def track_sid(producer: str) -> str:
     """Return LiveKit's id for a producer, percent-encoded because producer ids may have characters that SDP forbids."""
     return f"TR_{quote(producer, safe='')}"

@@ -162,7 +162,7 @@ class TransportHandler:
 
         async def work() -> SdpOfferResult:
             try:
-                responder, answer = await self._ask_media(room, participant, transport.id, request)
+                responder, answer = await self._ask_media(room, participant, transport, request)
             except BaseException:
                 _finish_offer(transport, generation)
                 transport.direction = old_direction
@@ -188,13 +188,14 @@ class TransportHandler:
         if participant.transports.get(transport.id) is not transport or participant.session.room is not room:
             media.close_transport(handle)
             raise ProtocolError("wrong_state", "the session has ended in the meantime")
+        transport.negotiated_with = media
         result = self.negotiation.store_result(participant, transport, generation, answer)
         for candidates, end in transport.early_candidates.take(generation):
             media.add_candidates(handle, _as_candidate_objects(candidates, end))
         return result
 
     async def _ask_media(
-        self, room: Room, participant: Participant, transport: str, request: MediaRequest
+        self, room: Room, participant: Participant, transport: WebRtcTransport, request: MediaRequest
     ) -> tuple[MediaNode, SdpWithConsumerMids]:
         """Send a request to the participant's media node. Repeat the request if the participant loses that node meanwhile."""
 
@@ -202,14 +203,15 @@ class TransportHandler:
             if participant.session.room is not room:
                 raise ProtocolError("wrong_state", "the session has ended in the meantime")
             media = self.streams.assign_node(room, participant)
-            declare_media(room, participant, transport, media)
+            if transport.negotiated_with is not media or transport.state != "connected":
+                declare_media(room, participant, transport.id, media)
             return media
 
         def is_current(media: MediaNode) -> bool:
             return participant.session.room is not room or self.streams.nodes.get(participant.media_at) is media
 
         async def attempt(media: MediaNode) -> tuple[MediaNode, SdpWithConsumerMids] | None:
-            answer = await self.negotiation.ask(request(media, room.media.handle(participant, transport)))
+            answer = await self.negotiation.ask(request(media, room.media.handle(participant, transport.id)))
             return (media, answer) if is_current(media) else None
 
         return await retry_at_media_nodes(choose_node, attempt, is_current=is_current)
