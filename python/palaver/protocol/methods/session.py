@@ -162,6 +162,9 @@ class JoinResult(Result):
     nodes: Nodes = None
     messages: Annotated[list[Message], Meta(description="Stored messages, the oldest first.")] = []
     data_channels: Annotated[bool, Meta(description="Whether the media node supports data channels.")] = False
+    limits: Annotated[
+        dict[str, int], Meta(description="Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`.")
+    ] = {}
 
 
 class Leave(Params):

@@ -509,6 +509,7 @@ class SessionHandler:
         session = message.session
         room, participant = message.room_and_participant
         message.caller.nodes = NO_NODES  # a join result contains the full list
+        limits = self.settings.limits
         return JoinResult(
             session=SessionInfo(
                 session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms
@@ -533,6 +534,11 @@ class SessionHandler:
             nodes=self._other_nodes(message),
             messages=[*room.messages.retained.messages.values()],
             data_channels=self.streams.supports_data_channels(room),
+            limits={
+                "consumers": limits.consumers_per_peer,
+                "mediaTransports": limits.media_transports_per_peer,
+                "sdpBytes": limits.sdp_bytes,
+            },
         )
 
     def _other_nodes(self, message: Message) -> list[str] | None:
