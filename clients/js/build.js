@@ -23,6 +23,11 @@ const MOVED = {
   "palaver-opening": ["palaver-happy-eyeballs", "openFirst", "openFirst"],
   "palaver-way-back": ["palaver-reconnector", "Reconnector", "WayBack"],
 };
+/** Modules that dist/ has only as parts of their one importer, which saves a page requests and the bytes of imports and exported names. */
+const INLINED = {
+  "palaver": ["happy-eyeballs", "heartbeat", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
+  "palaver-call": ["stats"],
+};
 
 const compile = (...options) => execFileSync("tsc", options, { stdio: "inherit", shell: process.platform === "win32" });
 const code = ["--declaration", "false", "--noCheck"];
@@ -35,12 +40,22 @@ if (process.argv[2] === "served") {
   const commonjs = ["--module", "commonjs", "--moduleResolution", "bundler", "--verbatimModuleSyntax", "false"];
   compile("--emitDeclarationOnly", "--outDir", "dist/cjs");
   compile(...code, "--removeComments");
-  await minify("dist", readdirSync("dist"), { lineLimit: 120 });
+  for (const [importer, parts] of Object.entries(INLINED)) await inline(`${importer}.js`, parts.map((part) => `palaver-${part}.js`));
+  await minify("dist", readdirSync("dist"), { lineLimit: 2000 });
   compile(...code, "--removeComments", ...commonjs, "--outDir", "dist/cjs");
   writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
   // Types are emitted once, for CommonJS, because ES modules may import CommonJS types but not the reverse.
   for (const { default: entry } of Object.values(JSON.parse(readFileSync("package.json", "utf-8")).exports))
     if (entry) writeFileSync(entry.replace(/js$/, "d.ts"), `export * from "${entry.replace("./dist/", "./cjs/")}";\n`);
+}
+
+/** Move modules of dist/ into the module that imports them. */
+async function inline(importer, parts) {
+  const { build } = await import("esbuild");
+  const external = readdirSync("dist").filter((name) => name !== importer && !parts.includes(name)).map((name) => `./${name}`);
+  const files = { absWorkingDir: resolve("dist"), entryPoints: [importer], outfile: importer, allowOverwrite: true };
+  await build({ ...files, bundle: true, format: "esm", external, logLevel: "warning", tsconfigRaw: {} });
+  for (const part of parts) rmSync(`dist/${part}`);
 }
 
 /** Minify the scripts and style sheets among these files in place. Exported names, such as those of errors, are kept. */

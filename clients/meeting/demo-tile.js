@@ -4,7 +4,7 @@
 import { icon, make, showText } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
 import { isolated } from "./isolated.js";
-import { initials, tracksOf } from "./palaver-call-state.js";
+import { initials, missingMedia, tracksOf } from "./palaver-call-state.js";
 import { EarlyAudio } from "./palaver-early-audio.js";
 import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
@@ -16,6 +16,12 @@ import { Viewer } from "./palaver-viewer.js";
 const QUALITY_LABELS = /** @type {const} */ ({ good: null, weak: "tile.weakLine", bad: "tile.badLine" });
 /** Text key of the label for each value of `Participant.reduced`: a low layer, no video for lack of bandwidth, or no codec. */
 const REDUCED_LABELS = /** @type {const} */ ({ small: "tile.weakLine", none: "tile.noPicture", codec: "tile.noCodec" });
+
+/** Return the text key for sound or video that a tile lacks because of a limit. @param {Participant} who @param {boolean} isScreen */
+function missingLabel(who, isScreen) {
+  const media = missingMedia(who, isScreen);
+  return media && /** @type {const} */ (`tile.${media}`);
+}
 
 /** @param {string} text an identity; similar ones, such as guest-2 and guest-3, get distant hues */
 const hue = (text) => ([...text].reduce((sum, letter) => (sum * 31 + (letter.codePointAt(0) ?? 0)) % 360, 7) * 137) % 360;
@@ -107,7 +113,7 @@ export class CameraTile extends Tile {
   draw(who, note, isFaded, quality = "good") {
     const { dataset } = this.element;
     const problem = QUALITY_LABELS[quality] ?? (who.reduced?.camera && REDUCED_LABELS[who.reduced.camera]);
-    this.setName(nameOf(who), who.encrypted ? "tile.encrypted" : problem);
+    this.setName(nameOf(who), who.encrypted ? "tile.encrypted" : missingLabel(who, false) ?? problem);
     if (this.#avatarName !== who.name) {
       this.#avatarName = who.name;
       this.element.querySelector(".avatar")?.remove();
@@ -152,7 +158,8 @@ export class ScreenTile extends Tile {
 
   /** @param {Participant} who */
   draw(who) {
-    this.setName(translate("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
+    const problem = missingLabel(who, true) ?? (who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
+    this.setName(translate("tile.screen", { name: who.name }), problem);
     this.#loading.textContent = this.hasVideo ? "" : translate("tile.screenComes", { name: who.name });
     this.plate.hidden = this.enlarge.hidden = !this.hasVideo;
     return this.put([...tracksOf(who, "screenAudio"), who.tracks.screen]);

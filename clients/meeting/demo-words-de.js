@@ -91,6 +91,8 @@ export default {
   "tile.weakLine": "schwache Verbindung",
   "tile.badLine": "schlechte Verbindung",
   "tile.noPicture": "kein Bild: schwache Verbindung",
+  "tile.unheard": "kein Ton: Das Gespräch ist zu groß",
+  "tile.unseen": "kein Bild: Das Gespräch ist zu groß",
   "tile.encrypted": "Ende-zu-Ende-verschlüsselt: hier nicht abspielbar",
   "tile.noCodec": "Ihr Browser kann dieses Video nicht abspielen",
   "tile.reconnecting": "Neu verbinden …",

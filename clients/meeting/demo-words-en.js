@@ -98,6 +98,8 @@ export default {
   "tile.weakLine": "weak line",
   "tile.badLine": "bad line",
   "tile.noPicture": "no picture: weak line",
+  "tile.unheard": "no sound: the call is too large",
+  "tile.unseen": "no picture: the call is too large",
   "tile.encrypted": "end-to-end encrypted: cannot be played here",
   "tile.noCodec": "your browser cannot play this video",
   "tile.reconnecting": "Reconnecting…",

@@ -91,6 +91,8 @@ export default {
   "tile.weakLine": "conexión débil",
   "tile.badLine": "mala conexión",
   "tile.noPicture": "sin imagen: conexión débil",
+  "tile.unheard": "sin sonido: la llamada es demasiado grande",
+  "tile.unseen": "sin imagen: la llamada es demasiado grande",
   "tile.encrypted": "cifrado de extremo a extremo: no se puede reproducir aquí",
   "tile.noCodec": "su navegador no puede reproducir este vídeo",
   "tile.reconnecting": "Reconectando…",

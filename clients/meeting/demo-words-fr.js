@@ -91,6 +91,8 @@ export default {
   "tile.weakLine": "connexion faible",
   "tile.badLine": "mauvaise connexion",
   "tile.noPicture": "pas d’image : connexion faible",
+  "tile.unheard": "pas de son : trop de participants",
+  "tile.unseen": "pas d’image : trop de participants",
   "tile.encrypted": "chiffré de bout en bout : lecture impossible ici",
   "tile.noCodec": "votre navigateur ne peut pas lire cette vidéo",
   "tile.reconnecting": "Reconnexion…",

@@ -91,6 +91,8 @@ export default {
   "tile.weakLine": "conexão fraca",
   "tile.badLine": "conexão ruim",
   "tile.noPicture": "sem imagem: conexão fraca",
+  "tile.unheard": "sem som: a chamada é grande demais",
+  "tile.unseen": "sem imagem: a chamada é grande demais",
   "tile.encrypted": "encriptado de ponta a ponta: não pode ser reproduzido aqui",
   "tile.noCodec": "o seu navegador não consegue reproduzir este vídeo",
   "tile.reconnecting": "Reconectando…",

@@ -7,7 +7,16 @@ import asyncio
 from playwright.async_api import Page, expect
 
 from harness.browser import KEPT
-from harness.large_meeting import StillCamera, join_with_camera, received_cameras
+from harness.large_meeting import (
+    IS_HEARD,
+    PLAYS,
+    SCROLL_TO,
+    VISIBLE,
+    StillCamera,
+    join_with_camera,
+    received_cameras,
+    wait_for,
+)
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
 from harness.waiting import TIMEOUT_SECONDS
@@ -19,35 +28,6 @@ FIRST, SPEAKER, LAST = 0, 70, PEOPLE - 1
 FRAMELESS = 90
 """Number of a speaker whose camera never sends a frame."""
 
-_TILES = """[...(document.querySelector("palaver-call")?.shadowRoot ?? document).querySelectorAll("palaver-tile, .tile")]
-    .map((tile) => ({ tile, identity: tile.who?.identity ?? tile.dataset.identity }))"""
-# Returns the identities of the tiles in the viewport.
-_VISIBLE = f"""() => new Promise((done) => {{
-    const identities = new Map({_TILES}.map(({{ tile, identity }}) => [tile.querySelector("video"), identity]));
-    const observer = new IntersectionObserver((entries) => {{
-        observer.disconnect();
-        done(entries.filter(({{ isIntersecting }}) => isIntersecting).map(({{ target }}) => identities.get(target)));
-    }});
-    for (const video of identities.keys()) observer.observe(video);
-}})"""
-# Resolves after two more frames in a participant's tile.
-_PLAYS = f"""async (wanted) => {{
-    const video = {_TILES}.find(({{ identity }}) => identity === wanted).tile.querySelector("video");
-    for (let frames = 0; frames < 2; frames++) await new Promise((done) => video.requestVideoFrameCallback(done));
-}}"""
-_SCROLL_TO = f"""(wanted) => {_TILES}.find(({{ identity }}) => identity === wanted).tile.scrollIntoView()"""
-# Resolves when the audio in a participant's tile has gained energy, which Chromium counts only while an element plays it.
-_IS_HEARD = f"""async (wanted) => {{
-    const video = {_TILES}.find(({{ identity }}) => identity === wanted).tile.querySelector("video");
-    const energy = async () => {{
-        const tracks = video.srcObject?.getAudioTracks() ?? [];
-        const receivers = kept.flatMap((pc) => pc.getReceivers()).filter(({{ track }}) => tracks.includes(track));
-        const reports = await Promise.all(receivers.map((receiver) => receiver.getStats()));
-        return reports.flatMap((report) => [...report.values()]).reduce((sum, one) => sum + (one.totalAudioEnergy ?? 0), 0);
-    }};
-    const before = await energy();
-    while (await energy() < before + 0.001) await new Promise((done) => setTimeout(done, 100));
-}}"""
 _VIDEO_SECTIONS = """() => kept.filter(({ signalingState }) => signalingState !== "closed")
     .flatMap((pc) => pc.getReceivers()).filter(({ track }) => track.kind === "video").length"""
 
@@ -55,15 +35,10 @@ _VIDEO_SECTIONS = """() => kept.filter(({ signalingState }) => signalingState !=
 async def wait_until_only_visible_are_received(node: RunningNode, page: Page, identity: str) -> set[str]:
     """Wait until the cameras with a consumer are those of the visible tiles, and return their identities."""
     async with asyncio.timeout(TIMEOUT_SECONDS):
-        while (visible := set(await page.evaluate(_VISIBLE)) - {identity}) != received_cameras(node, identity):
+        while (visible := set(await page.evaluate(VISIBLE)) - {identity}) != received_cameras(node, identity):
             await asyncio.sleep(0.2)
     assert 0 < len(visible) < 40
     return visible
-
-
-async def wait_for(page: Page, script: str, number: int) -> None:
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        await page.evaluate(script, f"p{number}")
 
 
 async def test_only_visible_cameras_are_received_and_every_speaker_is_heard(meeting: Meeting) -> None:
@@ -76,7 +51,7 @@ async def test_only_visible_cameras_are_received_and_every_speaker_is_heard(meet
     )
     tiles = page.locator("palaver-tile")
     await expect(tiles).to_have_count(PEOPLE + 1)
-    await wait_for(page, _PLAYS, FIRST)
+    await wait_for(page, PLAYS, FIRST)
     assert f"p{SPEAKER}" not in await wait_until_only_visible_are_received(node, page, "anna")
     box = await tiles.first.bounding_box()
     assert box is not None
@@ -84,16 +59,16 @@ async def test_only_visible_cameras_are_received_and_every_speaker_is_heard(meet
     assert box["height"] >= 90
 
     await microphone.resume()
-    await wait_for(page, _IS_HEARD, SPEAKER)
-    await wait_for(page, _PLAYS, SPEAKER)
+    await wait_for(page, IS_HEARD, SPEAKER)
+    await wait_for(page, PLAYS, SPEAKER)
     other_microphone = await bots[FRAMELESS].publish(TestTone(volume=0.3))
-    await wait_for(page, _IS_HEARD, FRAMELESS)
-    await wait_for(page, _SCROLL_TO, LAST)
-    await wait_for(page, _PLAYS, LAST)
+    await wait_for(page, IS_HEARD, FRAMELESS)
+    await wait_for(page, SCROLL_TO, LAST)
+    await wait_for(page, PLAYS, LAST)
     visible = await wait_until_only_visible_are_received(node, page, "anna")
     assert f"p{FIRST}" not in visible
     for speaker in SPEAKER, FRAMELESS:
-        await wait_for(page, _IS_HEARD, speaker)
+        await wait_for(page, IS_HEARD, speaker)
     assert await page.evaluate("document.querySelector('palaver-call').view.problem") is None
     await page.close()
 
@@ -101,23 +76,23 @@ async def test_only_visible_cameras_are_received_and_every_speaker_is_heard(meet
     await other_microphone.pause()
     ben = await meeting.join("ben", scripts=[KEPT], canPublish=False)
     await expect(ben.tile(f"p{LAST}")).to_be_attached()
-    await wait_for(ben.page, _PLAYS, FIRST)
-    await wait_for(ben.page, _SCROLL_TO, 40)
+    await wait_for(ben.page, PLAYS, FIRST)
+    await wait_for(ben.page, SCROLL_TO, 40)
     before = await wait_until_only_visible_are_received(node, ben.page, "ben")
     sections = await ben.page.evaluate(_VIDEO_SECTIONS)
-    await wait_for(ben.page, _SCROLL_TO, LAST)
-    await wait_for(ben.page, _PLAYS, LAST)
+    await wait_for(ben.page, SCROLL_TO, LAST)
+    await wait_for(ben.page, PLAYS, LAST)
     added = received_cameras(node, "ben") - before
     assert await ben.page.evaluate(_VIDEO_SECTIONS) < sections + len(added), "free media sections are reused"
 
     await microphone.resume()
-    await wait_for(ben.page, _IS_HEARD, SPEAKER)
+    await wait_for(ben.page, IS_HEARD, SPEAKER)
     await expect(ben.page.locator(".large")).to_have_attribute("data-identity", f"p{SPEAKER}")
-    await wait_for(ben.page, _PLAYS, SPEAKER)
-    await wait_for(ben.page, _SCROLL_TO, FRAMELESS)
+    await wait_for(ben.page, PLAYS, SPEAKER)
+    await wait_for(ben.page, SCROLL_TO, FRAMELESS)
     await ben.wait_for_tile(f"p{FRAMELESS}", camera="on")
     await other_microphone.resume()
-    await wait_for(ben.page, _IS_HEARD, FRAMELESS)
+    await wait_for(ben.page, IS_HEARD, FRAMELESS)
     await bots[LAST].publish(StillCamera(0), source="screen")
     await expect(ben.page.locator(".screen.large")).to_be_in_viewport()
     assert ben.problems == []

@@ -92,8 +92,9 @@ async def test_python_client_recreates_a_broken_send_or_receive_transport() -> N
         subscription = await bob.subscribe(camera.id)
         sink = Sink(subscription.track)
         await sink.wait_for_frames()
+        broken = bob.media._recv[0]
         break_connection(server_connection(node, "recv"))
-        await wait_until(lambda: "recv.1" in bob.media.states, "the receiving connection is made anew")
+        await wait_until(lambda: bob.media._recv not in ([], [broken]), "the receiving connection is made anew")
         await sink.wait_for_frames()
         assert not subscription.closed
         break_connection(server_connection(node, "send"))
@@ -126,10 +127,11 @@ async def test_python_client_recreates_a_broken_transport_only_once_and_can_paus
 
         monkeypatch.setattr(bob, "call", call_while_it_breaks)
         break_connection(server_connection(node, "send"))
-        await wait_until(lambda: "recv.1" in bob.media.states, "the connections are made anew")
+        await wait_until(lambda: bob.media._recv not in ([], [breaking]), "the connections are made anew")
+        (replacement,) = bob.media._recv
         await sink.wait_for_frames()
         await wait_until(lambda: not bob.media._tasks, "nothing more is to be done")
-        assert "recv.1" in bob.media.states
+        assert bob.media._recv == [replacement]
 
 
 async def test_publish_and_subscribe_during_a_transport_failure_use_the_replacement_transport(

@@ -147,7 +147,7 @@ def test_browser_bundle_is_smaller_than_25_kb() -> None:
     modules, wanted = texts(CLIENT / "dist", "*.js"), {"index.js"}
     loaded: dict[str, str] = {}
     while wanted:
-        loaded |= {name: modules[name] for name in wanted}
+        loaded |= {name: modules[name] for name in sorted(wanted)}  # the order changes the compressed size
         wanted = {name for text in loaded.values() for name in re.findall(r'from ?"\./(.*?)"', text)} - set(loaded)
     size = len(gzip.compress("".join(loaded.values()).encode()))
     assert 10_000 < size < 25_000

@@ -2,7 +2,7 @@
 
 import type { Call, Local, Source } from "./palaver-call.js";
 import type { Peer, Producer } from "./palaver-room.js";
-import type { VideoDemand } from "./palaver-subscriptions.js";
+import type { MissingReason, VideoDemand } from "./palaver-subscriptions.js";
 import type { OwnPeerInfo } from "./protocol.js";
 
 export const SOURCES = ["microphone", "camera", "screen", "screenAudio"] as const;
@@ -76,12 +76,20 @@ export interface Participant {
   reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
   /** Whether the participant publishes end-to-end encrypted tracks, which this client does not receive. */
   encrypted?: boolean;
+  /** Sources with a track that you do not receive because of a limit, and the name of the limit. Absent if there are none. */
+  missing?: Partial<Record<Source, MissingReason>>;
 }
 
 /** Return all tracks of one source of a participant, the main track first. All audio tracks should be played together. */
 export const tracksOf = ({ tracks, more = [] }: Participant, source: Source): MediaStreamTrack[] => [
   ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
+
+/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
+export function missingMedia({ missing }: Participant, isScreen: boolean): "unheard" | "unseen" | undefined {
+  if (missing?.[isScreen ? "screenAudio" : "microphone"]) return "unheard";
+  return missing?.[isScreen ? "screen" : "camera"] && "unseen";
+}
 
 /** Return the initials that a page shows in place of a video. */
 export function initials(name: string): string {
@@ -149,6 +157,7 @@ export class CallStateTracker implements CallState {
       else this.#reduced.delete(producer ?? "");
       this.changed();
     });
+    call.on("missing", () => this.changed());
     call.on("connection", ({ peer, state }) => {
       this.#connections.set(peer, state);
       this.changed();
@@ -236,6 +245,7 @@ export class CallStateTracker implements CallState {
     const on = perSource((source) => isUnannounced
       ? tracks[source]?.muted === false && tracks[source].enabled
       : producers.some((producer) => producer.source === source && !producer.paused));
+    const missing = this.#call.missing.filter((track) => track.peer === peer).map(({ source, reason }) => [source, reason]);
     const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
     return {
       id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
@@ -245,6 +255,7 @@ export class CallStateTracker implements CallState {
       connection: this.#connections.get(kind === "p2p" ? peer : null),
       ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
       ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
+      ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
       reduced: Object.fromEntries(SOURCES.flatMap((source) => {
         const producer = main.get(source)?.producer;
         const reduced = [...this.#reduced].find(([id, video]) =>

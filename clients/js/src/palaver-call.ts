@@ -9,7 +9,7 @@ import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
 import { StatsMeter, type CallStats } from "./palaver-stats.js";
-import type { VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
+import type { MissingReason, VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 
@@ -42,6 +42,9 @@ export interface TrackOf {
   producer: string | null;
 }
 
+/** A remote track that is on and wanted, but not received because of a limit. */
+export type MissingTrack = TrackOf & { reason: MissingReason };
+
 type LayerReason = NonNullable<ConsumerLayers["reason"]>;
 
 /** Events of `MediaNodeCall` and `PeerToPeerCall`. */
@@ -52,6 +55,8 @@ export interface CallEvents {
   layers: TrackOf & { spatial: number; reason: LayerReason };
   /** The state of the connection to a peer has changed. In an SFU call, `peer` is null and the state combines all connections. */
   connection: { peer: string | null; state: RTCPeerConnectionState | undefined };
+  /** The tracks that the call cannot receive have changed. Carries all of them, as `call.missing` does. */
+  missing: { tracks: readonly MissingTrack[] };
   /** The node has closed one of your tracks, because a moderator ended the track or you lost the permission to send the source. */
   unpublished: { source: Source };
   problem: { error: any };
@@ -276,6 +281,8 @@ export class Call extends Emitter<CallEvents> {
   closed = false;
   /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
   isBlocked = false;
+  /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
+  missing: readonly MissingTrack[] = [];
   #cleanups: (() => void)[] = [];
   #meter = new StatsMeter();
   /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */

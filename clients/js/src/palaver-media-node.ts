@@ -7,7 +7,8 @@ import {
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
 import type { Producer } from "./palaver-room.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
-import { MAX_PER_KIND, nextBatch, SubscriptionSelector, type ConnectionLoad, type VideoDemand } from "./palaver-subscriptions.js";
+import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, SubscriptionSelector } from "./palaver-subscriptions.js";
+import type { Capacity, ConnectionLoad, Limits, MissingReason, Step, VideoDemand } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize, type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
 import type { CreateConsumerResult } from "./protocol.js";
@@ -17,6 +18,10 @@ const callCounts = new WeakMap<Palaver, number>();
 
 /** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
 const BLOCKED_MS = 12_000;
+/** Time for which new producers are gathered, so that they share one offer, in ms. */
+const GATHER_MS = 50;
+/** Name of each limit by the word with which a refusal of the node counts. */
+const LIMITS_BY_UNIT: Record<string, keyof Limits> = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 /** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
 const SHARPNESS: Record<string, number> = { screen: 1.5 };
 /** Debounce time for a changed display size, in ms. Resizing a window causes many changes. */
@@ -71,14 +76,22 @@ function* sectionsFor(pc: RTCPeerConnection, locals: Local[]): Generator<{ local
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
   #nameSuffix = "";
+  /** Highest generation of the closed receiving connections, above which a new connection with the same name has to start. */
+  #generation = 0;
   /** Number of times that all connections were replaced. Asynchronous work stops when the number has changed since the work began. */
   #epoch = 0;
   #failures = 0;
-  #carriesLossy = false;
+  /** Connection that has the data channel for lossy messages. */
+  #lossyCarrier: Transport | null = null;
   /** Whether any connection of this call has ever succeeded. */
   #wasConnected = false;
   #send: Transport | null = null;
-  #recv: Transport[] = [];
+  /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
+  #recv: (Transport | undefined)[] = [];
+  /** Limits that the node has named in refusals: the node is of release 0.3.0, or its settings have changed since the join. */
+  #refusedAt: Partial<Limits> = {};
+  /** Ids of the new producers that wait for others to share their offer. */
+  #gathered = new Set<string>();
   /** Subscriptions by the id of their producer. */
   #consumers = new Map<string, Consumer>();
   /** Ids of the producers from which the application's server has unsubscribed you. */
@@ -102,7 +115,18 @@ export class MediaNodeCall extends Call {
   }
 
   get #transports(): Transport[] {
-    return [...(this.#send ? [this.#send] : []), ...this.#recv];
+    return [this.#send, ...this.#recv].filter((transport) => !!transport);
+  }
+
+  get #limits(): Limits {
+    return { ...DEFAULT_LIMITS, ...this.client.limits, ...this.#refusedAt };
+  }
+
+  /** Limits on receiving. One connection is kept for your own tracks, unless the node allows only one or you may not publish. */
+  get #capacity(): Capacity {
+    const { mediaTransports, ...others } = this.#limits;
+    const maySend = mediaTransports > 1 && this.client.you?.grants["canPublish"] !== false;
+    return { ...others, connections: mediaTransports - Number(maySend || this.#send !== null) };
   }
 
   override demandOf(producer: string): VideoDemand | undefined {
@@ -116,7 +140,8 @@ export class MediaNodeCall extends Call {
     this.watchMedia();
     this.listen({
       snapshot: ({ fresh }) => fresh && this.#restart(true),
-      producerAdded: () => this.#consume(),
+      producerAdded: ({ id }) => this.#gather(id),
+      producerPaused: () => this.#consumeSoon(),
       producerResumed: () => this.#consume(),
       activeSpeakers: ({ peers }) => (this.#selector.recordSpeakers(peers), this.#consume()),
       peerLeft: ({ peer }) => this.#selector.forgetPeer(peer),
@@ -151,7 +176,7 @@ export class MediaNodeCall extends Call {
     const epoch = this.#epoch;
     return (this.#publishing = this.#publishing
       .then(() => this.#produce(epoch))
-      .catch((error) => this.#onError(error, epoch)));
+      .catch((error) => this.#onSendError(error, epoch)));
   }
 
   override async replace(source: Source, track: MediaStreamTrack): Promise<void> {
@@ -202,25 +227,25 @@ export class MediaNodeCall extends Call {
     const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
     const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
     if (isDone || epoch !== this.#epoch || this.closed) return;
-    const send = (this.#send ??= this.#createTransport(this.#uniqueName("send")));
+    const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
     const parts = [...sectionsFor(send.pc, unannounced)];
     const { sdp } = await send.offer({ direction: "send" });
     if (epoch !== this.#epoch) return;
     await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
     this.#startBlockedTimer();
     this.#simulcast.readAnswer(sdp);
-    for (const { local, transceiver } of parts) {
-      if (epoch !== this.#epoch) return;
-      if (this.local.get(local.source) !== local) continue; // unpublished in the meantime
-      const { sender, mid } = transceiver;
+    if (epoch !== this.#epoch) return;
+    // All tracks are announced at once, so that each other participant needs only one offer for them.
+    await Promise.all(parts.map(async ({ local, transceiver: { sender, mid } }) => {
+      if (this.local.get(local.source) !== local) return; // unpublished in the meantime
       try {
         await this.produce(local, { transport: send.name, mid, encodings: this.#simulcast.encodingsToAnnounce(local, sender) });
       } catch (error) {
         if (!(error instanceof RequestRefused && error.retry === "never")) throw error;
-        this.problem(error); // the remaining tracks can still be announced
+        this.problem(error); // the other tracks stay
         this.mutedChanged();
       }
-    }
+    }));
     for (const local of this.local.values()) void this.#raiseResolution(local); // also earlier tracks, because the SFU may have changed
   }
 
@@ -238,9 +263,28 @@ export class MediaNodeCall extends Call {
     if (sender) sendUpTo(sender, Math.max(...layers));
   }
 
-  /** Return a connection name that this client has not used before. */
-  #uniqueName(prefix: string): string {
-    return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
+  /**
+   * Return the receiving connection with this index, and create the connection if needed. A replacement has the name of the old connection,
+   * which would otherwise count towards the node's limit until it times out.
+   */
+  #receiver(index: number): Transport {
+    const name = `recv${index ? `+${index}` : ""}${this.#nameSuffix}`;
+    return (this.#recv[index] ??= Object.assign(this.#createTransport(name), { generation: this.#generation }));
+  }
+
+  /** Close a receiving connection and end its subscriptions. */
+  #closeReceiver(index: number): void {
+    const recv = this.#recv[index];
+    if (!recv) return;
+    for (const { id } of this.#loadOf(recv).producers) this.#closeConsumer(id);
+    recv.close();
+    this.#generation = Math.max(this.#generation, recv.generation);
+    this.#recv[index] = undefined;
+    if (this.#lossyCarrier === recv) this.#lossyCarrier = null;
+  }
+
+  #closeReceivers(): void {
+    for (const index of this.#recv.keys()) this.#closeReceiver(index);
   }
 
   #createTransport(name: string): Transport {
@@ -278,14 +322,33 @@ export class MediaNodeCall extends Call {
 
   /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
   #carryLossy(transport: Transport): void {
-    if (!this.#carriesLossy) this.client.carryLossy(transport.pc);
-    this.#carriesLossy = true;
+    if (!this.#lossyCarrier) this.client.carryLossy(transport.pc);
+    this.#lossyCarrier ??= transport;
   }
 
   /** Emit the combined state of all connections. During recovery from a failure, emit `disconnected` in place of `connecting`. */
   #emitState(state: RTCPeerConnectionState | undefined): void {
     const isSettled = state === "connected" || state === "failed";
     this.emit("connection", { peer: null, state: this.#wasConnected && this.#failures > 0 && !isSettled ? "disconnected" : state });
+  }
+
+  /** Handle a failure of publishing. If the receiving connections have used up an unknown limit, close them and start again. */
+  #onSendError(error: any, epoch: number): void {
+    if (epoch !== this.#epoch || error.reason !== "limit" || !this.#learnLimit(error)) return this.#onError(error, epoch);
+    this.#closeReceivers();
+    this.#restartLater();
+  }
+
+  /** Adopt the limit that a refusal names. Return whether that limit is lower than the call has assumed. */
+  #learnLimit({ message = "" }: { message?: string }): boolean {
+    const [, value, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
+    const name = LIMITS_BY_UNIT[unit];
+    if (!name) return false;
+    const assumed = this.#limits[name];
+    // An offer above a known limit means that this browser writes larger sections than planned.
+    const limit = Number(value) >= assumed && name === "sdpBytes" ? Math.floor(assumed * 0.75) : Number(value);
+    if (limit < assumed) this.#refusedAt[name] = limit;
+    return limit < assumed;
   }
 
   #onError(error: any, epoch: number): void {
@@ -334,8 +397,19 @@ export class MediaNodeCall extends Call {
       if (fresh) this.#dropConsumer(producer);
       else this.#closeConsumer(producer);
     }
-    for (const transport of this.#transports) transport.close();
-    [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
+    this.#closeReceivers();
+    this.#send?.close();
+    [this.#send, this.#recv, this.#lossyCarrier] = [null, [], null];
+  }
+
+  /** Hold a new producer back until `GATHER_MS` after the first such producer. The first receiving connection waits only for the next task. */
+  #gather(producer: string): void {
+    if (this.#consumers.has(producer)) return; // a new session subscribes before the events of its snapshot
+    if (this.#gathered.size === 0) setTimeout(() => {
+      this.#gathered.clear();
+      if (this.client.state === "joined") void this.#consume();
+    }, this.#recv.length > 0 ? GATHER_MS : 0);
+    this.#gathered.add(producer);
   }
 
   /** Update the subscriptions in a later task, so that all tiles that change in one frame share a request. */
@@ -351,36 +425,55 @@ export class MediaNodeCall extends Call {
     if (this.#isConsuming || this.closed) return;
     this.#isConsuming = true;
     const epoch = this.#epoch;
-    try {
-      for (;;) {
-        const broken = this.#recv.find(({ needsRestart }) => needsRestart);
-        const wanted = this.#applySelection();
+    for (let isDone = false; !isDone && epoch === this.#epoch; ) {
+      try {
+        const broken = this.#recv.find((recv) => recv?.needsRestart);
+        const step = this.#nextStep();
         if (broken) await this.#offerToReceive(broken, epoch);
-        else if (wanted.length > 0) await this.#subscribe(wanted, epoch);
-        else break;
-        if (epoch !== this.#epoch) return;
+        else if (step.type === "unsubscribe") for (const { id } of step.producers) this.#closeConsumer(id);
+        else if (step.type === "close") this.#closeReceiver(step.index);
+        else if (step.type === "subscribe") await this.#subscribe(step.producers, this.#receiver(step.index), epoch);
+        else {
+          this.#reportMissing(step.missing);
+          isDone = true;
+        }
+      } catch (error: any) {
+        isDone = epoch !== this.#epoch || !this.#learnLimit(error);
+        if (isDone) this.#onError(error, epoch);
+        else this.#closeReceivers();
       }
-    } catch (error) {
-      this.#onError(error, epoch);
     }
     if (epoch === this.#epoch) this.#isConsuming = false;
   }
 
   /** Producers that the call can receive. Encrypted media are left out, because they would play as noise. */
   get #available(): Producer[] {
-    return [...this.client.producers.values()].filter(
-      ({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== P2P && !this.#excluded.has(id));
+    return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) =>
+      kind !== "data" && !encrypted && label !== P2P && !this.#excluded.has(id) && !this.#gathered.has(id));
   }
 
-  /** Close the consumers that are no longer selected, and return the selected producers that have no consumer yet. */
-  #applySelection(): Producer[] {
-    const wasOverLimit = this.#selector.isOverLimit;
-    const selected = this.#selector.select(this.#available, this.#consumers);
-    const ids = new Set(selected.map(({ id }) => id));
-    for (const producer of [...this.#consumers.keys()]) if (!ids.has(producer)) this.#closeConsumer(producer);
+  /** Select the producers to receive, and return the next step towards that selection. */
+  #nextStep(): Step {
+    const [available, wasOverLimit] = [this.#available, this.#selector.isOverLimit];
+    const selected = this.#selector.select(available, this.#consumers);
     if (this.#selector.isOverLimit && !wasOverLimit)
       this.problem(new PalaverError(`only ${MAX_PER_KIND} videos are received at once: show fewer`, "too_many_videos"));
-    return selected.filter(({ id }) => !this.#consumers.has(id));
+    // A refused subscription is tried again only after its producer has left the selection.
+    for (const [id, { recv }] of this.#consumers) if (!recv && !selected.some((other) => other.id === id)) this.#dropConsumer(id);
+    const allowed = selected.filter(({ id }) => this.#consumers.get(id)?.recv !== null);
+    return nextStep(allowed, Array.from(this.#recv, (recv) => this.#loadOf(recv)), available, this.#capacity);
+  }
+
+  /** Update `missing`, and emit the event if the tracks or their reasons have changed. Nobody misses a paused track. */
+  #reportMissing(reasons: Map<Producer, MissingReason>): void {
+    for (const producer of this.#selector.omitted) reasons.set(producer, "client");
+    const tracks = [...this.client.producers.values()].flatMap((producer) => {
+      const reason = reasons.get(producer);
+      return reason && !producer.paused ? [{ ...originOf(producer), reason }] : [];
+    });
+    if (JSON.stringify(tracks) === JSON.stringify(this.missing)) return;
+    this.missing = tracks;
+    this.emit("missing", { tracks });
   }
 
   #changeSubscriptions(subscribe: string[], unsubscribe: string[]): void {
@@ -392,26 +485,29 @@ export class MediaNodeCall extends Call {
     void this.#consume();
   }
 
-  #loadOf(recv: Transport): ConnectionLoad {
+  #loadOf(recv: Transport | undefined): ConnectionLoad {
     return {
       producers: [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).map(({ producer }) => producer),
-      sections: recv.pc.getTransceivers().map(({ receiver }) => receiver.track),
+      sections: recv?.pc.getTransceivers().map(({ receiver }) => receiver.track) ?? [],
     };
   }
 
   /**
-   * Subscribe to as many producers as fit on one connection. The offer with the new transceivers is sent together with `createConsumer`,
-   * which saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
+   * Subscribe to producers that fit on a connection. The offer with the new transceivers is sent together with `createConsumer`, which
+   * saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
    */
-  async #subscribe(wanted: Producer[], epoch: number): Promise<void> {
-    const { index, batch: producers } = nextBatch(wanted, this.#recv.map((recv) => this.#loadOf(recv)), this.#available);
-    const recv = (this.#recv[index] ??= this.#createTransport(this.#uniqueName(index ? `recv+${index}` : "recv")));
-    const load = this.#loadOf(recv);
+  async #subscribe(producers: Producer[], recv: Transport, epoch: number): Promise<void> {
+    const [load, wasAnswered, capacity] = [this.#loadOf(recv), recv.isAnswered, this.#capacity];
     const missing = subtract(kindsOf([...load.producers, ...producers]), kindsOf(load.sections));
+    // For lip sync, the node may decline a free section and need a new one. Without space for that, the track goes without lip sync.
+    const [sections, unclaimed] = [[...load.sections, ...missing.map((kind) => ({ kind }))], [...missing]];
+    const claimSection = (producer: Producer) => unclaimed.includes(producer.kind)
+      ? unclaimed.splice(unclaimed.indexOf(producer.kind), 1)
+      : fitsInOffer([...sections, producer], capacity) && sections.push(producer);
     const items = producers.map((producer) => {
       const consumer: Consumer = { id: newId(), producer, recv, isEmitted: false };
       this.#consumers.set(producer.id, consumer);
-      return { id: consumer.id, producer: producer.id, transport: recv.name };
+      return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
     });
     for (const kind of missing) recv.pc.addTransceiver(kind, { direction: "recvonly" });
     const [reply, offered] = await Promise.all([
@@ -422,9 +518,12 @@ export class MediaNodeCall extends Call {
     const mids = new Map<string, string>(Object.entries(offered));
     let needsOffer = false;
     const results = "items" in reply ? (reply.items as (CreateConsumerResult & { error?: WireError })[]) : [];
+    const overLimit = results.find(({ error }) => error?.data?.reason === "limit")?.error;
+    if (overLimit && this.#learnLimit(overLimit)) return this.#closeReceivers();
     for (const [index, result] of results.entries()) {
+      // Before the first answer, a `mid` in the reply belongs to the previous connection with this name.
       if (result.error) this.#onRefused(items[index]?.producer ?? "", result.error);
-      else if (result.mid != null) mids.set(result.id, result.mid);
+      else if (result.mid != null && wasAnswered) mids.set(result.id, result.mid);
       else if (!mids.has(result.id)) {
         recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
         needsOffer = true;

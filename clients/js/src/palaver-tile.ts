@@ -1,6 +1,6 @@
 /** `<palaver-tile>`: one participant with video, audio, name and mute state, or the screen that a participant shares. */
 
-import { initials, tracksOf, type Participant } from "./palaver-call-state.js";
+import { initials, missingMedia, tracksOf, type Participant } from "./palaver-call-state.js";
 import { adopt, defineElement, ElementBase, make, styleSheet, upgradeProperty } from "./palaver-dom.js";
 import { EarlyAudio } from "./palaver-early-audio.js";
 import { onGesture, playThroughSpeaker } from "./palaver-playback.js";
@@ -10,6 +10,7 @@ import { Viewer } from "./palaver-viewer.js";
 const WORDS = {
   muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
   encrypted: "end-to-end encrypted: cannot be played here",
+  unheard: "no sound: the call is too large", unseen: "no picture: the call is too large",
 };
 const STYLES = styleSheet(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
@@ -81,7 +82,7 @@ export class PalaverTile extends ElementBase {
     this.#part("face").textContent = isScreen ? "" : initials(who.name);
     Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
     this.#part("muted").hidden = isScreen || who.on.microphone;
-    const reduced = who.encrypted ? "encrypted" : who.reduced?.[isScreen ? "screen" : "camera"];
+    const reduced = who.encrypted ? "encrypted" : missingMedia(who, isScreen) ?? who.reduced?.[isScreen ? "screen" : "camera"];
     Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
     const shown = isScreen ? undefined : who.cameras?.at(-1);
     const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];

@@ -24,6 +24,7 @@ import { newId, PendingRequests } from "./palaver-requests.js";
 import type { CallOptions, CallArguments, EncodedRequest, Result, Saying } from "./palaver-requests.js";
 import { Room, type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
 import { Route } from "./palaver-route.js";
+import type { Limits } from "./palaver-subscriptions.js";
 import { UnreliableChannel } from "./palaver-unreliable-channel.js";
 import type { AuthResult, Events, Join, JoinResult, Verbs } from "./protocol.js";
 
@@ -76,6 +77,8 @@ export class Palaver extends Emitter<ClientEvents> {
   iceServers: RTCIceServer[] = [];
   /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
   rttMs: number | null = null;
+  /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+  limits: Partial<Limits> = {};
 
   #WebSocket: SocketClass | undefined;
   #socket: Socket | null = null;
@@ -485,6 +488,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#route.setClusterUrls(reply.nodes ?? []);
     this.iceServers = (reply.iceServers ?? []) as RTCIceServer[];
     this.#hasDataChannels = reply.dataChannels ?? false;
+    this.limits = reply.limits ?? {};
     const hadJoined = this.you !== null;
     const resumed = hadJoined && reply.resumed;
     if (!resumed && hadJoined) {

@@ -70,6 +70,8 @@ class Bot:
         self._tracks: list[MediaStreamTrack] = []
         self._subscribed: set[str] = set()
         """Ids of the producers that the bot receives."""
+        self._missing: set[str] = set()
+        """Ids of the producers that do not fit within the node's limits."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._stopped = asyncio.Event()
         self._has_left = False
@@ -120,7 +122,7 @@ class Bot:
     async def _start_media_call(self) -> None:
         for producer in list(self.client.room.producers):
             self._spawn(self._receive_producer(producer), f"bot: watching {producer}")
-        publications = [await self.client.publish(track) for track in self._tracks]
+        publications = await asyncio.gather(*(self.client.publish(track) for track in self._tracks))
         self._report_event("sending", kinds=[publication.kind for publication in publications])
 
     async def _receive_producer(self, producer: str) -> None:
@@ -185,8 +187,18 @@ class Bot:
                 self._spawn(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
             elif event.name == "rejoined" and self._mode == "p2p":
                 self._spawn(self._start_peer_calls(), "bot: calling everybody again")
+            elif event.name == "tracksMissing":
+                self._report_missing(event["tracks"])
             elif event.name in ("peerJoined", "peerLeft", "reconnecting", "resumed", "rejoined"):
                 self._report_event(event.name, **event.params)
+
+    def _report_missing(self, reasons: Mapping[str, str]) -> None:
+        """Report each track that has stopped fitting within the node's limits. `reasons` has the limits by producer id."""
+        for id, reason in reasons.items():
+            if id not in self._missing and (producer := self.client.room.producers.get(id)):
+                track_name = f"{self._identity_of(producer.peer)}/{producer.source}"
+                self._report_event("problem", message=f"{track_name} is not received because of the limit {reason}")
+        self._missing = set(reasons)
 
     async def _read_track(self, track: MediaStreamTrack, peer: str, source: str) -> None:
         track_name = f"{self._identity_of(peer)}/{source}"

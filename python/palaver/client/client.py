@@ -166,6 +166,10 @@ class Client:
         listeners[key] = listener
         return lambda: listeners.pop(key, None) and None
 
+    def emit(self, event: Event) -> None:
+        """Deliver a local event to the listeners and to `events`. For MediaController only."""
+        self._session.emit(event)
+
     # --- requests ---
 
     async def call(self, method: str, /, *, seconds: float | None = None, **params: Any) -> dict[str, Any]:
@@ -255,7 +259,10 @@ class Client:
         return await self.media.publish(track, source=source, label=label, paused=paused)
 
     async def subscribe(self, producer: str, *, paused: bool = False) -> Subscription:
-        """Receive a producer of the room (a key of `room.producers`) through the media node."""
+        """Receive a producer of the room (a key of `room.producers`) through the media node.
+
+        A track that does not fit within the node's limits waits for room; see `Subscription.missing`.
+        """
         return await self.media.subscribe(producer, paused=paused)
 
     def accept_subscriptions(self, handler: Callable[[Subscription], None]) -> None:

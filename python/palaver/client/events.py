@@ -43,6 +43,7 @@ LOCAL = {
     "reconnecting": "the socket was lost; {attempt, waitSeconds, reason, url}",
     "resumed": "the session continues; the missed events came before this one; {}",
     "rejoined": "the session was lost with its producers and consumers, and the client has joined again; {}",
+    "tracksMissing": "the subscribed tracks that do not fit within the node's limits have changed; {tracks}",
     "eventsDropped": "the reader was too slow; {count}",
 }
 """Events that the client generates itself, with descriptions."""

@@ -11,15 +11,18 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Literal
+from typing import Any
 
 from aiortc import MediaStreamTrack
+from msgspec import convert
 
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
 from palaver.client.media_context import LocalTracks, SignalingClient
 from palaver.client.peer_calls import PeerCalls
+from palaver.client.placement import MAX_TRACKS_PER_CONNECTION as MAX_TRACKS_PER_CONNECTION
+from palaver.client.placement import Limits, MissingReason, Track, limit_in_refusal, place
 from palaver.client.publication import Publication
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
@@ -27,9 +30,8 @@ from palaver.rtc import MediaTimeline, SenderTrack
 
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""
-MAX_TRACKS_PER_CONNECTION = 32
-"""Maximum number of tracks received over one peer connection. A node accepts 64 media sections, and a connection may come to need
-32 for audio and 32 for video."""
+GATHER_SECONDS = 0.05
+"""Time after a new producer for which subscriptions wait for others to share their offer, in seconds."""
 KEEP_ENDED_SECONDS = 0.5
 """Time for which a track stays published after its end, in seconds, so that receivers get its last frames."""
 DEFAULT_SOURCES = {"audio": "microphone", "video": "camera"}
@@ -54,10 +56,23 @@ class MediaController:
         """Function that gets each subscription that `youSubscriptions` has requested. None: nobody would read the track."""
         self._send: NodeTransport | None = None
         self._recv: list[NodeTransport] = []
+        """Receiving connections. The index determines the name."""
+        self._generation = 0
+        """Highest generation of the closed receiving connections, above which a new one with the same name has to start."""
+        self._refused_at: dict[str, int] = {}
+        """Limits that the node has named in refusals."""
+        self._arriving: set[Subscription] = set()
+        """Subscriptions whose `subscribe` waits for the next placement, and then creates the consumer itself."""
+        self._is_placement_due = False
+        self._closing: set[asyncio.Task[None]] = set()
+        """Pending `closeConsumer` requests, which make room for new consumers or free their ids."""
+        self._gathering: asyncio.Task[None] | None = None
+        """Timer of GATHER_SECONDS since a new producer."""
+        self._reported_missing: dict[str, MissingReason] = {}
         self._outlets: dict[SenderTrack, str | None] = {}
         """Track of each RTP sender of the send transport, mapped to the id of the producer that uses it, or None if unused."""
-        self._has_data_channel = False
-        """Whether one of the connections has a data channel."""
+        self._data_transport: NodeTransport | None = None
+        """Connection that has the data channel."""
         self._restart_count = 0
         """Number of times that all connections were replaced. A task that sees it change across an `await` is obsolete."""
         self._failures = 0
@@ -71,6 +86,9 @@ class MediaController:
                 "resumed", lambda event: self.spawn(self._restart_unreachable(), "check of media after a resume")
             ),
             client.on("transportState", self._on_transport_failure),
+            client.on("producerAdded", self._on_producer_added),
+            client.on("producerPaused", lambda event: self._place_soon()),
+            client.on("producerResumed", lambda event: self._place_soon()),
             client.on("producerClosed", self._on_producer_closed),
             client.on("consumerClosed", self._on_consumer_closed),
             client.on("youSubscriptions", self._on_subscriptions_changed),
@@ -80,6 +98,18 @@ class MediaController:
     def states(self) -> dict[str, str]:
         """States of the connections by name (send, recv): new, connecting, connected, failed or closed."""
         return {transport.name: transport.state for transport in self._transports}
+
+    @property
+    def missing(self) -> dict[str, MissingReason]:
+        """Limit because of which a subscribed track is not received, by producer id."""
+        subscriptions = self.subscriptions.values()
+        return {
+            subscription.producer.id: subscription.missing for subscription in subscriptions if subscription.missing
+        }
+
+    @property
+    def _limits(self) -> Limits:
+        return convert(self.client.room.limits | self._refused_at, Limits)
 
     @property
     def _transports(self) -> list[NodeTransport]:
@@ -96,7 +126,13 @@ class MediaController:
         publication = Publication(self, new_id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
         self.publications[publication.id] = publication
         try:
-            await self._produce(publication)
+            try:
+                await self._produce(publication)
+            except RequestRefused as error:
+                if error.reason != "limit" or not self._adopt_limit(error, self._limits):
+                    raise
+                await asyncio.sleep(_backoff(0))  # until the node has noticed the end of the surplus connections
+                await self._produce(publication)
         except BaseException:
             self.publications.pop(publication.id, None)
             self._release_outlet(publication)
@@ -119,7 +155,7 @@ class MediaController:
 
     async def _produce(self, publication: Publication) -> None:
         restarts = self._restart_count
-        transport = self._send = self._send or self._new_transport("send")
+        transport = self._send = self._send or NodeTransport(self.client, "send", "send", self._on_connection_state)
         if transport.has_ended:  # the restart will publish the track
             return
         outlet = self._assign_outlet(publication, transport)
@@ -177,9 +213,14 @@ class MediaController:
             raise MediaEnded(f"producer {producer} is end-to-end encrypted, and this client has no key")
         subscription = Subscription(self, new_id(), known, paused)
         self.subscriptions[subscription.id] = subscription
+        self._arriving.add(subscription)
         try:
+            self._place_soon()
+            await asyncio.sleep(0)  # concurrent calls are placed together
+            self._arriving.discard(subscription)
             await self._consume(subscription)
         except BaseException:
+            self._arriving.discard(subscription)
             self._end_subscription(subscription)
             self._undo_creation("closeConsumer", subscription)
             raise
@@ -187,48 +228,146 @@ class MediaController:
 
     async def unsubscribe(self, subscription: Subscription) -> None:
         """Close a consumer at the node. Applications use `Subscription.close`."""
-        self.subscriptions.pop(subscription.id, None)
-        await self._close_at_node("closeConsumer", subscription.id)
+        self._end_subscription(subscription)
+        if subscription.is_at_node:
+            await self._close_at_node("closeConsumer", subscription.id)
 
     async def _consume(self, subscription: Subscription) -> None:
-        restarts = self._restart_count
-        transport = subscription.transport = subscription.transport or self._receiving_transport()
+        """Create the consumer of a subscription that has a connection. After a refusal by an unknown limit, place all anew."""
+        moves, limits = subscription.moves, self._limits
+        try:
+            await self._create_consumer(subscription)
+        except RequestRefused as error:
+            if moves == subscription.moves and not self._adopt_limit(error, limits):
+                raise
+
+    async def _create_consumer(self, subscription: Subscription) -> None:
+        transport, moves = subscription.transport, subscription.moves
+
+        def is_obsolete() -> bool:
+            if subscription.closed:
+                raise MediaEnded(f"producer {subscription.producer.id} was closed in the meantime")
+            return moves != subscription.moves
+
+        if self._closing:
+            await asyncio.wait(self._closing)
+        if is_obsolete() or transport is None:
+            return
+        transport.mids_by_consumer.pop(subscription.id, None)
+        was_answered = (
+            transport.is_answered
+        )  # otherwise a mid in the reply belongs to the previous connection of this name
+        # aiortc ignores the streams of an SDP, so any free section will do.
         reply = await self._create_at_node(
-            "createConsumer", subscription, producer=subscription.producer.id, transport=transport.name
+            "createConsumer", subscription, producer=subscription.producer.id, transport=transport.name, sync=False
         )
-        if restarts != self._restart_count or transport.has_ended:
+        if moves != subscription.moves or transport.has_ended:
             return
-        mid: str | None = reply.get("mid")
-        if mid is None:
-            transport.pc.addTransceiver(subscription.producer.kind, "recvonly")
-            if not await self._negotiate(transport):
-                return
-            mid = transport.mids_by_consumer.get(subscription.id)
-        if restarts != self._restart_count:
+        if was_answered and reply.get("mid") is not None:
+            transport.mids_by_consumer[subscription.id] = reply["mid"]
+        elif self._gathering and not self._gathering.done() and any(other.is_answered for other in self._recv):
+            await asyncio.wait([self._gathering])
+        if is_obsolete() or transport.has_ended:
             return
-        if mid is None or subscription.closed:
+        needed = Counter(other.producer.kind for other in self.subscriptions.values() if other.transport is transport)
+        for kind in (needed - transport.sections).elements():
+            transport.pc.addTransceiver(kind, "recvonly")
+        if not await self._negotiate(transport, subscription.id) or is_obsolete():
+            return
+        if (mid := transport.mids_by_consumer.get(subscription.id)) is None:
             raise MediaEnded(f"producer {subscription.producer.id} was closed in the meantime")
         subscription.attach(transport.fanout_of(mid, self.timeline))
         if subscription.size is not None:
             await subscription.prefer(*subscription.size)
-        if subscription.paused:
-            return
-        try:
+        if not subscription.paused:
             await self.client.call("resumeConsumer", id=subscription.id)
-        except RequestRefused:
-            if restarts == self._restart_count:
-                raise
 
-    def _receiving_transport(self) -> NodeTransport:
-        """Return a receiving connection with space for another track."""
-        load = Counter(subscription.transport for subscription in self.subscriptions.values())
+    def _place_soon(self) -> None:
+        """Place the subscriptions in the next turn of the event loop."""
+
+        async def place_now() -> None:
+            self._is_placement_due = False
+            await self._place()
+
+        if not self._is_placement_due:
+            self._is_placement_due = True
+            self.spawn(place_now(), "placement of subscriptions")
+
+    async def _place(self) -> None:
+        """Give each subscription that fits a connection, take it from the others, and report those."""
+        subscriptions = sorted(self.subscriptions.values(), key=self._rank)
+        indices: dict[NodeTransport | None, int] = {transport: index for index, transport in enumerate(self._recv)}
+        tracks = [Track(one.id, one.producer.kind, indices.get(one.transport)) for one in subscriptions]
+        limits, grants = self._limits, self.client.room.grants
+        may_send = limits.media_transports > 1 and grants.get("canPublish") is not False and not grants.get("recorder")
+        sections = {index: transport.sections for index, transport in enumerate(self._recv)}
+        plan = place(tracks, sections, limits, sends=may_send or self._send is not None)
+        replaced = [self._recv[index] for index in plan.replaced]
+        for index in plan.replaced:
+            self._retire(self._recv[index])
+            self._recv[index] = self._new_receiver(index)
+        while len(self._recv) <= max(plan.connections.values(), default=-1):
+            self._recv.append(self._new_receiver(len(self._recv)))
+        moved = []
+        for subscription in subscriptions:
+            subscription.missing = plan.missing.get(subscription.id)
+            transport = None if subscription.missing else self._recv[plan.connections[subscription.id]]
+            if transport is not subscription.transport:
+                self._unplace(subscription)
+                subscription.transport = transport
+                if transport is not None and subscription not in self._arriving:
+                    moved.append(subscription)
+        if (missing := self.missing) != self._reported_missing:
+            self._reported_missing = missing
+            self.client.emit(Event("tracksMissing", {"tracks": missing}))
+        try:
+            await asyncio.gather(*(self._recreate(subscription, subscription.moves) for subscription in moved))
+        finally:
+            await asyncio.gather(*(transport.close() for transport in replaced))
+
+    def _rank(self, subscription: Subscription) -> tuple[bool, ...]:
+        """Return the key that sorts audio before video, then live tracks, screens and received tracks before the others."""
+        producer = self.client.room.producers.get(subscription.producer.id, subscription.producer)
+        is_device = producer.source in DEFAULT_SOURCES.values()
+        return producer.kind != "audio", producer.paused, is_device, subscription.transport is None
+
+    def _unplace(self, subscription: Subscription) -> None:
+        """Take a subscription off its connection, and close its consumer at the node."""
+        subscription.detach()
+        if subscription.is_at_node and not self._closed:
+            task = self._start_task(self._close_at_node("closeConsumer", subscription.id), "closeConsumer")
+            self._closing.add(task)
+            task.add_done_callback(self._closing.discard)
+        subscription.is_at_node, subscription.transport = False, None
+        subscription.moves += 1
+
+    def _retire(self, transport: NodeTransport) -> None:
+        """Stop using a connection. The caller must close the connection."""
+        transport.stop_media()
+        if transport is not self._send:
+            self._generation = max(self._generation, transport.generation)
+        if transport is self._data_transport:
+            self._data_transport = None
+
+    def _adopt_limit(self, error: RequestRefused, assumed: Limits) -> bool:
+        """Return whether a refusal names a limit that is lower than `assumed`. If so, replace the receiving connections."""
+        if not (lower := limit_in_refusal(str(error), assumed)):
+            return False
+        self._refused_at |= lower
+        for subscription in self.subscriptions.values():
+            self._unplace(subscription)
         for transport in self._recv:
-            if load[transport] < MAX_TRACKS_PER_CONNECTION:
-                return transport
-        self._recv.append(self._new_transport("recv"))
-        return self._recv[-1]
+            self._retire(transport)
+            self.spawn(transport.close(), "end of a connection")
+        self._recv = []
+        self._place_soon()
+        return True
 
     # --- events ---
+
+    def _on_producer_added(self, event: Event) -> None:
+        if self._gathering is None or self._gathering.done():
+            self._gathering = self._start_task(asyncio.sleep(GATHER_SECONDS), "gathering of new producers")
 
     def _on_producer_closed(self, event: Event) -> None:
         for subscription in list(self.subscriptions.values()):
@@ -261,6 +400,7 @@ class MediaController:
     def _end_subscription(self, subscription: Subscription) -> None:
         self.subscriptions.pop(subscription.id, None)
         subscription.end()
+        self._place_soon()
 
     def _on_connection_state(self, state: str) -> None:
         if state == "connected":
@@ -302,16 +442,18 @@ class MediaController:
         if self._closed:
             return
         send, outlets = self._send, self._outlets
-        old = self._detach_all()
         for publication in self.publications.values():
             publication.is_at_node &= not fresh
+        for subscription in self.subscriptions.values():
+            subscription.is_at_node &= not fresh
+        old = self._detach_all()
         if send is not None:
             self._replace_send_transport(send, outlets)
-        self.spawn(self._restore(old, list(self.subscriptions.values()), fresh), "restoration of media")
+        self.spawn(self._restore(old), "restoration of media")
 
-    async def _restore(self, old: list[NodeTransport], subscriptions: list[Subscription], fresh: bool) -> None:
+    async def _restore(self, old: list[NodeTransport]) -> None:
         try:
-            await asyncio.gather(self._republish(), self._resubscribe(subscriptions, fresh))
+            await asyncio.gather(self._republish(), self._place())
         finally:
             # Close the old connections last: the node would report their end under names that the new ones share.
             await asyncio.gather(*(transport.close() for transport in old))
@@ -328,60 +470,50 @@ class MediaController:
             self._outlets[replacement] = owner
 
     async def _republish(self) -> None:
-        for publication in list(self.publications.values()):
-            await self._recreate(publication)
+        publications = self.publications.values()
+        await asyncio.gather(*(self._recreate(publication, self._restart_count) for publication in publications))
 
-    async def _resubscribe(self, subscriptions: list[Subscription], fresh: bool) -> None:
-        restarts = self._restart_count
-        if not fresh:
-            for subscription in subscriptions:
-                await self._close_at_node("closeConsumer", subscription.id)
-        for subscription in subscriptions:
-            if restarts != self._restart_count:
-                return
-            await self._recreate(subscription)
+    async def _recreate(self, entity: Publication | Subscription, moves: int, failures: int = 0) -> None:
+        """Create a producer or consumer if it is still wanted. Retry with backoff after a temporary error.
 
-    async def _recreate(self, entity: Publication | Subscription, failures: int = 0) -> None:
-        """Create a producer or consumer again if it is still wanted. Retry with backoff after a temporary error."""
-        if entity.id not in self.publications and entity.id not in self.subscriptions:
+        `moves` is the number of times that the entity had lost its connection when the work was scheduled.
+        """
+        if failures:
+            await asyncio.sleep(_backoff(failures - 1))
+        is_wanted = entity.id in self.publications or entity.id in self.subscriptions
+        if not is_wanted or moves != (self._restart_count if isinstance(entity, Publication) else entity.moves):
             return
         try:
             await (self._produce(entity) if isinstance(entity, Publication) else self._consume(entity))
         except ClientError as error:
             _log.info("%s could not be resumed: %s", entity.id, error)
             if error.retry != "never":
-                self.spawn(self._recreate_later(self._restart_count, entity, failures), f"retry of {entity.id}")
-
-    async def _recreate_later(self, restarts: int, entity: Publication | Subscription, failures: int) -> None:
-        await asyncio.sleep(_backoff(failures))
-        if restarts == self._restart_count:
-            await self._recreate(entity, failures + 1)
+                self.spawn(self._recreate(entity, moves, failures + 1), f"retry of {entity.id}")
 
     def _detach_all(self) -> list[NodeTransport]:
         self._restart_count += 1
         for publication in self.publications.values():
             publication.detach()
         for subscription in self.subscriptions.values():
-            subscription.detach()
-            subscription.is_at_node, subscription.transport = False, None
+            self._unplace(subscription)
         old = self._transports
         for transport in old:
-            transport.stop_media()
+            self._retire(transport)
         self._send, self._recv, self._outlets = None, [], {}
-        self._has_data_channel = False
         return old
 
-    def _new_transport(self, direction: Literal["send", "recv"]) -> NodeTransport:
-        name = f"{direction}+{len(self._recv)}" if direction == "recv" and self._recv else direction
-        name += f".{self._restart_count}" if self._restart_count else ""
-        return NodeTransport(self.client, name, direction, self._on_connection_state)
+    def _new_receiver(self, index: int) -> NodeTransport:
+        """Create a receiving connection with the name of the previous one, which would otherwise count towards the limit."""
+        name = f"recv+{index}" if index else "recv"
+        return NodeTransport(self.client, name, "recv", self._on_connection_state, self._generation)
 
-    async def _negotiate(self, transport: NodeTransport) -> bool:
-        """Run an offer/answer exchange, and return False if the transport has ended. Add a data channel if none exists."""
-        if self.client.room.has_data_channels and not self._has_data_channel:
-            self._has_data_channel = True
+    async def _negotiate(self, transport: NodeTransport, consumer: str | None = None) -> bool:
+        """Run `NodeTransport.negotiate`, and return False if the transport has ended. Add a data channel if none exists."""
+        needs_offer = consumer not in transport.mids_by_consumer
+        if self.client.room.has_data_channels and self._data_transport is None and needs_offer:
+            self._data_transport = transport
             self.client.open_data_channel(transport.pc)
-        return await transport.negotiate()
+        return await transport.negotiate(consumer)
 
     async def _create_at_node(self, method: str, entity: Publication | Subscription, **params: Any) -> dict[str, Any]:
         entity.is_at_node = True
@@ -414,10 +546,14 @@ class MediaController:
         """Run a background task that `close` cancels. Its exception is logged."""
         if self._closed:
             work.close()
-            return
+        else:
+            self._start_task(work, name)
+
+    def _start_task(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         task = asyncio.create_task(work, name=name)
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
+        return task
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)

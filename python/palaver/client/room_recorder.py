@@ -93,6 +93,8 @@ class RoomRecorder:
         """Id of the latest producer of each track source, for each stream recorder. Has the same keys as `_streams`."""
         self._scene: list[LiveStream] | None = None
         """Streams of the last scene that was stored."""
+        self._omitted: set[str] = set()
+        """Ids of the producers that have been reported as not fitting within the node's limits."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         self._end_reason: asyncio.Future[str] = self._loop.create_future()
@@ -243,6 +245,8 @@ class RoomRecorder:
                     self._update_empty_timer()
                 case "consumerLayers" if event.get("reason") == "codec":
                     self._report_codec(event["id"])
+                case "tracksMissing" | "producerResumed":
+                    self._report_omitted()
                 case "youKicked":
                     self.stop(event.get("reason") or "stopped by a moderator")
                 case "reconnecting":
@@ -264,6 +268,16 @@ class RoomRecorder:
         peer = subscription and self.client.room.peers.get(subscription.producer.peer)
         if subscription and peer and subscription.producer.backup_codec not in ("VP8", "H264"):
             self._report_missing(f"the codec of {peer.identity}'s {subscription.producer.source} cannot be recorded")
+
+    def _report_omitted(self) -> None:
+        """Report each live track that does not fit within the node's limits, once."""
+        room = self.client.room
+        for id, reason in self.client.media.missing.items():
+            if id not in self._omitted and (producer := room.producers.get(id)) and not producer.paused:
+                self._omitted.add(id)
+                track_name = f"{room.peers[producer.peer].identity}'s {producer.source}"
+                self._report_missing(f"{track_name} is missing in whole or in part because of the limit {reason}")
+        self._omitted &= room.producers.keys()
 
     def _report_missing(self, message: str) -> None:
         self._report("problem", {"message": message})

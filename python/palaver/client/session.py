@@ -252,6 +252,10 @@ class Session:
         for connection in list(self._sockets):
             await connection.closed.wait()
 
+    def emit(self, event: Event) -> None:
+        """Deliver an event that the client itself has generated."""
+        self._emit(event, is_applied=True)
+
     # --- joining ---
 
     def _on_joined(self, reply: dict[str, Any]) -> None:

@@ -9,6 +9,7 @@ from aiortc import MediaStreamTrack
 
 from palaver.client.errors import MediaEnded
 from palaver.client.media_context import MediaContext
+from palaver.client.placement import MissingReason
 from palaver.client.room import Producer
 from palaver.client.transport import NodeTransport
 from palaver.rtc import FanOut, SenderTrack
@@ -38,7 +39,11 @@ class Subscription:
         self.is_at_node = False
         """Whether `createConsumer` has been sent. Until then, pause, resume and `prefer` only change local state."""
         self.transport: NodeTransport | None = None
-        """Peer connection over which the track is received; None while connections are replaced."""
+        """Peer connection over which the track is received; None while connections are replaced, or the track is missing."""
+        self.missing: MissingReason | None = None
+        """Limit because of which the track gets no frames at present, or None. The client receives it when there is room."""
+        self.moves = 0
+        """Number of times that the track has lost its connection. A task that sees it change across an `await` is obsolete."""
         self.size: tuple[int, int] | None = None
         """Width and height in pixels that the application needs, set by `prefer`."""
         self._media = media

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Any, Literal
@@ -111,6 +112,11 @@ class NodeTransport:
         return next((t.mid for t in sending if t.currentDirection), None)
 
     @property
+    def sections(self) -> Counter[str]:
+        """Number of audio and video sections by kind, whether or not they are negotiated."""
+        return Counter(transceiver.kind for transceiver in self.pc.getTransceivers())
+
+    @property
     def data_section(self) -> int | None:
         """Index of the section for data channels, or None before negotiation."""
         mid = self.pc.sctp.mid if self.pc.sctp is not None else None
@@ -131,15 +137,17 @@ class NodeTransport:
             self._fanouts[mid] = FanOut(transceiver.receiver.track, timeline)
         return self._fanouts[mid]
 
-    async def negotiate(self) -> bool:
+    async def negotiate(self, consumer: str | None = None) -> bool:
         """Run an offer/answer exchange that covers all changes so far. Return False if the connection has ended on either side.
 
-        Calls during an exchange share the next one. Raise what `Client.call` raises, or MediaEnded.
+        Calls in one turn of the event loop, or during an exchange, share the next one. With `consumer`, no further exchange runs
+        once that consumer has a media section. Raise what `Client.call` raises, or MediaEnded.
         """
         self._last_requested += 1
         request_number = self._last_requested
+        await asyncio.sleep(0)
         async with self._lock:
-            if self._last_completed >= request_number:
+            if self._last_completed >= request_number or consumer in self.mids_by_consumer:
                 return True
             last_covered = self._last_requested
             try:
@@ -168,11 +176,11 @@ class NodeTransport:
         )
         if self.closed:
             raise MediaEnded("the transport was closed in the meantime")
+        self.mids_by_consumer = dict(answer.get("consumers", {}))
         try:
             await apply_description(self.pc, Description.parse(answer["sdp"]), "answer")
         except SdpError as error:
             raise MediaEnded(f"the node's answer cannot be applied: {error}") from error
-        self.mids_by_consumer = dict(answer.get("consumers", {}))
 
     def stop_media(self) -> None:
         """Stop callbacks and received media, so that a new connection can reuse the transport name. `close` is still required."""

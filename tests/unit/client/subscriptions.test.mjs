@@ -1,7 +1,7 @@
 /** Selection of the producers that an SFU call receives, and their placement on connections. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, mock, test } from "node:test";
-import { MAX_PER_KIND, nextBatch, SubscriptionSelector } from "../../../clients/js/dist/palaver-subscriptions.js";
+import { fitsInOffer, MAX_PER_KIND, nextBatch, nextStep, SubscriptionSelector } from "../../../clients/js/dist/palaver-subscriptions.js";
 
 beforeEach(() => mock.timers.enable({ apis: ["setTimeout"] }));
 afterEach(() => mock.timers.reset());
@@ -113,5 +113,62 @@ test("scrolling through a meeting of 500 stays within the node's limits of trans
     for (const load of loads) load.producers = load.producers.filter((kept) => selected.includes(kept));
     place(selected.filter(({ id }) => !received.has(id)), loads, all);
     assert.ok(loads.length <= 7 && loads.every(({ producers, sections }) => producers.length <= 32 && sections.length <= 48));
+  }
+});
+
+/** Take steps as a call does until nothing changes, and return the reasons of the missing producers by id. */
+function settle(selected, loads, capacity) {
+  for (let steps = 0; steps < 1000; steps++) {
+    const step = nextStep(selected, loads, selected, capacity);
+    if (step.type === "done") return new Map([...step.missing].map(([{ id }, reason]) => [id, reason]));
+    if (step.type === "close") loads[step.index] = { producers: [], sections: [] };
+    else if (step.type === "unsubscribe") for (const load of loads) load.producers = load.producers.filter((kept) => !step.producers.includes(kept));
+    else {
+      for (let index = 0; index <= step.index; index++) loads[index] ??= { producers: [], sections: [] };
+      const { producers, sections } = loads[step.index];
+      for (const added of step.producers) {
+        const count = (items) => items.filter(({ kind }) => kind === added.kind).length;
+        producers.push(added);
+        if (count(producers) > count(sections)) sections.push({ kind: added.kind });
+      }
+    }
+  }
+  assert.fail("the steps do not end");
+}
+
+test("within any limits, a track is missing only if it fits on no connection beside the more important ones", () => {
+  let seed = 1;
+  const random = (below) => (seed = (seed * 48271) % 2147483647) % below;
+  for (let round = 0; round < 60; round++) {
+    const capacity = { consumers: 1 + random(120), connections: random(4), sdpBytes: 3000 + random([30_000, 200_000][round % 2]) };
+    const [all, loads] = [meeting(60, "microphone", "camera"), []];
+    for (let change = 0; change < 15; change++) {
+      const share = random(100);
+      const selected = all.filter(() => random(100) < share);
+      const missing = settle(selected, loads, capacity);
+      const received = loads.flatMap(({ producers }) => producers);
+      assert.equal(received.length + missing.size, selected.length);
+      assert.ok(received.length <= capacity.consumers && loads.length <= capacity.connections);
+      assert.ok(loads.every(({ producers, sections }) => producers.length <= 32 && (sections.length === 0 || fitsInOffer(sections, capacity))));
+      for (const lacking of selected.filter(({ id }) => missing.has(id))) {
+        const isAhead = (other) => (other.kind === lacking.kind ? selected.indexOf(other) < selected.indexOf(lacking) : other.kind === "audio");
+        const isFull = ({ producers } = { producers: [] }) => !fitsInOffer([lacking, ...producers.filter(isAhead)], capacity) || producers.filter(isAhead).length === 32;
+        if (missing.get(lacking.id) === "sdpBytes") for (let index = 0; index < capacity.connections; index++) assert.ok(isFull(loads[index]));
+        else assert.ok(selected.filter(isAhead).length >= Math.min(capacity.consumers, 32 * capacity.connections));
+      }
+    }
+  }
+});
+
+test("with the default limits, new microphones displace cameras without a replaced connection", () => {
+  const [capacity, loads, all] = [{ consumers: 1000, connections: 7, sdpBytes: 204_800 }, [], meeting(200, "microphone", "camera")];
+  const [selector] = selecting("all", all);
+  for (let people = 1; people <= 200; people++) {
+    const before = [...loads];
+    const received = new Set(loads.flatMap(({ producers }) => producers.map(({ id }) => id)));
+    const missing = settle(selector.select(all.slice(0, 2 * people), received), loads, capacity);
+    assert.equal(missing.size, Math.max(0, 2 * people - 224));
+    assert.ok([...missing].every(([id, reason]) => id.startsWith("camera") && reason === "mediaTransports"));
+    assert.ok(before.every((load, index) => loads[index] === load));
   }
 });

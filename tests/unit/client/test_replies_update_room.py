@@ -88,7 +88,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], dict[str, Any]]] = [
     ),
 ]
 SCRIPT = """
-import { Room } from "%s/dist/palaver-room.js";
+import { Room } from "%s/dist/cjs/palaver-room.js";
 const [joined, cases, tried] = %s;
 const views = cases.map(([method, params, result]) => {
   const room = new Room();

@@ -2,9 +2,9 @@
 /// <reference lib="dom" preserve="true" />
 export * from "./palaver.js";
 export * from "./palaver-media.js";
-export type { CallEvents, Local, ReceiveOptions, Source, TrackOf, Tracks } from "./palaver-call.js";
+export type { CallEvents, Local, MissingTrack, ReceiveOptions, Source, TrackOf, Tracks } from "./palaver-call.js";
 export type * from "./protocol.js";
 export type { CallState, Camera, Kind, Participant } from "./palaver-call-state.js";
-export type { VideoPolicy } from "./palaver-subscriptions.js";
+export type { Limits, MissingReason, VideoPolicy } from "./palaver-subscriptions.js";
 export { Viewer } from "./palaver-viewer.js";
 export type { CallStats, Line, Quality } from "./palaver-stats.js";

@@ -1,6 +1,6 @@
 /** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
 import type { Call, Source } from "./palaver-call.js";
-import type { VideoDemand } from "./palaver-subscriptions.js";
+import type { MissingReason, VideoDemand } from "./palaver-subscriptions.js";
 export declare const SOURCES: readonly ["microphone", "camera", "screen", "screenAudio"];
 /** A video that the SFU sends in a lower resolution or not at all. `isReported` becomes true after `REDUCED_DELAY_MS`. */
 interface ReducedVideo {
@@ -60,9 +60,13 @@ export interface Participant {
     reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
     /** Whether the participant publishes end-to-end encrypted tracks, which this client does not receive. */
     encrypted?: boolean;
+    /** Sources with a track that you do not receive because of a limit, and the name of the limit. Absent if there are none. */
+    missing?: Partial<Record<Source, MissingReason>>;
 }
 /** Return all tracks of one source of a participant, the main track first. All audio tracks should be played together. */
 export declare const tracksOf: ({ tracks, more }: Participant, source: Source) => MediaStreamTrack[];
+/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
+export declare function missingMedia({ missing }: Participant, isScreen: boolean): "unheard" | "unseen" | undefined;
 /** Return the initials that a page shows in place of a video. */
 export declare function initials(name: string): string;
 /**

@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.CallStateTracker = exports.tracksOf = exports.SOURCES = void 0;
+exports.missingMedia = missingMedia;
 exports.initials = initials;
 exports.SOURCES = ["microphone", "camera", "screen", "screenAudio"];
 const REDUCED_DELAY_MS = 5000;
@@ -8,6 +9,11 @@ const tracksOf = ({ tracks, more = [] }, source) => [
     ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
 exports.tracksOf = tracksOf;
+function missingMedia({ missing }, isScreen) {
+    if (missing?.[isScreen ? "screenAudio" : "microphone"])
+        return "unheard";
+    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
+}
 function initials(name) {
     const words = name.split(/[\s._-]+/u).filter(Boolean);
     return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
@@ -53,6 +59,7 @@ class CallStateTracker {
                 this.#reduced.delete(producer ?? "");
             this.changed();
         });
+        call.on("missing", () => this.changed());
         call.on("connection", ({ peer, state }) => {
             this.#connections.set(peer, state);
             this.changed();
@@ -132,6 +139,7 @@ class CallStateTracker {
         const on = perSource((source) => isUnannounced
             ? tracks[source]?.muted === false && tracks[source].enabled
             : producers.some((producer) => producer.source === source && !producer.paused));
+        const missing = this.#call.missing.filter((track) => track.peer === peer).map(({ source, reason }) => [source, reason]);
         const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
         return {
             id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
@@ -141,6 +149,7 @@ class CallStateTracker {
             connection: this.#connections.get(kind === "p2p" ? peer : null),
             ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
+            ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
             reduced: Object.fromEntries(exports.SOURCES.flatMap((source) => {
                 const producer = main.get(source)?.producer;
                 const reduced = [...this.#reduced].find(([id, video]) => video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];

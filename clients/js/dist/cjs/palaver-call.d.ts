@@ -6,7 +6,7 @@ import { type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
 import { type CallStats } from "./palaver-stats.js";
-import type { VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
+import type { MissingReason, VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 export { newId };
@@ -36,6 +36,10 @@ export interface TrackOf {
     kind: string;
     producer: string | null;
 }
+/** A remote track that is on and wanted, but not received because of a limit. */
+export type MissingTrack = TrackOf & {
+    reason: MissingReason;
+};
 type LayerReason = NonNullable<ConsumerLayers["reason"]>;
 /** Events of `MediaNodeCall` and `PeerToPeerCall`. */
 export interface CallEvents {
@@ -54,6 +58,10 @@ export interface CallEvents {
     connection: {
         peer: string | null;
         state: RTCPeerConnectionState | undefined;
+    };
+    /** The tracks that the call cannot receive have changed. Carries all of them, as `call.missing` does. */
+    missing: {
+        tracks: readonly MissingTrack[];
     };
     /** The node has closed one of your tracks, because a moderator ended the track or you lost the permission to send the source. */
     unpublished: {
@@ -131,6 +139,8 @@ export declare class Call extends Emitter<CallEvents> {
     closed: boolean;
     /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
     isBlocked: boolean;
+    /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
+    missing: readonly MissingTrack[];
     constructor(client: Palaver);
     /** Start the periodic check for incoming RTP, which detects a lost network early. */
     protected watchMedia(): void;

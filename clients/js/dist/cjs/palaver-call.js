@@ -185,6 +185,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     local = new Map();
     closed = false;
     isBlocked = false;
+    missing = [];
     #cleanups = [];
     #meter = new palaver_stats_js_1.StatsMeter();
     #received = { newest: 0, idleChecks: 0, probedAt: 0 };

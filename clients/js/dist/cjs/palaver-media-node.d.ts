@@ -1,6 +1,6 @@
 /** A call through the media node (SFU), with one RTCPeerConnection for sending and one for every 32 received tracks. */
 import { Call, type ReceiveOptions, type Source, type Tracks } from "./palaver-call.js";
-import { type VideoDemand } from "./palaver-subscriptions.js";
+import type { VideoDemand } from "./palaver-subscriptions.js";
 import { type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */

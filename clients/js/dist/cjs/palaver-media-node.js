@@ -9,6 +9,8 @@ const palaver_subscriptions_js_1 = require("./palaver-subscriptions.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const callCounts = new WeakMap();
 const BLOCKED_MS = 12_000;
+const GATHER_MS = 50;
+const LIMITS_BY_UNIT = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 const SHARPNESS = { screen: 1.5 };
 const SETTLE_MS = 200;
 const HIDDEN_MS = 2000;
@@ -41,12 +43,15 @@ function* sectionsFor(pc, locals) {
 }
 class MediaNodeCall extends palaver_call_js_1.Call {
     #nameSuffix = "";
+    #generation = 0;
     #epoch = 0;
     #failures = 0;
-    #carriesLossy = false;
+    #lossyCarrier = null;
     #wasConnected = false;
     #send = null;
     #recv = [];
+    #refusedAt = {};
+    #gathered = new Set();
     #consumers = new Map();
     #excluded = new Set();
     #isConsuming = false;
@@ -66,7 +71,15 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         return this.#transports.map(({ pc }) => pc);
     }
     get #transports() {
-        return [...(this.#send ? [this.#send] : []), ...this.#recv];
+        return [this.#send, ...this.#recv].filter((transport) => !!transport);
+    }
+    get #limits() {
+        return { ...palaver_subscriptions_js_1.DEFAULT_LIMITS, ...this.client.limits, ...this.#refusedAt };
+    }
+    get #capacity() {
+        const { mediaTransports, ...others } = this.#limits;
+        const maySend = mediaTransports > 1 && this.client.you?.grants["canPublish"] !== false;
+        return { ...others, connections: mediaTransports - Number(maySend || this.#send !== null) };
     }
     demandOf(producer) {
         return this.#selector.policy === "all" ? undefined : this.#selector.demandOf(producer);
@@ -77,7 +90,8 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
-            producerAdded: () => this.#consume(),
+            producerAdded: ({ id }) => this.#gather(id),
+            producerPaused: () => this.#consumeSoon(),
             producerResumed: () => this.#consume(),
             activeSpeakers: ({ peers }) => (this.#selector.recordSpeakers(peers), this.#consume()),
             peerLeft: ({ peer }) => this.#selector.forgetPeer(peer),
@@ -112,7 +126,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const epoch = this.#epoch;
         return (this.#publishing = this.#publishing
             .then(() => this.#produce(epoch))
-            .catch((error) => this.#onError(error, epoch)));
+            .catch((error) => this.#onSendError(error, epoch)));
     }
     async replace(source, track) {
         await super.replace(source, track);
@@ -161,7 +175,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
         if (isDone || epoch !== this.#epoch || this.closed)
             return;
-        const send = (this.#send ??= this.#createTransport(this.#uniqueName("send")));
+        const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
         const parts = [...sectionsFor(send.pc, unannounced)];
         const { sdp } = await send.offer({ direction: "send" });
         if (epoch !== this.#epoch)
@@ -169,12 +183,11 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
         this.#startBlockedTimer();
         this.#simulcast.readAnswer(sdp);
-        for (const { local, transceiver } of parts) {
-            if (epoch !== this.#epoch)
-                return;
+        if (epoch !== this.#epoch)
+            return;
+        await Promise.all(parts.map(async ({ local, transceiver: { sender, mid } }) => {
             if (this.local.get(local.source) !== local)
-                continue;
-            const { sender, mid } = transceiver;
+                return;
             try {
                 await this.produce(local, { transport: send.name, mid, encodings: this.#simulcast.encodingsToAnnounce(local, sender) });
             }
@@ -184,7 +197,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 this.problem(error);
                 this.mutedChanged();
             }
-        }
+        }));
         for (const local of this.local.values())
             void this.#raiseResolution(local);
     }
@@ -199,8 +212,25 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (sender)
             (0, palaver_simulcast_js_1.sendUpTo)(sender, Math.max(...layers));
     }
-    #uniqueName(prefix) {
-        return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
+    #receiver(index) {
+        const name = `recv${index ? `+${index}` : ""}${this.#nameSuffix}`;
+        return (this.#recv[index] ??= Object.assign(this.#createTransport(name), { generation: this.#generation }));
+    }
+    #closeReceiver(index) {
+        const recv = this.#recv[index];
+        if (!recv)
+            return;
+        for (const { id } of this.#loadOf(recv).producers)
+            this.#closeConsumer(id);
+        recv.close();
+        this.#generation = Math.max(this.#generation, recv.generation);
+        this.#recv[index] = undefined;
+        if (this.#lossyCarrier === recv)
+            this.#lossyCarrier = null;
+    }
+    #closeReceivers() {
+        for (const index of this.#recv.keys())
+            this.#closeReceiver(index);
     }
     #createTransport(name) {
         const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"));
@@ -233,13 +263,30 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         }, BLOCKED_MS);
     }
     #carryLossy(transport) {
-        if (!this.#carriesLossy)
+        if (!this.#lossyCarrier)
             this.client.carryLossy(transport.pc);
-        this.#carriesLossy = true;
+        this.#lossyCarrier ??= transport;
     }
     #emitState(state) {
         const isSettled = state === "connected" || state === "failed";
         this.emit("connection", { peer: null, state: this.#wasConnected && this.#failures > 0 && !isSettled ? "disconnected" : state });
+    }
+    #onSendError(error, epoch) {
+        if (epoch !== this.#epoch || error.reason !== "limit" || !this.#learnLimit(error))
+            return this.#onError(error, epoch);
+        this.#closeReceivers();
+        this.#restartLater();
+    }
+    #learnLimit({ message = "" }) {
+        const [, value, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
+        const name = LIMITS_BY_UNIT[unit];
+        if (!name)
+            return false;
+        const assumed = this.#limits[name];
+        const limit = Number(value) >= assumed && name === "sdpBytes" ? Math.floor(assumed * 0.75) : Number(value);
+        if (limit < assumed)
+            this.#refusedAt[name] = limit;
+        return limit < assumed;
     }
     #onError(error, epoch) {
         if (epoch !== this.#epoch)
@@ -289,9 +336,20 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             else
                 this.#closeConsumer(producer);
         }
-        for (const transport of this.#transports)
-            transport.close();
-        [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
+        this.#closeReceivers();
+        this.#send?.close();
+        [this.#send, this.#recv, this.#lossyCarrier] = [null, [], null];
+    }
+    #gather(producer) {
+        if (this.#consumers.has(producer))
+            return;
+        if (this.#gathered.size === 0)
+            setTimeout(() => {
+                this.#gathered.clear();
+                if (this.client.state === "joined")
+                    void this.#consume();
+            }, this.#recv.length > 0 ? GATHER_MS : 0);
+        this.#gathered.add(producer);
     }
     #consumeSoon() {
         this.#consumeTimer ??= setTimeout(() => {
@@ -305,39 +363,60 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             return;
         this.#isConsuming = true;
         const epoch = this.#epoch;
-        try {
-            for (;;) {
-                const broken = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#applySelection();
+        for (let isDone = false; !isDone && epoch === this.#epoch;) {
+            try {
+                const broken = this.#recv.find((recv) => recv?.needsRestart);
+                const step = this.#nextStep();
                 if (broken)
                     await this.#offerToReceive(broken, epoch);
-                else if (wanted.length > 0)
-                    await this.#subscribe(wanted, epoch);
-                else
-                    break;
-                if (epoch !== this.#epoch)
-                    return;
+                else if (step.type === "unsubscribe")
+                    for (const { id } of step.producers)
+                        this.#closeConsumer(id);
+                else if (step.type === "close")
+                    this.#closeReceiver(step.index);
+                else if (step.type === "subscribe")
+                    await this.#subscribe(step.producers, this.#receiver(step.index), epoch);
+                else {
+                    this.#reportMissing(step.missing);
+                    isDone = true;
+                }
             }
-        }
-        catch (error) {
-            this.#onError(error, epoch);
+            catch (error) {
+                isDone = epoch !== this.#epoch || !this.#learnLimit(error);
+                if (isDone)
+                    this.#onError(error, epoch);
+                else
+                    this.#closeReceivers();
+            }
         }
         if (epoch === this.#epoch)
             this.#isConsuming = false;
     }
     get #available() {
-        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== palaver_call_js_1.P2P && !this.#excluded.has(id));
+        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== palaver_call_js_1.P2P && !this.#excluded.has(id) && !this.#gathered.has(id));
     }
-    #applySelection() {
-        const wasOverLimit = this.#selector.isOverLimit;
-        const selected = this.#selector.select(this.#available, this.#consumers);
-        const ids = new Set(selected.map(({ id }) => id));
-        for (const producer of [...this.#consumers.keys()])
-            if (!ids.has(producer))
-                this.#closeConsumer(producer);
+    #nextStep() {
+        const [available, wasOverLimit] = [this.#available, this.#selector.isOverLimit];
+        const selected = this.#selector.select(available, this.#consumers);
         if (this.#selector.isOverLimit && !wasOverLimit)
             this.problem(new palaver_errors_js_1.PalaverError(`only ${palaver_subscriptions_js_1.MAX_PER_KIND} videos are received at once: show fewer`, "too_many_videos"));
-        return selected.filter(({ id }) => !this.#consumers.has(id));
+        for (const [id, { recv }] of this.#consumers)
+            if (!recv && !selected.some((other) => other.id === id))
+                this.#dropConsumer(id);
+        const allowed = selected.filter(({ id }) => this.#consumers.get(id)?.recv !== null);
+        return (0, palaver_subscriptions_js_1.nextStep)(allowed, Array.from(this.#recv, (recv) => this.#loadOf(recv)), available, this.#capacity);
+    }
+    #reportMissing(reasons) {
+        for (const producer of this.#selector.omitted)
+            reasons.set(producer, "client");
+        const tracks = [...this.client.producers.values()].flatMap((producer) => {
+            const reason = reasons.get(producer);
+            return reason && !producer.paused ? [{ ...originOf(producer), reason }] : [];
+        });
+        if (JSON.stringify(tracks) === JSON.stringify(this.missing))
+            return;
+        this.missing = tracks;
+        this.emit("missing", { tracks });
     }
     #changeSubscriptions(subscribe, unsubscribe) {
         for (const producer of subscribe)
@@ -351,18 +430,20 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #loadOf(recv) {
         return {
             producers: [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).map(({ producer }) => producer),
-            sections: recv.pc.getTransceivers().map(({ receiver }) => receiver.track),
+            sections: recv?.pc.getTransceivers().map(({ receiver }) => receiver.track) ?? [],
         };
     }
-    async #subscribe(wanted, epoch) {
-        const { index, batch: producers } = (0, palaver_subscriptions_js_1.nextBatch)(wanted, this.#recv.map((recv) => this.#loadOf(recv)), this.#available);
-        const recv = (this.#recv[index] ??= this.#createTransport(this.#uniqueName(index ? `recv+${index}` : "recv")));
-        const load = this.#loadOf(recv);
+    async #subscribe(producers, recv, epoch) {
+        const [load, wasAnswered, capacity] = [this.#loadOf(recv), recv.isAnswered, this.#capacity];
         const missing = subtract(kindsOf([...load.producers, ...producers]), kindsOf(load.sections));
+        const [sections, unclaimed] = [[...load.sections, ...missing.map((kind) => ({ kind }))], [...missing]];
+        const claimSection = (producer) => unclaimed.includes(producer.kind)
+            ? unclaimed.splice(unclaimed.indexOf(producer.kind), 1)
+            : (0, palaver_subscriptions_js_1.fitsInOffer)([...sections, producer], capacity) && sections.push(producer);
         const items = producers.map((producer) => {
             const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
-            return { id: consumer.id, producer: producer.id, transport: recv.name };
+            return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
         });
         for (const kind of missing)
             recv.pc.addTransceiver(kind, { direction: "recvonly" });
@@ -374,10 +455,13 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const mids = new Map(Object.entries(offered));
         let needsOffer = false;
         const results = "items" in reply ? reply.items : [];
+        const overLimit = results.find(({ error }) => error?.data?.reason === "limit")?.error;
+        if (overLimit && this.#learnLimit(overLimit))
+            return this.#closeReceivers();
         for (const [index, result] of results.entries()) {
             if (result.error)
                 this.#onRefused(items[index]?.producer ?? "", result.error);
-            else if (result.mid != null)
+            else if (result.mid != null && wasAnswered)
                 mids.set(result.id, result.mid);
             else if (!mids.has(result.id)) {
                 recv.pc.addTransceiver(result.kind, { direction: "recvonly" });

@@ -13,6 +13,8 @@ export declare class PalaverTile extends ElementBase {
         none: string;
         codec: string;
         encrypted: string;
+        unheard: string;
+        unseen: string;
     };
     get who(): Participant | null;
     set who(who: Participant | null);

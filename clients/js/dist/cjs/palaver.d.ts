@@ -20,6 +20,7 @@ import { type Answering } from "./palaver-peer-requests.js";
 import { type ReconnectAttempt } from "./palaver-reconnector.js";
 import type { CallOptions, CallArguments, Result, Saying } from "./palaver-requests.js";
 import { type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
+import type { Limits } from "./palaver-subscriptions.js";
 import type { AuthResult, Events, Join, Verbs } from "./protocol.js";
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
 export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
@@ -61,6 +62,8 @@ export declare class Palaver extends Emitter<ClientEvents> {
     iceServers: RTCIceServer[];
     /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
     rttMs: number | null;
+    /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+    limits: Partial<Limits>;
     /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
     constructor(url: string, { WebSocket }?: {
         WebSocket?: SocketClass | undefined;

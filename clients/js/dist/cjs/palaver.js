@@ -26,6 +26,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     state = "idle";
     iceServers = [];
     rttMs = null;
+    limits = {};
     #WebSocket;
     #socket = null;
     #requests = new palaver_requests_js_1.PendingRequests();
@@ -380,6 +381,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
+        this.limits = reply.limits ?? {};
         const hadJoined = this.you !== null;
         const resumed = hadJoined && reply.resumed;
         if (!resumed && hadJoined) {

@@ -582,6 +582,8 @@ export interface JoinResult {
     messages?: Message[] | undefined;
     /** Whether the media node supports data channels. */
     dataChannels?: boolean | undefined;
+    /** Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`. */
+    limits?: Record<string, number> | undefined;
 }
 export interface JoinSdpAnswer {
     transport: string;

@@ -8,6 +8,12 @@ const REDUCED_DELAY_MS = 5000;
 export const tracksOf = ({ tracks, more = [] }, source) => [
     ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
+/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
+export function missingMedia({ missing }, isScreen) {
+    if (missing?.[isScreen ? "screenAudio" : "microphone"])
+        return "unheard";
+    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
+}
 /** Return the initials that a page shows in place of a video. */
 export function initials(name) {
     const words = name.split(/[\s._-]+/u).filter(Boolean);
@@ -58,6 +64,7 @@ export class CallStateTracker {
                 this.#reduced.delete(producer ?? "");
             this.changed();
         });
+        call.on("missing", () => this.changed());
         call.on("connection", ({ peer, state }) => {
             this.#connections.set(peer, state);
             this.changed();
@@ -140,6 +147,7 @@ export class CallStateTracker {
         const on = perSource((source) => isUnannounced
             ? tracks[source]?.muted === false && tracks[source].enabled
             : producers.some((producer) => producer.source === source && !producer.paused));
+        const missing = this.#call.missing.filter((track) => track.peer === peer).map(({ source, reason }) => [source, reason]);
         const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
         return {
             id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
@@ -149,6 +157,7 @@ export class CallStateTracker {
             connection: this.#connections.get(kind === "p2p" ? peer : null),
             ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
+            ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
             reduced: Object.fromEntries(SOURCES.flatMap((source) => {
                 const producer = main.get(source)?.producer;
                 const reduced = [...this.#reduced].find(([id, video]) => video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];

@@ -221,6 +221,8 @@ export class Call extends Emitter {
     closed = false;
     /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
     isBlocked = false;
+    /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
+    missing = [];
     #cleanups = [];
     #meter = new StatsMeter();
     /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */

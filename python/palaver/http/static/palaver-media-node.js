@@ -3,12 +3,16 @@ import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
-import { MAX_PER_KIND, nextBatch, SubscriptionSelector } from "./palaver-subscriptions.js";
+import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, SubscriptionSelector } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
 /** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
 const BLOCKED_MS = 12_000;
+/** Time for which new producers are gathered, so that they share one offer, in ms. */
+const GATHER_MS = 50;
+/** Name of each limit by the word with which a refusal of the node counts. */
+const LIMITS_BY_UNIT = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 /** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
 const SHARPNESS = { screen: 1.5 };
 /** Debounce time for a changed display size, in ms. Resizing a window causes many changes. */
@@ -48,14 +52,22 @@ function* sectionsFor(pc, locals) {
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
     #nameSuffix = "";
+    /** Highest generation of the closed receiving connections, above which a new connection with the same name has to start. */
+    #generation = 0;
     /** Number of times that all connections were replaced. Asynchronous work stops when the number has changed since the work began. */
     #epoch = 0;
     #failures = 0;
-    #carriesLossy = false;
+    /** Connection that has the data channel for lossy messages. */
+    #lossyCarrier = null;
     /** Whether any connection of this call has ever succeeded. */
     #wasConnected = false;
     #send = null;
+    /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
     #recv = [];
+    /** Limits that the node has named in refusals: the node is of release 0.3.0, or its settings have changed since the join. */
+    #refusedAt = {};
+    /** Ids of the new producers that wait for others to share their offer. */
+    #gathered = new Set();
     /** Subscriptions by the id of their producer. */
     #consumers = new Map();
     /** Ids of the producers from which the application's server has unsubscribed you. */
@@ -77,7 +89,16 @@ export class MediaNodeCall extends Call {
         return this.#transports.map(({ pc }) => pc);
     }
     get #transports() {
-        return [...(this.#send ? [this.#send] : []), ...this.#recv];
+        return [this.#send, ...this.#recv].filter((transport) => !!transport);
+    }
+    get #limits() {
+        return { ...DEFAULT_LIMITS, ...this.client.limits, ...this.#refusedAt };
+    }
+    /** Limits on receiving. One connection is kept for your own tracks, unless the node allows only one or you may not publish. */
+    get #capacity() {
+        const { mediaTransports, ...others } = this.#limits;
+        const maySend = mediaTransports > 1 && this.client.you?.grants["canPublish"] !== false;
+        return { ...others, connections: mediaTransports - Number(maySend || this.#send !== null) };
     }
     demandOf(producer) {
         return this.#selector.policy === "all" ? undefined : this.#selector.demandOf(producer);
@@ -89,7 +110,8 @@ export class MediaNodeCall extends Call {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
-            producerAdded: () => this.#consume(),
+            producerAdded: ({ id }) => this.#gather(id),
+            producerPaused: () => this.#consumeSoon(),
             producerResumed: () => this.#consume(),
             activeSpeakers: ({ peers }) => (this.#selector.recordSpeakers(peers), this.#consume()),
             peerLeft: ({ peer }) => this.#selector.forgetPeer(peer),
@@ -126,7 +148,7 @@ export class MediaNodeCall extends Call {
         const epoch = this.#epoch;
         return (this.#publishing = this.#publishing
             .then(() => this.#produce(epoch))
-            .catch((error) => this.#onError(error, epoch)));
+            .catch((error) => this.#onSendError(error, epoch)));
     }
     async replace(source, track) {
         await super.replace(source, track);
@@ -177,7 +199,7 @@ export class MediaNodeCall extends Call {
         const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
         if (isDone || epoch !== this.#epoch || this.closed)
             return;
-        const send = (this.#send ??= this.#createTransport(this.#uniqueName("send")));
+        const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
         const parts = [...sectionsFor(send.pc, unannounced)];
         const { sdp } = await send.offer({ direction: "send" });
         if (epoch !== this.#epoch)
@@ -185,22 +207,22 @@ export class MediaNodeCall extends Call {
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
         this.#startBlockedTimer();
         this.#simulcast.readAnswer(sdp);
-        for (const { local, transceiver } of parts) {
-            if (epoch !== this.#epoch)
-                return;
+        if (epoch !== this.#epoch)
+            return;
+        // All tracks are announced at once, so that each other participant needs only one offer for them.
+        await Promise.all(parts.map(async ({ local, transceiver: { sender, mid } }) => {
             if (this.local.get(local.source) !== local)
-                continue; // unpublished in the meantime
-            const { sender, mid } = transceiver;
+                return; // unpublished in the meantime
             try {
                 await this.produce(local, { transport: send.name, mid, encodings: this.#simulcast.encodingsToAnnounce(local, sender) });
             }
             catch (error) {
                 if (!(error instanceof RequestRefused && error.retry === "never"))
                     throw error;
-                this.problem(error); // the remaining tracks can still be announced
+                this.problem(error); // the other tracks stay
                 this.mutedChanged();
             }
-        }
+        }));
         for (const local of this.local.values())
             void this.#raiseResolution(local); // also earlier tracks, because the SFU may have changed
     }
@@ -217,9 +239,30 @@ export class MediaNodeCall extends Call {
         if (sender)
             sendUpTo(sender, Math.max(...layers));
     }
-    /** Return a connection name that this client has not used before. */
-    #uniqueName(prefix) {
-        return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
+    /**
+     * Return the receiving connection with this index, and create the connection if needed. A replacement has the name of the old connection,
+     * which would otherwise count towards the node's limit until it times out.
+     */
+    #receiver(index) {
+        const name = `recv${index ? `+${index}` : ""}${this.#nameSuffix}`;
+        return (this.#recv[index] ??= Object.assign(this.#createTransport(name), { generation: this.#generation }));
+    }
+    /** Close a receiving connection and end its subscriptions. */
+    #closeReceiver(index) {
+        const recv = this.#recv[index];
+        if (!recv)
+            return;
+        for (const { id } of this.#loadOf(recv).producers)
+            this.#closeConsumer(id);
+        recv.close();
+        this.#generation = Math.max(this.#generation, recv.generation);
+        this.#recv[index] = undefined;
+        if (this.#lossyCarrier === recv)
+            this.#lossyCarrier = null;
+    }
+    #closeReceivers() {
+        for (const index of this.#recv.keys())
+            this.#closeReceiver(index);
     }
     #createTransport(name) {
         // A receiving section may carry speech first and the audio of a screen later. Mono packets stay mono.
@@ -256,14 +299,34 @@ export class MediaNodeCall extends Call {
     }
     /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
     #carryLossy(transport) {
-        if (!this.#carriesLossy)
+        if (!this.#lossyCarrier)
             this.client.carryLossy(transport.pc);
-        this.#carriesLossy = true;
+        this.#lossyCarrier ??= transport;
     }
     /** Emit the combined state of all connections. During recovery from a failure, emit `disconnected` in place of `connecting`. */
     #emitState(state) {
         const isSettled = state === "connected" || state === "failed";
         this.emit("connection", { peer: null, state: this.#wasConnected && this.#failures > 0 && !isSettled ? "disconnected" : state });
+    }
+    /** Handle a failure of publishing. If the receiving connections have used up an unknown limit, close them and start again. */
+    #onSendError(error, epoch) {
+        if (epoch !== this.#epoch || error.reason !== "limit" || !this.#learnLimit(error))
+            return this.#onError(error, epoch);
+        this.#closeReceivers();
+        this.#restartLater();
+    }
+    /** Adopt the limit that a refusal names. Return whether that limit is lower than the call has assumed. */
+    #learnLimit({ message = "" }) {
+        const [, value, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
+        const name = LIMITS_BY_UNIT[unit];
+        if (!name)
+            return false;
+        const assumed = this.#limits[name];
+        // An offer above a known limit means that this browser writes larger sections than planned.
+        const limit = Number(value) >= assumed && name === "sdpBytes" ? Math.floor(assumed * 0.75) : Number(value);
+        if (limit < assumed)
+            this.#refusedAt[name] = limit;
+        return limit < assumed;
     }
     #onError(error, epoch) {
         if (epoch !== this.#epoch)
@@ -317,9 +380,21 @@ export class MediaNodeCall extends Call {
             else
                 this.#closeConsumer(producer);
         }
-        for (const transport of this.#transports)
-            transport.close();
-        [this.#send, this.#recv, this.#carriesLossy] = [null, [], false];
+        this.#closeReceivers();
+        this.#send?.close();
+        [this.#send, this.#recv, this.#lossyCarrier] = [null, [], null];
+    }
+    /** Hold a new producer back until `GATHER_MS` after the first such producer. The first receiving connection waits only for the next task. */
+    #gather(producer) {
+        if (this.#consumers.has(producer))
+            return; // a new session subscribes before the events of its snapshot
+        if (this.#gathered.size === 0)
+            setTimeout(() => {
+                this.#gathered.clear();
+                if (this.client.state === "joined")
+                    void this.#consume();
+            }, this.#recv.length > 0 ? GATHER_MS : 0);
+        this.#gathered.add(producer);
     }
     /** Update the subscriptions in a later task, so that all tiles that change in one frame share a request. */
     #consumeSoon() {
@@ -335,41 +410,64 @@ export class MediaNodeCall extends Call {
             return;
         this.#isConsuming = true;
         const epoch = this.#epoch;
-        try {
-            for (;;) {
-                const broken = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#applySelection();
+        for (let isDone = false; !isDone && epoch === this.#epoch;) {
+            try {
+                const broken = this.#recv.find((recv) => recv?.needsRestart);
+                const step = this.#nextStep();
                 if (broken)
                     await this.#offerToReceive(broken, epoch);
-                else if (wanted.length > 0)
-                    await this.#subscribe(wanted, epoch);
-                else
-                    break;
-                if (epoch !== this.#epoch)
-                    return;
+                else if (step.type === "unsubscribe")
+                    for (const { id } of step.producers)
+                        this.#closeConsumer(id);
+                else if (step.type === "close")
+                    this.#closeReceiver(step.index);
+                else if (step.type === "subscribe")
+                    await this.#subscribe(step.producers, this.#receiver(step.index), epoch);
+                else {
+                    this.#reportMissing(step.missing);
+                    isDone = true;
+                }
             }
-        }
-        catch (error) {
-            this.#onError(error, epoch);
+            catch (error) {
+                isDone = epoch !== this.#epoch || !this.#learnLimit(error);
+                if (isDone)
+                    this.#onError(error, epoch);
+                else
+                    this.#closeReceivers();
+            }
         }
         if (epoch === this.#epoch)
             this.#isConsuming = false;
     }
     /** Producers that the call can receive. Encrypted media are left out, because they would play as noise. */
     get #available() {
-        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== P2P && !this.#excluded.has(id));
+        return [...this.client.producers.values()].filter(({ id, kind, label, encrypted }) => kind !== "data" && !encrypted && label !== P2P && !this.#excluded.has(id) && !this.#gathered.has(id));
     }
-    /** Close the consumers that are no longer selected, and return the selected producers that have no consumer yet. */
-    #applySelection() {
-        const wasOverLimit = this.#selector.isOverLimit;
-        const selected = this.#selector.select(this.#available, this.#consumers);
-        const ids = new Set(selected.map(({ id }) => id));
-        for (const producer of [...this.#consumers.keys()])
-            if (!ids.has(producer))
-                this.#closeConsumer(producer);
+    /** Select the producers to receive, and return the next step towards that selection. */
+    #nextStep() {
+        const [available, wasOverLimit] = [this.#available, this.#selector.isOverLimit];
+        const selected = this.#selector.select(available, this.#consumers);
         if (this.#selector.isOverLimit && !wasOverLimit)
             this.problem(new PalaverError(`only ${MAX_PER_KIND} videos are received at once: show fewer`, "too_many_videos"));
-        return selected.filter(({ id }) => !this.#consumers.has(id));
+        // A refused subscription is tried again only after its producer has left the selection.
+        for (const [id, { recv }] of this.#consumers)
+            if (!recv && !selected.some((other) => other.id === id))
+                this.#dropConsumer(id);
+        const allowed = selected.filter(({ id }) => this.#consumers.get(id)?.recv !== null);
+        return nextStep(allowed, Array.from(this.#recv, (recv) => this.#loadOf(recv)), available, this.#capacity);
+    }
+    /** Update `missing`, and emit the event if the tracks or their reasons have changed. Nobody misses a paused track. */
+    #reportMissing(reasons) {
+        for (const producer of this.#selector.omitted)
+            reasons.set(producer, "client");
+        const tracks = [...this.client.producers.values()].flatMap((producer) => {
+            const reason = reasons.get(producer);
+            return reason && !producer.paused ? [{ ...originOf(producer), reason }] : [];
+        });
+        if (JSON.stringify(tracks) === JSON.stringify(this.missing))
+            return;
+        this.missing = tracks;
+        this.emit("missing", { tracks });
     }
     #changeSubscriptions(subscribe, unsubscribe) {
         for (const producer of subscribe)
@@ -383,22 +481,25 @@ export class MediaNodeCall extends Call {
     #loadOf(recv) {
         return {
             producers: [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).map(({ producer }) => producer),
-            sections: recv.pc.getTransceivers().map(({ receiver }) => receiver.track),
+            sections: recv?.pc.getTransceivers().map(({ receiver }) => receiver.track) ?? [],
         };
     }
     /**
-     * Subscribe to as many producers as fit on one connection. The offer with the new transceivers is sent together with `createConsumer`,
-     * which saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
+     * Subscribe to producers that fit on a connection. The offer with the new transceivers is sent together with `createConsumer`, which
+     * saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
      */
-    async #subscribe(wanted, epoch) {
-        const { index, batch: producers } = nextBatch(wanted, this.#recv.map((recv) => this.#loadOf(recv)), this.#available);
-        const recv = (this.#recv[index] ??= this.#createTransport(this.#uniqueName(index ? `recv+${index}` : "recv")));
-        const load = this.#loadOf(recv);
+    async #subscribe(producers, recv, epoch) {
+        const [load, wasAnswered, capacity] = [this.#loadOf(recv), recv.isAnswered, this.#capacity];
         const missing = subtract(kindsOf([...load.producers, ...producers]), kindsOf(load.sections));
+        // For lip sync, the node may decline a free section and need a new one. Without space for that, the track goes without lip sync.
+        const [sections, unclaimed] = [[...load.sections, ...missing.map((kind) => ({ kind }))], [...missing]];
+        const claimSection = (producer) => unclaimed.includes(producer.kind)
+            ? unclaimed.splice(unclaimed.indexOf(producer.kind), 1)
+            : fitsInOffer([...sections, producer], capacity) && sections.push(producer);
         const items = producers.map((producer) => {
             const consumer = { id: newId(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
-            return { id: consumer.id, producer: producer.id, transport: recv.name };
+            return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
         });
         for (const kind of missing)
             recv.pc.addTransceiver(kind, { direction: "recvonly" });
@@ -411,10 +512,14 @@ export class MediaNodeCall extends Call {
         const mids = new Map(Object.entries(offered));
         let needsOffer = false;
         const results = "items" in reply ? reply.items : [];
+        const overLimit = results.find(({ error }) => error?.data?.reason === "limit")?.error;
+        if (overLimit && this.#learnLimit(overLimit))
+            return this.#closeReceivers();
         for (const [index, result] of results.entries()) {
+            // Before the first answer, a `mid` in the reply belongs to the previous connection with this name.
             if (result.error)
                 this.#onRefused(items[index]?.producer ?? "", result.error);
-            else if (result.mid != null)
+            else if (result.mid != null && wasAnswered)
                 mids.set(result.id, result.mid);
             else if (!mids.has(result.id)) {
                 recv.pc.addTransceiver(result.kind, { direction: "recvonly" });

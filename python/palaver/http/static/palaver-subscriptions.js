@@ -1,12 +1,15 @@
 /** Rules of an SFU call for the producers that it subscribes to, and for the connection that carries each of them. Does no I/O. */
-/** Maximum number of tracks on one receiving connection. Each video adds 5 KB to the offer, and a node accepts offers up to 200 KiB. */
+/** Limits of a node that announces none. */
+export const DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
+const DEFAULT_CAPACITY = { ...DEFAULT_LIMITS, connections: DEFAULT_LIMITS.mediaTransports - 1 };
+/** Maximum number of tracks on one receiving connection. Each change repeats the connection's whole offer, so small ones are cheaper. */
 const MAX_TRACKS = 32;
 /** Number of media sections, used or not, at which a connection stops growing. From this number on, the node reuses any free section. */
 const MAX_SECTIONS = 48;
-/** Number of receiving connections that the default of `limits.media_transports_per_peer` allows beside the sending one. */
-const MAX_CONNECTIONS = 7;
+/** Space to plan in an offer for each audio and video section, and for everything else, in bytes. Chromium's offers are the largest. */
+const OFFER_BYTES = { audio: 1500, video: 5500, rest: 3000 };
 /** Maximum number of received audio tracks, and of received videos, unless the policy is `all`. */
-export const MAX_PER_KIND = (MAX_CONNECTIONS * MAX_TRACKS) / 2;
+export const MAX_PER_KIND = (DEFAULT_CAPACITY.connections * MAX_TRACKS) / 2;
 /** Number of videos up to which a call subscribes before the tiles are laid out, so that one offer covers audio and video. */
 const FEW_VIDEOS = 9;
 /** Number of audio tracks up to which the policy `shown` also subscribes to muted ones. */
@@ -60,8 +63,8 @@ export class VideoDemand {
 export class SubscriptionSelector {
     onChange;
     policy = "all";
-    /** Whether the latest `select` left out a video that is needed, because of `MAX_PER_KIND`. */
-    isOverLimit = false;
+    /** Producers that the latest `select` left out because of `MAX_PER_KIND`, although they are needed. */
+    omitted = [];
     #demands = new Map();
     /** Number of the latest report of active speakers that named each peer. */
     #lastSpoke = new Map();
@@ -69,6 +72,10 @@ export class SubscriptionSelector {
     /** `onChange` is called when the visibility of a camera may change the result of `select`. */
     constructor(onChange) {
         this.onChange = onChange;
+    }
+    /** Whether the latest `select` left out a video that is needed. */
+    get isOverLimit() {
+        return this.omitted.some(({ kind }) => kind === "video");
     }
     demandOf(producer) {
         const demand = this.#demands.get(producer) ?? new VideoDemand(this.onChange);
@@ -88,8 +95,7 @@ export class SubscriptionSelector {
     }
     /** Return the producers to receive, the most urgent first. `received` has the ids of the producers that have a consumer now. */
     select(producers, received) {
-        if (this.policy === "all")
-            return producers;
+        const perKind = this.policy === "all" ? Infinity : MAX_PER_KIND;
         const [audio, videos] = [ofKind(producers, "audio"), ofKind(producers, "video")];
         // Among equals, a received producer wins, so that the selection is stable. A rank of 0 means that the producer is not needed.
         const ranked = (candidates, rankOf) => candidates
@@ -98,12 +104,14 @@ export class SubscriptionSelector {
             .sort((one, other) => other.rank + other.bonus - one.rank - one.bonus);
         const heard = ranked(audio, ({ peer, source, paused }, isReceived) => {
             if (paused)
-                return Number(isReceived || this.policy === "auto" || audio.length <= FEW_AUDIO_TRACKS);
+                return Number(isReceived || this.policy !== "shown" || audio.length <= FEW_AUDIO_TRACKS);
             return 2 + (source === "microphone" ? (this.#lastSpoke.get(peer) ?? 0) : this.#reports + 1);
         });
-        const seen = ranked(videos, ({ id, source }, isReceived) => {
+        const seen = ranked(videos, ({ id, source, paused }, isReceived) => {
             if (source !== "camera")
                 return 4;
+            if (this.policy === "all")
+                return paused ? 1 : 3;
             const { isVisible, hasTile, isPending } = this.demandOf(id);
             if (isVisible)
                 return 3;
@@ -111,37 +119,87 @@ export class SubscriptionSelector {
                 return 2;
             return Number(isReceived && isPending);
         });
-        this.isOverLimit = (seen[MAX_PER_KIND]?.rank ?? 0) > 1;
-        return [...heard.slice(0, URGENT_AUDIO_TRACKS), ...seen.slice(0, MAX_PER_KIND), ...heard.slice(URGENT_AUDIO_TRACKS, MAX_PER_KIND)]
+        this.omitted = [...heard.slice(perKind), ...seen.slice(perKind)].filter(({ rank }) => rank > 1).map(({ producer }) => producer);
+        return [...heard.slice(0, URGENT_AUDIO_TRACKS), ...seen.slice(0, perKind), ...heard.slice(URGENT_AUDIO_TRACKS, perKind)]
             .map(({ producer }) => producer);
     }
 }
 const ofKind = (items, wanted) => items.filter(({ kind }) => kind === wanted);
+const audioFirst = (producers) => [...ofKind(producers, "audio"), ...ofKind(producers, "video")];
+/** Return whether one connection can have a media section for each of `items`. */
+export const fitsInOffer = (items, { sdpBytes }) => items.length <= MAX_SECTIONS
+    && items.reduce((bytes, { kind }) => bytes + OFFER_BYTES[kind === "audio" ? "audio" : "video"], OFFER_BYTES.rest) <= sdpBytes;
+/** Return whether a connection can carry one more producer, in a free media section or in a new one. */
+function hasRoom({ producers, sections }, added, capacity) {
+    const isFree = ofKind(producers, added.kind).length < ofKind(sections, added.kind).length;
+    return producers.length < MAX_TRACKS && (isFree || fitsInOffer([...sections, added], capacity));
+}
 /**
- * Return the index of the connection for the first of `wanted`, and all of `wanted` that belong on that connection. The index after the
- * last of `loads` stands for a new connection. `available` has all producers that the call could receive.
+ * Distribute `wanted` over the connections, audio first. Return the index of the connection for the first of `wanted` that fits, the
+ * producers that belong on that connection, the producers that fit nowhere, and the loads afterwards. An index after the last of `loads`
+ * stands for a new connection. `available` has all producers that the call could receive.
  *
- * Browsers play tracks in sync only within one connection. So a connection reserves space for all tracks of its participants, until there
- * are `MAX_CONNECTIONS`.
+ * Browsers play tracks in sync only within one connection. So a connection reserves space for all tracks of its participants, until no
+ * further connection is allowed.
  */
-export function nextBatch(wanted, loads, available) {
-    const trackCounts = new Map();
-    for (const { peer } of available)
-        trackCounts.set(peer, (trackCounts.get(peer) ?? 0) + 1);
-    const planned = loads.map(({ producers, sections }) => ({ producers: [...producers], sections }));
-    const indexFor = ({ peer, kind }) => {
-        const open = planned.filter(({ producers, sections }) => {
-            const [used, existing] = [ofKind(producers, kind).length, ofKind(sections, kind).length];
-            return producers.length < MAX_TRACKS && (used < existing || used + sections.length - existing < MAX_SECTIONS);
+export function nextBatch(wanted, loads, available, capacity = DEFAULT_CAPACITY) {
+    const tracksOf = new Map();
+    for (const producer of available)
+        tracksOf.set(producer.peer, [...(tracksOf.get(producer.peer) ?? []), producer]);
+    const planned = loads.slice(0, capacity.connections).map(({ producers, sections }) => ({ producers: [...producers], sections: [...sections] }));
+    const indices = new Map();
+    for (const added of audioFirst(wanted)) {
+        const spare = planned.length < capacity.connections ? [{ producers: [], sections: [] }] : [];
+        const open = [...planned, ...spare].filter((load) => hasRoom(load, added, capacity));
+        const canReserve = ({ producers }) => {
+            const reserved = [...new Set([added, ...producers].map(({ peer }) => peer))].flatMap((peer) => tracksOf.get(peer) ?? []);
+            return producers.length === 0 || (reserved.length <= MAX_TRACKS && fitsInOffer(reserved, capacity));
+        };
+        const chosen = open.find(({ producers }) => producers.some(({ peer }) => peer === added.peer)) ?? open.find(canReserve) ?? open[0];
+        if (!chosen)
+            continue;
+        if (chosen === spare[0])
+            planned.push(chosen);
+        chosen.producers.push(added);
+        if (ofKind(chosen.producers, added.kind).length > ofKind(chosen.sections, added.kind).length)
+            chosen.sections.push(added);
+        indices.set(added, planned.indexOf(chosen));
+    }
+    const index = wanted.map((producer) => indices.get(producer)).find((index) => index !== undefined) ?? -1;
+    const [batch, unplaced] = [index, undefined].map((value) => audioFirst(wanted).filter((producer) => indices.get(producer) === value));
+    return { index, batch: batch ?? [], unplaced: unplaced ?? [], planned };
+}
+/**
+ * Return the next step towards receiving as much of `selected` as fits: audio before video, and otherwise in the given order.
+ *
+ * A media section keeps its kind. If a track fits only in place of sections of the other kind, the connection is closed and set up again,
+ * which interrupts its other tracks for a moment.
+ */
+export function nextStep(selected, loads, available, capacity) {
+    const count = Math.min(capacity.consumers, capacity.connections * MAX_TRACKS);
+    const ranks = new Map(audioFirst(selected).slice(0, count).map(({ id }, rank) => [id, rank]));
+    const rankOf = ({ id }) => ranks.get(id) ?? Infinity;
+    const received = loads.flatMap(({ producers }) => producers).sort((one, other) => rankOf(other) - rankOf(one));
+    const surplus = received.filter(({ id }) => !ranks.has(id));
+    if (surplus.length > 0)
+        return { type: "unsubscribe", producers: surplus };
+    const receivedIds = new Set(received.map(({ id }) => id));
+    const wanted = selected.filter(({ id }) => ranks.has(id) && !receivedIds.has(id));
+    const { index, batch, unplaced, planned } = nextBatch(wanted, loads, available, capacity);
+    for (const added of unplaced) {
+        const displaced = received.find((other) => other.kind === added.kind && rankOf(other) > rankOf(added));
+        if (displaced)
+            return { type: "unsubscribe", producers: [displaced] };
+        const index = planned.findIndex(({ producers }) => {
+            const kept = [added, ...producers.filter((other) => rankOf(other) < rankOf(added))];
+            return kept.length <= MAX_TRACKS && fitsInOffer(kept, capacity);
         });
-        const reserved = ({ producers }) => [...new Set([peer, ...producers.map((other) => other.peer)])].reduce((sum, id) => sum + (trackCounts.get(id) ?? 0), 0);
-        const chosen = open.find(({ producers }) => producers.some((other) => other.peer === peer))
-            ?? open.find((load) => load.producers.length === 0 || reserved(load) <= MAX_TRACKS)
-            ?? (planned.length < MAX_CONNECTIONS ? undefined : open[0]);
-        return chosen ? planned.indexOf(chosen) : planned.length;
-    };
-    const index = indexFor(wanted[0]);
-    const target = (planned[index] ??= { producers: [], sections: [] });
-    const batch = wanted.filter((producer) => indexFor(producer) === index && target.producers.push(producer));
-    return { index, batch };
+        if (index >= 0)
+            return { type: "close", index };
+    }
+    if (batch.length > 0)
+        return { type: "subscribe", index, producers: batch };
+    const countLimit = count === capacity.consumers ? "consumers" : "mediaTransports";
+    const missing = selected.filter(({ id }) => !receivedIds.has(id));
+    return { type: "done", missing: new Map(missing.map((producer) => [producer, ranks.has(producer.id) ? "sdpBytes" : countLimit])) };
 }

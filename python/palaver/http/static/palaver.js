@@ -38,6 +38,8 @@ export class Palaver extends Emitter {
     iceServers = [];
     /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
     rttMs = null;
+    /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+    limits = {};
     #WebSocket;
     #socket = null;
     #requests = new PendingRequests();
@@ -445,6 +447,7 @@ export class Palaver extends Emitter {
         this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
+        this.limits = reply.limits ?? {};
         const hadJoined = this.you !== null;
         const resumed = hadJoined && reply.resumed;
         if (!resumed && hadJoined) {
