@@ -23,7 +23,7 @@ from palaver.gateway.inbox import MAX_INBOX_MESSAGES
 from palaver.gateway.tls import TlsTransport
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import data_frame
-from unit.gateway.raw_websocket import BINARY, CLOSE, RawWebSocket, Recorder, request, serving
+from unit.gateway.raw_websocket import BINARY, CLOSE, RawWebSocket, Recorder, ask, request, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -99,7 +99,10 @@ class RecordClient:
 
 @contextlib.asynccontextmanager
 async def connected(
-    gateway: ClientGateway, version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3, piece_bytes: int = 1 << 24
+    gateway: ClientGateway,
+    version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3,
+    piece_bytes: int = 1 << 24,
+    hello_bytes: int = 1 << 14,
 ) -> AsyncIterator[RecordClient]:
     """Yield a client with an open WebSocket and a small receive buffer."""
     with socket.socket() as tcp:
@@ -108,6 +111,9 @@ async def connected(
         tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await asyncio.get_running_loop().sock_connect(tcp, gateway.address)
         client = RecordClient(tcp, version, piece_bytes)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            client.tls.do_handshake()
+        await client.send_raw(in_small_records(client.encrypt(), hello_bytes))
         await client.complete(client.tls.do_handshake)
         await client.send(request())
         head = b""
@@ -132,6 +138,31 @@ async def test_messages_arrive_however_tcp_splits_the_handshake_and_the_records(
     async with serving(Recorder(), **tls) as gateway, connected(gateway, version, piece_bytes) as client:
         await client.send(*map(frame, messages))
         await client.expect(*messages)
+
+
+def in_small_records(hello: bytes, size: int) -> bytes:
+    """Return a client's first record, split into records of `size` bytes."""
+    pieces = [hello[start : start + size] for start in range(5, len(hello), size)]
+    return b"".join(hello[:3] + len(piece).to_bytes(2) + piece for piece in pieces)
+
+
+@VERSIONS
+@pytest.mark.parametrize("piece_bytes", [13, 1 << 24])
+async def test_client_hello_may_span_many_records(
+    tls: dict[str, str], version: ssl.TLSVersion, piece_bytes: int
+) -> None:
+    async with serving(Recorder(), **tls) as gateway, connected(gateway, version, piece_bytes, hello_bytes=3) as client:
+        await client.send(frame(b"hello"))
+        await client.expect(b"hello")
+
+
+async def test_endless_client_hello_in_tiny_records_is_refused(
+    tls: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> None:
+    hello = bytes.fromhex("1603010000" "0100ffff") + bytes(20_000)  # fmt: skip
+    async with serving(Recorder(), handshake_seconds=3600.0, **tls) as gateway:
+        assert (await ask(gateway, in_small_records(hello, 1))).status == 0
+    assert "EXCESSIVE_MESSAGE_SIZE" in caplog.text
 
 
 async def test_message_arrives_in_records_of_one_byte(tls: dict[str, str]) -> None:

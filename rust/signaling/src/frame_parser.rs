@@ -248,6 +248,9 @@ impl FrameParser {
         let piece = &bytes[before..bytes.len().min(before.saturating_add(missing))];
         let payload = if head.is_control() { &mut self.control } else { &mut self.message };
         let start = payload.len();
+        // A large frame gets one mapping, whose pages count only once they are written and return to the system afterwards. Growing in
+        // steps would leave its first 64 KiB in the heap. If the reservation fails, the buffer still grows as the data arrive.
+        let _ = payload.try_reserve(missing);
         payload.extend_from_slice(piece);
         unmask(&mut payload[start..], head.mask, self.payload_bytes);
 

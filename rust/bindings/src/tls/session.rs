@@ -1,15 +1,24 @@
 //! Server side of TLS with rustls, without I/O: bytes in, bytes out.
+//!
+//! Uses the unbuffered API of rustls, so that an idle session has no buffers. The input buffer of the other API grows to 32 KiB for a full
+//! record, and fragments the heap when it shrinks.
 
-use std::io::{self, BufRead, Read, Write};
+use std::mem;
 use std::sync::Arc;
 
 use rustls::crypto::aws_lc_rs::{Ticketer, default_provider};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible, ServerConfig, ServerConnection};
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
+use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic};
+use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible, ServerConfig};
 
 /// Maximum size of the plaintext of one TLS record, in bytes (RFC 8446 § 5.1).
 const RECORD_BYTES: usize = 1 << 14;
+/// Space for the header and the tag of a record, and for a key update before it, in bytes.
+const RECORD_OVERHEAD: usize = 64;
+/// Maximum size of the records of an incomplete handshake message, in bytes. rustls limits only the message itself, to 64 KiB.
+const MAX_INCOMPLETE_BYTES: usize = (1 << 16) + RECORD_BYTES;
 /// First bytes by which OpenSSL recognizes plain HTTP at a TLS port.
 const HTTP_METHODS: [&[u8]; 4] = [b"GET ", b"POST ", b"HEAD ", b"PUT "];
 
@@ -31,18 +40,27 @@ impl Config {
 
 /// TLS state of one connection.
 pub(crate) struct Session {
-    connection: ServerConnection,
+    connection: UnbufferedServerConnection,
+    /// Received bytes that rustls has not consumed: an incomplete record, or the records of an incomplete handshake message.
+    incoming: Vec<u8>,
+    /// Handshake messages and alerts that wait for `take_output`.
+    outgoing: Vec<u8>,
     has_received: bool,
     has_peer_closed: bool,
-    /// Whether the peer speaks another protocol, and therefore gets no alert.
-    is_foreign: bool,
+    /// Whether a fatal error has occurred, after which rustls must not be called again.
+    has_failed: bool,
 }
 
 impl Session {
     pub(crate) fn new(config: &Config) -> Result<Self, Box<dyn std::error::Error>> {
-        let mut connection = ServerConnection::new(Arc::clone(&config.0))?;
-        connection.set_buffer_limit(None); // `encrypt` empties the buffer after each record
-        Ok(Self { connection, has_received: false, has_peer_closed: false, is_foreign: false })
+        Ok(Self {
+            connection: UnbufferedServerConnection::new(Arc::clone(&config.0))?,
+            incoming: Vec::new(),
+            outgoing: Vec::new(),
+            has_received: false,
+            has_peer_closed: false,
+            has_failed: false,
+        })
     }
 
     pub(crate) fn is_handshaking(&self) -> bool {
@@ -56,68 +74,128 @@ impl Session {
 
     /// Return whether handshake messages or alerts wait for `take_output`.
     pub(crate) fn has_output(&self) -> bool {
-        self.connection.wants_write()
+        !self.outgoing.is_empty()
     }
 
     /// Process bytes from the socket, and append the plaintext of all complete records to `plaintext`.
     ///
     /// An error is fatal. Its text is the name of OpenSSL for the same failure if there is one, because operators search for these.
     pub(crate) fn decrypt(&mut self, received: &[u8], plaintext: &mut Vec<u8>) -> Result<(), String> {
-        let is_first = !std::mem::replace(&mut self.has_received, true);
-        let mut rest = received;
-        while !rest.is_empty() && !self.has_peer_closed {
-            self.connection.read_tls(&mut rest).map_err(|error| error.to_string())?;
-            match self.connection.process_new_packets() {
-                Ok(state) => self.has_peer_closed = state.peer_has_closed(),
-                Err(Error::InvalidMessage(InvalidMessage::InvalidContentType)) if is_first => {
-                    self.is_foreign = true;
-                    let is_http = HTTP_METHODS.iter().any(|method| method.iter().zip(received).all(|(a, b)| a == b));
-                    return Err(if is_http { "HTTP_REQUEST" } else { "WRONG_VERSION_NUMBER" }.to_owned());
-                }
-                Err(error) => return Err(reason_of(&error)),
-            }
-            let mut reader = self.connection.reader();
-            while let Ok(record @ [_, ..]) = reader.fill_buf() {
-                let size = record.len();
-                plaintext.extend_from_slice(record);
-                reader.consume(size);
-            }
+        if self.has_failed || self.has_peer_closed {
+            return Ok(()); // data after close_notify are ignored (RFC 8446 § 6.1)
         }
-        // rustls shrinks its input buffer only at the start of a read. An idle session would keep the size of its last record.
-        let _ = self.connection.read_tls(&mut NoData);
-        Ok(())
+        let is_first = !mem::replace(&mut self.has_received, true);
+        self.incoming.extend_from_slice(received);
+        let reason = match self.process(plaintext) {
+            Ok(()) if self.incoming.len() <= MAX_INCOMPLETE_BYTES => return Ok(()),
+            Ok(()) => "EXCESSIVE_MESSAGE_SIZE".to_owned(),
+            Err(Error::InvalidMessage(InvalidMessage::InvalidContentType)) if is_first => {
+                // The peer speaks another protocol, and gets no alert.
+                let is_http = HTTP_METHODS.iter().any(|method| method.iter().zip(received).all(|(a, b)| a == b));
+                if is_http { "HTTP_REQUEST" } else { "WRONG_VERSION_NUMBER" }.to_owned()
+            }
+            Err(error) => {
+                self.take_alerts();
+                reason_of(&error)
+            }
+        };
+        self.has_failed = true;
+        Err(reason)
     }
 
-    /// Append the records for `plaintext` to `output`, after those that already wait.
+    /// Append the records for `plaintext` to `output`. The handshake must be complete, and `take_output` must come first.
     pub(crate) fn encrypt(&mut self, plaintext: &[u8], output: &mut Vec<u8>) {
-        for record in plaintext.chunks(RECORD_BYTES) {
-            if self.connection.writer().write_all(record).is_err() {
-                return self.close(output); // the stream must not continue after a gap
-            }
-            self.take_output(output);
-        }
+        let size = plaintext.len() + plaintext.len().div_ceil(RECORD_BYTES) * RECORD_OVERHEAD;
+        self.write(output, size, |traffic, space| traffic.encrypt(plaintext, space));
     }
 
-    /// Append `close_notify` to `output`, unless it or a fatal alert was sent before.
+    /// Append `close_notify` to `output`, unless the handshake is incomplete or has failed.
     pub(crate) fn close(&mut self, output: &mut Vec<u8>) {
-        self.connection.send_close_notify();
         self.take_output(output);
+        self.write(output, RECORD_OVERHEAD, |traffic, space| traffic.queue_close_notify(space));
     }
 
     /// Append the records that wait to be sent to `output`.
     pub(crate) fn take_output(&mut self, output: &mut Vec<u8>) {
-        while self.connection.wants_write() && !self.is_foreign {
-            self.connection.write_tls(output).expect("writing to a Vec cannot fail");
+        output.extend_from_slice(&mem::take(&mut self.outgoing));
+    }
+
+    /// Let rustls consume all complete records of `incoming`.
+    fn process(&mut self, plaintext: &mut Vec<u8>) -> Result<(), Error> {
+        let mut consumed = 0;
+        loop {
+            let UnbufferedStatus { discard, state } =
+                self.connection.process_tls_records(&mut self.incoming[consumed..]);
+            consumed += discard;
+            match state? {
+                ConnectionState::ReadTraffic(mut traffic) => {
+                    while let Some(record) = traffic.next_record().transpose()? {
+                        consumed += record.discard;
+                        plaintext.extend_from_slice(record.payload);
+                    }
+                }
+                ConnectionState::EncodeTlsData(mut data) => {
+                    append_encoded(&mut self.outgoing, |space| data.encode(space))
+                }
+                ConnectionState::TransmitTlsData(data) => data.done(),
+                ConnectionState::PeerClosed => self.has_peer_closed = true,
+                _ => break,
+            }
+        }
+        if consumed > 0 {
+            self.incoming = self.incoming[consumed..].to_vec();
+        }
+        Ok(())
+    }
+
+    /// Move the alerts that rustls has queued after an error to `outgoing`. rustls returns them before it looks at any input.
+    fn take_alerts(&mut self) {
+        while self.connection.wants_write()
+            && let Ok(ConnectionState::EncodeTlsData(mut data)) = self.connection.process_tls_records(&mut []).state
+        {
+            append_encoded(&mut self.outgoing, |space| data.encode(space));
+        }
+    }
+
+    /// Append the records that `write` creates to `output`. `size` is an estimate of their size, in bytes.
+    fn write(
+        &mut self,
+        output: &mut Vec<u8>,
+        size: usize,
+        mut write: impl FnMut(&mut WriteTraffic<'_, ServerConnectionData>, &mut [u8]) -> Result<usize, EncryptError>,
+    ) {
+        if self.has_failed || size == 0 {
+            return;
+        }
+        // `incoming` has no complete record, but rustls refers to the parts of an incomplete handshake message in it.
+        let Ok(ConnectionState::WriteTraffic(mut traffic)) =
+            self.connection.process_tls_records(&mut self.incoming).state
+        else {
+            return;
+        };
+        let start = output.len();
+        output.resize(start + size, 0);
+        let mut written = write(&mut traffic, &mut output[start..]);
+        if let Err(EncryptError::InsufficientSize(needed)) = written {
+            output.resize(start + needed.required_size, 0);
+            written = write(&mut traffic, &mut output[start..]);
+        }
+        output.truncate(start + written.as_ref().map_or(0, |&size| size));
+        if written.is_err() {
+            // The keys of TLS 1.2 are used up, and rustls has queued close_notify. The stream must not continue after a gap.
+            self.take_alerts();
+            self.take_output(output);
+            self.has_failed = true;
         }
     }
 }
 
-/// Reader that never has data, and never ends.
-struct NoData;
-
-impl Read for NoData {
-    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        Err(io::ErrorKind::WouldBlock.into())
+/// Append a handshake message or an alert to `output`. `encode` reports the size that it needs if it gets too little space.
+fn append_encoded(output: &mut Vec<u8>, mut encode: impl FnMut(&mut [u8]) -> Result<usize, EncodeError>) {
+    if let Err(EncodeError::InsufficientSize(needed)) = encode(&mut []) {
+        let start = output.len();
+        output.resize(start + needed.required_size, 0);
+        encode(&mut output[start..]).expect("the space has the required size");
     }
 }
 
