@@ -3,6 +3,8 @@
     make bench-gateway                                   # some minutes; writes docs/internals/benchmarks.md
     make bench-gateway ARGS="--dry"                      # only prints it
     make bench-gateway ARGS="--only relay --rivals Go"   # one workload, and servers with this text in their names
+    make bench-gateway ARGS="--only tls"                 # the cost of TLS, in about three minutes
+    make bench-gateway ARGS="--earlier OTHER/.venv/bin/python"   # also compares the relay with that of another checkout
 
 Servers run on core 0 and the native load generator on core 1. The module `pairs` describes how ratios are measured.
 """
@@ -12,13 +14,16 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections.abc import Callable
 from contextlib import ExitStack, closing
 from functools import partial
+from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from gateway_alone import QUICK, WorkAmount, idle_rate, measure_alone, measure_among_idle
-from gateway_rivals import RIVALS, install_rivals, serve
+from gateway_alone import QUICK, WorkAmount, idle_rate, measure_alone, measure_among_idle, measure_tls_memory
+from gateway_rivals import RIVALS, Rival, install_rivals, serve
+from gateway_tls import issue_certificate
 from gateway_wires import rival_plan
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
@@ -40,10 +45,15 @@ from program import Skipped, reason_of
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations, Plan
+from palaver.bench.plan_builder import JOIN_TOKENS
 from palaver.bench.scenario import load_preset, with_options
 from palaver.bench.server_process import ServerProcess
 
-ALONE = "alone"
+ALONE, TLS = "alone", "tls"
+PLAIN, EARLIER = "Palaver without TLS", "Palaver of the other checkout"
+"""Names of the baselines that are nodes."""
+SHORT = Effort(starts=3, pairs=5, warm_up=1)
+"""Effort of `--only tls`."""
 
 
 class Workload(NamedTuple):
@@ -58,11 +68,11 @@ class Workload(NamedTuple):
     seconds: float = TIMING.measure
     """Duration of a burst, in seconds."""
 
-    def plan(self, node: LoadedNode) -> Plan:
+    def plan(self, node: LoadedNode, join_tokens: int = JOIN_TOKENS) -> Plan:
         """Return the plan of the load generator for a palaver node, in rounds."""
         scenario = load_preset(self.preset)
         changes = {self.option: self.size}
-        return node.plan(with_options(scenario, self.preset, **changes), self.timing)
+        return node.plan(with_options(scenario, self.preset, **changes), self.timing, join_tokens)
 
     @property
     def timing(self) -> PhaseDurations:
@@ -74,6 +84,7 @@ TRICKLE = Workload("trickle", 64, "pairs", "CPU per relayed candidate")
 JOIN = Workload("joins", 32, "clients", "CPU per join")
 FANOUT = Workload("fanout", 1000, "room_size", "CPU per receiver of a fan-out to 1,000", seconds=0.35)
 """A burst has about fifty complete fan-outs."""
+SMALL_FANOUT = Workload("fanout", 100, "room_size", "CPU per receiver of a fan-out to 100")
 
 
 class Comparison(NamedTuple):
@@ -81,10 +92,16 @@ class Comparison(NamedTuple):
     rival: str
     at_most: tuple[float, float] | None = None
     """Bar and goal of the ratio between palaver's CPU time per message and that of the other server."""
+    tls: bool = False
+    """Whether palaver terminates TLS, with a full handshake for every connection."""
 
     @property
     def name(self) -> str:
-        return f"{self.work.preset} beside {self.rival}"
+        return f"{self.work.preset}{' with TLS' * self.tls} beside {self.rival}"
+
+    @property
+    def label(self) -> str:
+        return self.work.what + ", with TLS" * self.tls
 
 
 ROWS = (
@@ -93,51 +110,76 @@ ROWS = (
     Comparison(RELAY, "PeerJS server", at_most=(0.67, 0.43)),
     Comparison(TRICKLE, "C epoll relay", at_most=(1.25, 0.83)),
     Comparison(FANOUT, "C epoll relay"),
+    Comparison(RELAY, PLAIN, at_most=(1.5, 1.2), tls=True),
+    Comparison(RELAY, "gorilla (Go) with TLS", tls=True),
+    Comparison(SMALL_FANOUT, PLAIN, at_most=(1.6, 1.2), tls=True),
+    Comparison(JOIN, PLAIN, tls=True),
 )
+EARLIER_ROW = Comparison(RELAY, EARLIER)
 IDLE_ROW = ROWS[0]
 """Row whose maximum rates determine the message rate of the measurement among idle sessions."""
 
 Outcomes = dict[Comparison, Outcome]
 
 
-def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort) -> Outcomes:
+def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort, earlier: Path | None = None) -> Outcomes:
     """Measure all pairs of the rows over several starts of the servers. Servers that do not start or work are skipped."""
     found: dict[Comparison, list[Pair]] = {}
     for life in range(effort.starts):
         print_progress(f"life {life + 1} of {effort.starts}")
         wanted = [row for row in rows if row.rival not in skipped]
-        for row, pairs in measure_life(wanted, skipped, effort).items():
+        for row, pairs in measure_life(wanted, skipped, effort, earlier).items():
             found.setdefault(row, []).extend(pairs)
     return {row: Outcome(pairs) for row, pairs in found.items()}
 
 
-def measure_life(rows: list[Comparison], skipped: Skipped, effort: Effort) -> dict[Comparison, list[Pair]]:
-    """Start all servers, and measure the pairs of the rows. Servers that do not start or work are skipped."""
+def measure_life(
+    rows: list[Comparison], skipped: Skipped, effort: Effort, earlier: Path | None = None
+) -> dict[Comparison, list[Pair]]:
+    """Start all servers, and measure the pairs of the rows. Servers that do not start or work are skipped.
+
+    `earlier` is the Python of the checkout for the baseline EARLIER.
+    """
     found: dict[Comparison, list[Pair]] = {}
     with ExitStack() as stack:
-        node = LoadedNode(stack)
-        servers = {}
-        for name in dict.fromkeys(row.rival for row in rows):
+        nodes = {tls: LoadedNode(stack, tls=tls) for tls in {False, *(row.tls for row in rows)}}
+        baselines: dict[str, Callable[[Workload], MeasuredServer]] = {PLAIN: partial(node_side, nodes[False], effort)}
+        if earlier is not None:
+            baselines[EARLIER] = partial(node_side, LoadedNode(stack, program=earlier.with_name("palaver")), effort)
+        for name in dict.fromkeys(row.rival for row in rows if row.rival in RIVALS):
             try:
-                servers[name] = serve(RIVALS[name], stack)
+                baselines[name] = start_rival(RIVALS[name], stack)
             except OSError as error:
                 skipped[name] = f"does not start: {reason_of(error)}"
-        for work in dict.fromkeys(row.work for row in rows):
-            ours = side(work.plan(node), node.pid)
-            for row in rows:
-                if row.work == work and row.rival in servers:
-                    server, port = servers[row.rival]
-                    wire = RIVALS[row.rival].wire
-                    plan = rival_plan(wire, port, work.preset, work.size, work.timing)
-                    try:
-                        with closing(side(plan, server.pid)) as theirs:
-                            found[row] = measure(ours, theirs, partial(print_pair, row), effort)
-                    except NoMessages as error:  # may succeed after the next start
-                        print_progress(f"{row.name}: {error}")
-                    except OSError as error:
-                        skipped[row.rival] = f"does not work: {reason_of(error)}"
-            ours.close()
+        for row in rows:
+            if row.rival not in baselines:
+                continue
+            # Each row has new rooms. A relay costs more while the log of its room grows, which must be the same for two nodes.
+            with closing(node_side(nodes[row.tls], effort, row.work)) as ours:
+                try:
+                    with closing(baselines[row.rival](row.work)) as theirs:
+                        found[row] = measure(ours, theirs, partial(print_pair, row), effort)
+                except NoMessages as error:  # may succeed after the next start
+                    print_progress(f"{row.name}: {error}")
+                except OSError as error:
+                    skipped[row.rival] = f"does not work: {reason_of(error)}"
     return found
+
+
+def node_side(node: LoadedNode, effort: Effort, work: Workload) -> MeasuredServer:
+    return side(work.plan(node, effort.join_tokens), node.pid)
+
+
+def start_rival(rival: Rival, stack: ExitStack) -> Callable[[Workload], MeasuredServer]:
+    """Start a server, and return the function that connects the clients of a workload. Raise OSError if the start fails."""
+    certificate = issue_certificate(stack) if rival.is_secure else None
+    server, port = serve(rival, stack, *([certificate.file] if certificate else []))
+
+    def connect(work: Workload) -> MeasuredServer:
+        plan = rival_plan(rival.wire, port, work.preset, work.size, work.timing)
+        return side(replace(plan, tls=certificate and certificate.trust), server.pid)
+
+    return connect
 
 
 def side(plan: Plan, pid: int) -> MeasuredServer:
@@ -147,7 +189,7 @@ def side(plan: Plan, pid: int) -> MeasuredServer:
 def print_pair(row: Comparison, pair: Pair) -> None:
     ours, theirs = pair
     print_progress(
-        f"{row.work.preset}, {row.rival}: {ours.cost:.2f} and {theirs.cost:.2f} µs, {pair.ratio:.3f}"
+        f"{row.name}: {ours.cost:.2f} and {theirs.cost:.2f} µs, {pair.ratio:.3f}"
         f" (load {ours.load:.0%} and {theirs.load:.0%} of its core; others {ours.foreign:.0%} and {theirs.foreign:.0%})"
     )
 
@@ -155,33 +197,38 @@ def print_pair(row: Comparison, pair: Pair) -> None:
 def table_row(row: Comparison, outcome: Outcome) -> Row:
     check = check_bars(outcome.ratio, row.at_most)
     ratio = format_ratio(outcome.ratio, outcome.spread) + (", noisy" if outcome.noisy else "")
-    return Row(row.work.what, f"{outcome.ours:.1f} µs", f"{row.rival}: {outcome.theirs:.1f} µs", ratio, check)
+    figures = f"{outcome.ours:.1f} µs", f"{row.rival}: {outcome.theirs:.1f} µs"
+    return Row(row.label, *figures, ratio, check, is_published=row is not EARLIER_ROW)
 
 
 def parse_options() -> argparse.Namespace:
     parser = options("Compare the gateway with other servers.")
-    works = sorted({row.work.preset for row in ROWS} | {ALONE})
+    works = sorted({row.work.preset for row in ROWS} | {ALONE, TLS})
     parser.add_argument(
-        "--only", choices=works, help="measure one workload, or only the figures without another server"
+        "--only", choices=works, help="measure one workload, the cost of TLS, or the figures without another server"
     )
     parser.add_argument(
         "--rivals", help="measure only servers with this text in their names; separate several texts with |"
     )
+    parser.add_argument("--earlier", type=Path, help="Python of another checkout, whose relay without TLS is compared")
     parser.add_argument("--dry", action="store_true", help="only print the table, as for a part of it")
     chosen = parser.parse_args()
     chosen.write = chosen.write or not (chosen.dry or chosen.only or chosen.rivals or chosen.quick)
     return chosen
 
 
-def compare(only: str | None, rivals: str | None, effort: Effort, amount: WorkAmount) -> Section:
+def compare(only: str | None, rivals: str | None, earlier: Path | None, effort: Effort, amount: WorkAmount) -> Section:
     """Run the comparison, and return the section of the page."""
     parts = rivals.lower().split("|") if rivals else [""]
-    rows = [row for row in ROWS if only in (None, row.work.preset) and any(part in row.rival.lower() for part in parts)]
-    missing = install_rivals({RIVALS[row.rival].needs for row in (*rows, IDLE_ROW)})
+    rows = [row for row in ROWS if (row.rival == PLAIN if only == TLS else only in (None, row.work.preset))]
+    rows = [EARLIER_ROW] * bool(earlier) + [row for row in rows if any(part in row.rival.lower() for part in parts)]
+    missing = install_rivals({RIVALS[row.rival].needs for row in (*rows, IDLE_ROW) if row.rival in RIVALS})
     skipped = Skipped({rival.name: missing[rival.needs] for rival in RIVALS.values() if rival.needs in missing})
     wanted = [row for row in rows if row.rival not in skipped]
-    found = measure_rows(wanted, skipped, effort) if wanted else {}
+    found = measure_rows(wanted, skipped, effort, earlier) if wanted else {}
     lines = [table_row(row, found[row]) for row in rows if row in found]
+    if only in (None, TLS) and not rivals:
+        lines += measure_tls_memory(amount)
     if only in (None, ALONE) and not rivals:
         lines += measure_alone(amount)
         if IDLE_ROW.rival not in skipped:
@@ -199,8 +246,8 @@ def compare(only: str | None, rivals: str | None, effort: Effort, amount: WorkAm
 def main() -> int:
     chosen = parse_options()
     os.sched_setaffinity(0, {LOAD_CORE})
-    effort, amount = (QUICK_EFFORT, QUICK) if chosen.quick else (FULL, WorkAmount())
-    section = compare(chosen.only, chosen.rivals, effort, amount)
+    effort, amount = (QUICK_EFFORT, QUICK) if chosen.quick else (SHORT if chosen.only == TLS else FULL, WorkAmount())
+    section = compare(chosen.only, chosen.rivals, chosen.earlier, effort, amount)
     return report(section, chosen, is_complete=not (chosen.dry or chosen.only or chosen.rivals))
 
 

@@ -25,13 +25,13 @@ class Duration(NamedTuple):
 
 
 DURATIONS: Final = {
-    "bench": Duration(4, 12),
+    "bench": Duration(5, 15),
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
     "bench-calls": Duration(2, 30),
     "bench-cluster": Duration(11, 30),
     "bench-core": Duration(7, 25),
-    "bench-gateway": Duration(8, 45),
+    "bench-gateway": Duration(12, 55),
     "bench-livekit": Duration(2, 10),
     "bench-media": Duration(12, 40),
     "bench-networks": Duration(7, 25),
@@ -57,7 +57,7 @@ class Build(NamedTuple):
     """Longest duration after a change of the Rust sources, when all dependencies are compiled."""
 
 
-BUILDS: Final = {"release": Build("lib_native.so", 3, 2), "callers": Build("palaver-callers", 10, 6)}
+BUILDS: Final = {"release": Build("lib_native.so", 5, 2), "callers": Build("palaver-callers", 10, 6)}
 """Builds by the name that the option `--core` of tools/install.py has for them."""
 
 

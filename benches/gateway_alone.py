@@ -107,6 +107,30 @@ def measure_alone(amount: WorkAmount) -> Iterator[Row]:
         yield Row(alone.what, text, check=check_bars(found, alone.at_most))
 
 
+TLS_MEMORY: dict[str, tuple[dict[str, float], tuple[float, float] | None]] = {
+    "memory per idle session, with TLS": ({"messages": 0}, None),
+    "memory per session after an offer of 89 KB, with TLS": ({"messages": 1, "bytes": 89_000}, (30, 24)),
+}
+"""Options of the preset `idle`, and the bar and goal in KiB, by the label of the row."""
+
+
+def measure_tls_memory(amount: WorkAmount) -> Iterator[Row]:
+    """Compare the memory of sessions with and without TLS, each on a new node."""
+    size = QUICK_CHANGES["idle"] if amount.is_quick else {"sessions": 1000, "seconds": 1}
+    for what, (changes, bars) in TLS_MEMORY.items():
+        scenario = with_options(load_preset("idle"), "idle", **size, **changes)
+        figures = []
+        for tls in (True, False):
+            with ExitStack() as stack:
+                figures.append(_per_session(LoadedNode(stack, tls=tls).measure("idle", scenario)[0]))
+        secure, plain = figures
+        if secure and plain:
+            baseline = f"Palaver without TLS: {plain:.1f} KiB"
+            yield Row(what, f"{secure:.1f} KiB", baseline, format_ratio(secure / plain), check_bars(secure, bars))
+        else:
+            yield Row(what, "not measured", check=check_bars(inf, bars))
+
+
 _side: MeasuredServer | None = None
 """Clients of one server. Each server's clients have a process of their own, because of the limit of open files per process."""
 

@@ -24,6 +24,8 @@ class Rival(NamedTuple):
     command: tuple[str | Path, ...]
     needs: str
     """Name of the required tool: gcc, go, node, or python, which is always available."""
+    is_secure: bool = False
+    """Whether the server terminates TLS, and takes the file with its certificate and key as an argument."""
 
 
 RIVALS = {
@@ -32,6 +34,7 @@ RIVALS = {
         Rival("C epoll relay", RAW, (PEERS / "epoll_relay",), "gcc"),
         Rival("uvloop relay", RAW, (sys.executable, SOURCES / "uvloop_relay.py"), "python"),
         Rival("gorilla (Go)", RAW, (PEERS / "gorilla_relay",), "go"),
+        Rival("gorilla (Go) with TLS", RAW, (PEERS / "gorilla_relay",), "go", is_secure=True),
         Rival("PeerJS server", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node"),
     )
 }
@@ -71,7 +74,7 @@ def _npm() -> None:
         raise
 
 
-def serve(rival: Rival, stack: ExitStack) -> tuple[Server, int]:
+def serve(rival: Rival, stack: ExitStack, *arguments: str | Path) -> tuple[Server, int]:
     """Start a server, and return it with its port. The server ends with the stack. Raise OSError if the start fails."""
-    server = stack.enter_context(Server(rival.command))
+    server = stack.enter_context(Server((*rival.command, *arguments)))
     return server, int(server.first_line())

@@ -26,7 +26,7 @@ import uvloop
 from broadcast_members import MESSAGE_BYTES, broadcast_cluster, floor_cost
 from call_setup import fill, measured_node
 from compare_core import format_figure, measure_python
-from compare_gateway import FANOUT, JOIN, RELAY, Comparison, measure_life
+from compare_gateway import FANOUT, JOIN, PLAIN, RELAY, Comparison, measure_life
 from compare_media import CALLERS, MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize
 from gateway_rivals import install_rivals
 from loaded_node import print_progress
@@ -42,7 +42,7 @@ from palaver.bench.load_test import raise_file_limit
 
 REPORT: Final = ROOT / "target" / "bench"
 """Directory of the table and the chart. Git ignores it."""
-PART_SECONDS: Final = 90.0
+PART_SECONDS: Final = 120.0
 """Time after which no further round of a part begins."""
 MAX_SPREAD: Final = 1.5
 """Largest ratio between the quartiles of a figure that counts as certain."""
@@ -139,7 +139,7 @@ def rounds(count: int) -> Iterator[int]:
 
 
 def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
-    """Compare the gateway with relays that check nothing, in C and in Python (`benches/peers/gateway`)."""
+    """Compare the gateway with relays that check nothing, in C and in Python (`benches/peers/gateway`), and TLS with plain."""
     relay, join, fanout = (work._replace(seconds=amount.burst_seconds) for work in (RELAY, JOIN, FANOUT))
     fanout = fanout._replace(size=amount.room_size)
     offer = "relay of an offer (2 KB) between two clients"
@@ -148,6 +148,9 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Headline
         Comparison(relay, "uvloop relay"): (offer, "relay on uvloop in Python"),
         Comparison(join, C_RELAY): ("join of a new client", "connection to the relay in C"),
         Comparison(fanout, C_RELAY): (f"fan-out to a room of {amount.room_size:,}, each receiver", "relay in C"),
+        Comparison(relay, PLAIN, tls=True): ("relay of an offer with TLS", "without TLS"),
+        Comparison(join, PLAIN, tls=True): ("join with a full TLS handshake", "without TLS"),
+        Comparison(fanout, PLAIN, tls=True): ("fan-out with TLS, each receiver", "without TLS"),
     }
     missing = install_rivals({"gcc"})
     if missing:

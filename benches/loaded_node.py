@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from gateway_tls import issue_certificate
 from msgspec.structs import replace
 from page import ROOT
 from server import PEERS, SERVER_CORE, STOP_SECONDS
@@ -34,7 +35,10 @@ ADMIN_API = ("--set", f"http.admin_token={secrets.token_hex(24)}")
 
 
 class LoadedNode:
-    """New node with additional flags, which ends with the stack and logs to a file at level INFO."""
+    """New node with additional flags, which ends with the stack and logs to a file at level INFO.
+
+    With `tls`, the gateway terminates TLS. `program` is the command `palaver` of this or another checkout.
+    """
 
     def __init__(
         self,
@@ -42,10 +46,16 @@ class LoadedNode:
         *flags: str,
         log: Path = LOG,
         cores: Collection[int] = (SERVER_CORE,),
+        tls: bool = False,
+        program: Path = PROGRAM,
     ) -> None:
+        self._trust = None
+        if tls:
+            file, self._trust = issue_certificate(stack)
+            flags = ("--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}", *flags)
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")
-        command = (PROGRAM, "serve", "--config", CONFIG, *own, *ADMIN_API, *flags)
+        command = (program, "serve", "--config", CONFIG, *own, *ADMIN_API, *flags)
         PEERS.mkdir(parents=True, exist_ok=True)
         node = NodeProcess(command, environment=os.environ, log=log, cores=cores, stop_seconds=STOP_SECONDS)
         stack.enter_context(node)
@@ -58,7 +68,8 @@ class LoadedNode:
     def plan(self, scenario: Scenario, timing: PhaseDurations | None = None, join_tokens: int = JOIN_TOKENS) -> Plan:
         """Return the plan of a scenario for this node, with identities and rooms that no earlier plan has used."""
         self._runs += 1
-        plan = build_plan(scenario, parse_target(self.url), self.token, f"b{self._runs}", join_tokens)
+        target = parse_target(self.url.replace("wss:", "ws:"))._replace(tls=self._trust)
+        plan = build_plan(scenario, target, self.token, f"b{self._runs}", join_tokens)
         return plan if timing is None else replace(plan, timing=timing)
 
     def measure(self, name: str, scenario: Scenario) -> tuple[LoadTestResults, RunMeasurement]:

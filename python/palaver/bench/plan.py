@@ -122,6 +122,8 @@ class Tls(Struct, frozen=True):
     """Trusted certificates in DER format."""
     verified: bytes | None = None
     """Certificate of the server in DER format, if it was already verified for this name. None: verify it with `roots`."""
+    resumes: bool = True
+    """Whether clients resume earlier TLS sessions of the run. If not, every connection has a full handshake."""
 
 
 class SessionResumePlan(Struct, frozen=True):

@@ -50,7 +50,7 @@ read_by_name! {
     Returns { codes, ticket, never }
     Step { send, expect, capture }
     Timing { connect, settle, warm_up, measure, drain, rounds }
-    Tls { name, roots, verified }
+    Tls { name, roots, verified, resumes }
 }
 
 /// Implement [`FromLoadPlanField`] for each pair `type: extracted`: PyO3 extracts the second type, which is converted to the first.

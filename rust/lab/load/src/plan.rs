@@ -54,6 +54,8 @@ pub struct Tls {
     pub roots: Vec<Vec<u8>>,
     /// Server certificate in DER format, if the caller has verified it for `name`. With None, only `roots` decide.
     pub verified: Option<Vec<u8>>,
+    /// Whether clients resume earlier TLS sessions of the run. If not, every connection has a full handshake.
+    pub resumes: bool,
 }
 
 /// Reconnection of clients to their sessions.

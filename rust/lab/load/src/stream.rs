@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use mio::net::TcpStream;
+use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -35,12 +36,15 @@ impl Trust {
         let name = name_of(&tls.name)?;
         let verified = tls.verified.as_ref().map(|der| (name.clone(), CertificateDer::from(der.clone())));
         let verifier = Verifier::new(roots, provider.clone(), verified).map_err(|error| error.to_string())?;
-        let config = ClientConfig::builder_with_provider(provider)
+        let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
+        if !tls.resumes {
+            config.resumption = Resumption::disabled();
+        }
         Ok(Self { config: Arc::new(config), name })
     }
 

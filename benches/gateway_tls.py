@@ -1,0 +1,31 @@
+"""Certificate for the benchmarks with TLS, and the clients' options that trust it."""
+
+from __future__ import annotations
+
+import ssl
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+import trustme
+
+from palaver.bench.plan import Tls
+
+HOST = "127.0.0.1"
+
+
+class Certificate(NamedTuple):
+    file: Path
+    """PEM file with a P-256 key and its certificate."""
+    trust: Tls
+    """Options of clients that make a full handshake for every connection, as new users do."""
+
+
+def issue_certificate(stack: ExitStack) -> Certificate:
+    """Return a new certificate for loopback, whose file ends with the stack."""
+    authority = trustme.CA()
+    file = Path(stack.enter_context(TemporaryDirectory(prefix="palaver-"))) / "certificate.pem"
+    authority.issue_cert(HOST).private_key_and_cert_chain_pem.write_to_path(file)
+    root = ssl.PEM_cert_to_DER_cert(authority.cert_pem.bytes().decode())
+    return Certificate(file, Tls(HOST, (root,), resumes=False))
