@@ -379,7 +379,8 @@ class Cluster(Stage):
             side = next((each for each in self._sides if name in each), alive)
             near = {self.nodes[each].member.node for each in alive.intersection(side) - {name}}
             if name in self.workers:
-                self.nodes[name].router.set_machines(dict.fromkeys(map(_id, self.workers), "one"), "one")
+                machines = {_id(each): "one" if each in self.workers else each for each in self.nodes}
+                self.nodes[name].router.set_machines(machines, "one")
             self.nodes[name].router.roster.expect(near, len(alive) - 1 - len(near))
 
     def owner(self, room: str = "room") -> str:

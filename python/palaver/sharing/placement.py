@@ -45,7 +45,7 @@ def relocation_candidates(others: Statuses, region: str, sessions: int) -> Candi
 
 
 def successor_candidates(others: Statuses, owner: NodeStatus, same_machine: Collection[str]) -> Candidates:
-    """Return the best nodes for the replicas of an owner's rooms. `same_machine` has the ids of the nodes on its machine.
+    """Return the best nodes for the replicas of an owner's rooms. `same_machine` has the ids of those that may share its machine.
 
     A replica must outlive the owner's machine and zone. Beyond that it stays in the region, because joins wait for the successor.
     The successors of a draining owner are about to own its rooms, so the region comes before the zone.

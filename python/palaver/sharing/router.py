@@ -106,8 +106,9 @@ class RoomRouter:
         self._clock = clock
         self._read = read
         self._write = write
-        self._local_nodes: frozenset[str] = frozenset()
-        """Ids of the nodes on this machine. These nodes fail together, so replicas go to other machines if there are any."""
+        self._remote_nodes: frozenset[str] = frozenset()
+        """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
+        gossip reports the machine of a node."""
         self._stall_detector = ProcessStallDetector(clock, STALL_SECONDS)
         self.native_may_read: Callable[[], bool] = partial(self._stall_detector.guard, self.may_read)
         """Equivalent of `may_read` that runs Python code only after a stall."""
@@ -237,7 +238,7 @@ class RoomRouter:
     def set_machines(self, machines: Mapping[str, str], own: str) -> None:
         """Record on which machine each node runs, by node id. `own` is this node's machine."""
         self.media.placement.machines = machines
-        self._local_nodes = frozenset(node for node, machine in machines.items() if machine == own)
+        self._remote_nodes = frozenset(node for node, machine in machines.items() if machine != own)
 
     def ask_owner(self, room: str, request: bytes, on_reply: OwnerReplyCallback) -> None:
         """Send an admin request to the owner of a room; see `OwnerRequestForwarder.send_to_owner`."""
@@ -446,7 +447,8 @@ class RoomRouter:
     ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        successors = placement.successor_candidates(self._eligible_members(), self.roster.own_status, self._local_nodes)
+        others = self._eligible_members()
+        successors = placement.successor_candidates(others, self.roster.own_status, others.keys() - self._remote_nodes)
         self.replica_sender.set_members(members, successors, self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:

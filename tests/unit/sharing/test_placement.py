@@ -122,6 +122,16 @@ def test_room_replicas_do_not_move_to_new_nodes_whose_location_is_no_better() ->
     assert [*map(cluster.successor, rooms)] == before
 
 
+def test_room_replicas_do_not_move_to_a_linked_node_whose_machine_gossip_has_not_reported_yet() -> None:
+    cluster, rooms = Cluster("a", "b", locations={"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}), room_names(8)
+    for node in cluster.nodes.values():
+        node.router.set_machines({each.member.node: "one" for each in cluster.nodes.values()}, "one")
+    join_at_once(cluster, "a", rooms)
+    cluster.start("c")
+    cluster.advance(1.0)
+    assert {*map(cluster.successor, rooms)} == {"a", "b"}
+
+
 # --- regions ---
 
 
