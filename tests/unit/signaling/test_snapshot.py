@@ -42,6 +42,7 @@ LEFT_BEHIND = {
     WebRtcTransport: {
         "score": "is reported again after the next change",
         "answer": "was the media node's",
+        "negotiated_with": "only saves work, so a new owner declares the media again",
         "pending_generation": "is asked for again",
         "offers_in_flight": "is asked for again",
     },
