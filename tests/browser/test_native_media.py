@@ -85,10 +85,20 @@ async def gets(person: Participant, identity: str, width: int) -> None:
         await person.page.evaluate(_IS_WIDE, [identity, width])
 
 
+async def join_in_720p(meeting: Meeting, identity: str) -> Participant:
+    """Join, and wait until the page has raised its camera to 720p.
+
+    All pages share one fake camera, whose resolution Chromium changes only while a single page has it open.
+    """
+    person = await meeting.join(identity, scripts=[SILENT], camera=OWN_CAMERA)
+    await expect(person.tile(identity).locator("video").first).to_have_js_property("videoWidth", 1280)
+    return person
+
+
 async def test_the_received_layer_follows_the_tile_size_and_stays_decodable(meeting: Meeting) -> None:
     """`make bench-media` counts the freezes at changes of layer."""
     await meeting.node(media={"engine": "native"})
-    anna = await meeting.join("anna", scripts=[SILENT], camera=OWN_CAMERA)
+    anna = await join_in_720p(meeting, "anna")
     ben = await meeting.join("ben", scripts=[SILENT, KEPT])
     await wait_for_mutual_video(anna, ben)
     (losses,) = await ben.page.evaluate(_PICTURE_LOSSES)
@@ -126,7 +136,7 @@ async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
 async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node)))
-    anna = await meeting.join("anna", scripts=[SILENT], camera=OWN_CAMERA)
+    anna = await join_in_720p(meeting, "anna")
     ben = await meeting.join("ben", scripts=[SILENT, KEPT, line.script])
     await wait_for_mutual_video(anna, ben)
     await ben.page.set_viewport_size({"width": 1280, "height": 900})
