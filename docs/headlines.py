@@ -19,8 +19,8 @@ class Headline(NamedTuple):
     title: str
     section: str
     label: str
-    column: int = 1
-    """Index of the cell with the figure. Only a figure in the first cell after the label has a baseline."""
+    has_baseline: bool = True
+    """Whether the two cells after the figure are a baseline and a ratio."""
 
 
 class Measurement(NamedTuple):
@@ -32,8 +32,10 @@ class Measurement(NamedTuple):
 
 
 RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relayed offer")
+TLS_RELAY = Headline("CPU to relay an offer, with TLS", "gateway", "CPU per relayed offer, with TLS")
 PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
 COMPARED: Final = (
+    TLS_RELAY,
     RELAY,
     Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
     PACKET,
@@ -43,9 +45,12 @@ COMPARED: Final = (
 )
 """Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
 IN_README: Final = (
+    TLS_RELAY,
     RELAY,
-    Headline("CPU of a join without media, 32 clients at a time", "gateway", "CPU per join"),
-    Headline("CPU of a join with a first offer, one client at a time", "livekit", "join with a first offer", column=2),
+    Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
+    Headline(
+        "CPU to set up a video call of four", "calls", "CPU for a call of 4: Palaver's protocol", has_baseline=False
+    ),
     Headline("15,000 people in calls, without media", "people", "15,000 people at one node"),
     PACKET,
     Headline("pause of 1,000 sessions whose node is killed, p99", "rooms", "home killed: pause of requests, p99"),
@@ -70,10 +75,10 @@ def measurements(headline: Headline) -> Iterator[Measurement]:
             label, figure = cells[0] or label, cells[1] or figure  # an empty cell repeats the one above
             if label != headline.label:
                 continue
-            if headline.column == 1:
+            if headline.has_baseline:
                 yield Measurement(figure, cells[2], cells[3].partition(" ")[0])
             else:
-                yield Measurement(cells[headline.column], "", "")
+                yield Measurement(figure, "", "")
 
 
 def table() -> str:
