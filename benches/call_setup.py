@@ -47,8 +47,8 @@ PEOPLE_PER_ROW: Final = 40
 PROBE_SECONDS: Final = 0.01
 """Pause between two requests in the other room."""
 HEAD: Final = ("", "total", "event loop", "media thread", "offers", "SDP", "earlier node", "ratio")
-BARS: Final = {25: (0.5, 0.25)}
-"""Bar and goal for the ratio of the CPU time to that of release 0.3.0, by size of the call."""
+BARS: Final = {(25, "palaver"): (0.2, 0.05), (25, "livekit"): (0.3, 0.05), (25, "livekit-two"): (0.3, 0.05)}
+"""Bar and goal for the ratio of the CPU time to that of release 0.3.0, by size of the call and protocol."""
 
 T = TypeVar("T")
 _rooms = count()
@@ -197,7 +197,7 @@ def cost_row(nodes: Sequence[MeasuredNode], protocol: str, size: int, rounds: in
     earlier = middle(others[0])
     ratio = median(own.total / other.total for own, other in zip(costs, others[0], strict=True))
     baseline = f"{format_ms(earlier.loop)} + {format_ms(earlier.media)}, {earlier.offers:,} offers"
-    bars = BARS.get(size) if nodes[1].version == "0.3.0" else None
+    bars = BARS.get((size, protocol)) if nodes[1].version == "0.3.0" else None
     return CallRow((*cells, f"{nodes[1].version}: {baseline}", format_ratio(ratio)), check_bars(ratio, bars))
 
 
