@@ -83,5 +83,6 @@ async def test_livekit_whip_and_whep_endpoints_never_leak_a_token_into_a_respons
                 assert not any(secret in response for secret in secrets), request
         node.process.terminate()
         _, log = node.ended()
-    assert "a request offer of a LiveKit client was refused" in log, "the log has the debug level"
+    assert "the SDP of a LiveKit client was refused" in log
+    assert "a request to a door was not valid HTTP" in log, "the log has the debug level"
     assert not [line for line in log.splitlines() if any(secret in line for secret in secrets)]
