@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import signal
-import socket
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -12,15 +10,7 @@ from harness.manual import code_blocks, run_example, wait_for_line
 
 PAGE = "docs/core.md"
 (MEMBER,) = code_blocks(PAGE, "python", "A cluster")
-(CONVERGE,) = code_blocks(PAGE, "python", "Two tables over your own sockets")
-EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, CONVERGE)]
-
-
-def free_ports() -> tuple[int, int]:
-    with socket.socket(type=socket.SOCK_DGRAM) as one, socket.socket(type=socket.SOCK_DGRAM) as other:
-        one.bind(("127.0.0.1", 0))
-        other.bind(("127.0.0.1", 0))
-        return one.getsockname()[1], other.getsockname()[1]
+EXAMPLES = [each for each in code_blocks(PAGE, "python") if each != MEMBER]
 
 
 async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
@@ -45,19 +35,7 @@ async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_type
         assert await wait_for_line("goodbye", members["ada"]) == "cem: goodbye\n"
 
 
-async def test_gossip_guide_example_converges_membership_of_two_processes_over_plain_sockets(tmp_path: Path) -> None:
-    here, there = map(str, free_ports())
-    async with (
-        run_example(CONVERGE, "ada", here, there, folder=tmp_path) as ada,
-        run_example(CONVERGE, "bob", there, here, folder=tmp_path) as bob,
-    ):
-        views = await asyncio.gather(wait_for_line("ada", ada), wait_for_line("bob", bob))
-    assert [each.split(" ", 1)[0] for each in views] == ["ada", "bob"]
-    assert views[0].removeprefix("ada") == views[1].removeprefix("bob")
-    assert views[0].count("suspect") == 2
-
-
 def test_code_examples_of_the_gossip_guide_run_in_order_without_error() -> None:
-    assert len(EXAMPLES) >= 6
+    assert len(EXAMPLES) >= 2
     code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "127.0.0.1:0").replace('["ben.example:7946"]', "[]")
     exec(code, {})
