@@ -8,30 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::batch::Lane;
 use super::gossip::NO_LIMIT;
-use super::member_cursor::{MemberCursor, Transmission};
+use super::log_rounds::{ROUND_INTERVAL, collecting_time};
+use super::member_cursor::MemberCursor;
 use super::outgoing_log::OutgoingLog;
-use super::packets::Transport;
 use super::timers::Timer;
-use super::wire::{Acknowledgement, DataHeader, Message, write_batch};
 use super::{Engine, EngineConfig, Event};
-use crate::{Error, MessageId, NodeId, Priority, Status, Time, record};
+use crate::{Error, MessageId, NodeId, Priority, Time, record};
 
 /// Capacity of each log of broadcasts, and of all logs for single members together, in bytes.
-const LOG_BYTES: usize = 4 << 20;
+pub(super) const LOG_BYTES: usize = 4 << 20;
 /// Capacity of a log for one member, in bytes, so that one stalled member leaves room for the others.
 const MEMBER_LOG_BYTES: usize = 1 << 20;
-/// Time for which a busy origin collects messages, in seconds: for each receiver, and at least.
-const COLLECTING: (f64, f64) = (50e-6, 0.001);
-/// Number of datagrams after which a round of sending pauses, so that probes are answered in time.
-const DATAGRAMS_PER_ROUND: u64 = 256;
-/// Pause between two such rounds, in seconds. The caller gets control back, and need not wait.
-const ROUND_PAUSE: f64 = 10e-6;
-/// Minimum interval between two rounds that acknowledgements or timeouts cause, in seconds. A round visits every cursor.
-const ROUND_INTERVAL: f64 = 0.001;
-/// Interval of rounds while a member is behind or the application waits for room, in seconds.
-const WATCH_INTERVAL: f64 = 0.1;
-/// Time of silence after which the newest batch is gossiped for a living member, which may be reachable through others, in seconds.
-const ANNOUNCE_AFTER: f64 = 1.0;
 /// Round-trip time that is assumed for a member without a measurement, in seconds.
 const DEFAULT_ROUND_TRIP: f64 = 0.02;
 /// Lowest version of the protocol with logs.
@@ -152,7 +139,7 @@ impl Engine {
         Err(Error::Backlog)
     }
 
-    fn has_room(&self, key: LogKey) -> bool {
+    pub(super) fn has_room(&self, key: LogKey) -> bool {
         if key.0.is_broadcast() {
             let room = self.room(key.0 == Lane::Urgent);
             return room.bytes >= LOG_BYTES / 4 && room.messages > 0;
@@ -254,132 +241,10 @@ impl Engine {
         self.wake_log(key, now);
     }
 
-    pub(super) fn handle_acknowledgement(&mut self, sender: &NodeId, sender_epoch: u64, ack: &Acknowledgement) {
-        let (key, now) = ((ack.lane, (!ack.lane.is_broadcast()).then_some(*sender)), self.clock.now);
-        let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
-        let is_valid = ack.epoch == self.identity.incarnation && ack.next <= log.end();
-        let Some(cursor) = log.cursors.get_mut(sender).filter(|cursor| is_valid && cursor.epoch == sender_epoch) else {
-            return;
-        };
-        if cursor.acknowledge(ack, now) {
-            log.record_progress(ack.next, now);
-        }
-        self.send_due(key, sender);
-        self.wake_log(key, now.after(ROUND_INTERVAL));
-    }
-
-    /// Run a round of a log: close its open batch, send what is due, drop what is no longer needed, and set the next alarm.
-    pub(super) fn run_log(&mut self, key: LogKey) {
-        let now = self.clock.now;
-        let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
-        if !log.alarm.rings(now) {
-            return;
-        }
-        let close_at = log.closed_at.map_or(now, |last| last.after(collecting_time(log)));
-        let mut again = None;
-        if close_at <= now.after(ROUND_PAUSE) {
-            log.close_batch(now);
-        } else if log.has_open_batch() {
-            again = Some(close_at);
-        }
-        let again = [again, self.send_round(key), self.maintain_log(key)];
-        if let Some(at) = again.into_iter().flatten().min() {
-            self.wake_log(key, at.max(now.after(ROUND_PAUSE)));
-        }
-        self.complete_flushes();
-    }
-
-    /// Send what is due to each member that is behind, up to [`DATAGRAMS_PER_ROUND`]. Return the time of the next round.
-    fn send_round(&mut self, key: LogKey) -> Option<Time> {
-        let log = self.outgoing.logs.get_mut(&key)?;
-        let (end, resume_at) = (log.end(), log.resume_at.take());
-        let behind = log.cursors.iter().filter(|(_, cursor)| cursor.next < end && !cursor.is_dead);
-        let mut behind: Vec<NodeId> = behind.map(|(id, _)| *id).collect();
-        let first = resume_at.map_or(0, |at| behind.partition_point(|id| *id < at));
-        behind.rotate_left(first);
-        let (sent_before, now) = (self.counters.sent, self.clock.now);
-        let mut again = (!behind.is_empty()).then(|| now.after(WATCH_INTERVAL));
-        for id in behind {
-            if self.counters.sent - sent_before >= DATAGRAMS_PER_ROUND {
-                self.outgoing.logs.get_mut(&key)?.resume_at = Some(id);
-                return Some(now);
-            }
-            again = again.into_iter().chain(self.send_due(key, &id)).min();
-        }
-        again.map(|at| at.max(now.after(ROUND_INTERVAL)))
-    }
-
-    /// Send the batches that are due to one member. Return the time of the member's next timeout.
-    fn send_due(&mut self, key: LogKey, id: &NodeId) -> Option<Time> {
-        let log = self.outgoing.logs.get_mut(&key)?;
-        let (end, oldest, mut due) = (log.end(), log.oldest(), Vec::new());
-        let cursor = log.cursors.get_mut(id)?;
-        let again = cursor.poll(end, self.clock.now, &mut due);
-        let header = DataHeader { lane: key.0, serial: 0, start: cursor.start, cursor: cursor.next, oldest };
-        let mut batches = Vec::new();
-        for Transmission { serial, batches: numbers, is_stream } in due {
-            if is_stream && !self.is_reachable(id) {
-                continue;
-            }
-            batches.clear();
-            let log = self.outgoing.logs.get_mut(&key)?;
-            for number in &numbers {
-                let batch = log.batch_mut(*number)?;
-                batch.sign(&self.identity.keys);
-                write_batch(&mut batches, batch.as_bytes());
-            }
-            self.counters.batches += numbers.len() as u64;
-            let message = Message::Data { header: DataHeader { serial, ..header }, batches: &batches };
-            self.send_as(id, &message, if is_stream { Transport::Tcp } else { Transport::Udp }, is_stream);
-        }
-        again
-    }
-
-    /// Drop the batches that are no longer needed, and tell a waiting application about room. Return when to look again.
-    fn maintain_log(&mut self, key: LogKey) -> Option<Time> {
-        let now = self.clock.now;
-        let mut log = self.outgoing.logs.remove(&key)?;
-        if key.0.is_broadcast() {
-            log.update_lagging(now, |id| self.status(id) == Some(Status::Alive));
-            self.announce_for_silent_members(&mut log, key.0);
-        }
-        if !(key.0.is_broadcast() && self.awaits_join()) {
-            log.trim(LOG_BYTES, |id| self.outgoing.missed.extend([id]));
-        }
-        let has_refused = log.has_refused;
-        self.outgoing.logs.insert(key, log);
-        if has_refused && self.has_room(key) {
-            self.outgoing.logs.get_mut(&key)?.has_refused = false;
-            self.output.events.push(Event::Writable);
-            return None;
-        }
-        has_refused.then(|| now.after(WATCH_INTERVAL))
-    }
-
-    /// Gossip the newest batch if a living member does not answer. That member then fetches what it lacks from the others.
-    fn announce_for_silent_members(&mut self, log: &mut OutgoingLog, lane: Lane) {
-        let (now, end) = (self.clock.now, log.end());
-        if log.announced.is_some_and(|(number, at)| number + 1 == end || now.since(at) < ANNOUNCE_AFTER) {
-            return;
-        }
-        let is_silent = |cursor: &MemberCursor| cursor.next < end && now.since(cursor.heard_at) >= ANNOUNCE_AFTER;
-        if log.cursors.iter().any(|(id, cursor)| is_silent(cursor) && self.has_status(id, Status::Alive))
-            && let Some(newest) = log.batch_mut(end - 1)
-        {
-            newest.sign(&self.identity.keys);
-            self.gossip_batch(&self.id.clone(), lane, newest.as_bytes());
-            log.announced = Some((end - 1, now));
-        }
-    }
-
     /// Queue a signed batch for gossip. It replaces an older batch of the same origin and lane.
     pub(super) fn gossip_batch(&mut self, origin: &NodeId, lane: Lane, batch: &[u8]) {
         let subject = NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane as u8]].concat()).as_bytes());
         let priority = Priority::of_broadcast(lane == Lane::Urgent);
         self.queue(subject, priority, &record::framed(record::KIND_BATCH, batch), NO_LIMIT);
     }
-}
-
-fn collecting_time(log: &OutgoingLog) -> f64 {
-    (COLLECTING.0 * log.cursors.len() as f64).max(COLLECTING.1)
 }
