@@ -84,8 +84,9 @@ impl EngineConfig {
     pub const MAX_MESSAGE: usize = 64 << 10;
     /// Maximum size of a broadcast that members of release 0.2 can receive, in bytes. It must fit into one datagram.
     pub const MAX_GOSSIPED: usize = 850;
-    /// Lowest and highest supported version of the protocol. Version 2 has logs of messages, and tags.
-    pub const VERSIONS: (u8, u8) = (1, 2);
+    /// Lowest and highest supported version of the protocol. Version 2 (release 0.3) has logs of messages, and tags. Version 3 is
+    /// that of release 0.4.
+    pub const VERSIONS: (u8, u8) = (1, 3);
 
     /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {

@@ -1,6 +1,6 @@
 //! Tests of clusters that mix releases with different protocol versions.
 
-use palaver_gossip::engine::Event;
+use palaver_gossip::engine::{EngineConfig, Event};
 use palaver_sim::{LinkQuality, World, configuration};
 
 /// Start four nodes with version 1 and one with `versions`, and return the refusals that each node reports.
@@ -21,9 +21,11 @@ fn meet(versions: (u8, u8)) -> (World, Vec<(usize, &'static str)>) {
 
 #[test]
 fn nodes_of_protocol_versions_n_and_n_minus_1_form_one_cluster() {
-    let (world, refusals) = meet((1, 2));
-    assert_eq!((world.views(), refusals), (1, vec![]));
-    assert!(world.nodes.iter().all(|node| node.engine.as_ref().unwrap().size() == 5));
+    for versions in [(1, 2), EngineConfig::VERSIONS] {
+        let (world, refusals) = meet(versions);
+        assert_eq!((world.views(), refusals), (1, vec![]));
+        assert!(world.nodes.iter().all(|node| node.engine.as_ref().unwrap().size() == 5));
+    }
 }
 
 #[test]
