@@ -1,16 +1,17 @@
-"""A cluster of processes on loopback that send and read broadcasts, and the least work that the same broadcasts need.
+"""A cluster of processes on loopback that send and read broadcasts.
 
-Each process runs this file and imports only `palaver.core`. It executes the methods of `Member` that its parent names.
+Each process runs this file. Its parent names a subclass of `Member`, and then the methods that the process executes.
 """
 
 from __future__ import annotations
 
+import asyncio
 import select
-import socket
 import struct
 import subprocess
 import sys
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -22,20 +23,18 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import (
+    AsyncCluster,
     BroadcastReceived,
     BroadcastsLost,
     CapacityError,
     ClusterDriver,
     KeyManager,
-    PairwiseLinks,
     Suspected,
 )
 
 MESSAGE_BYTES: Final = 100
 HEADER: Final = struct.Struct("<Qd")
 """Start of each message: its index, and `time.monotonic` at the origin, which is the same clock in all processes."""
-BATCH_MESSAGES: Final = 9
-"""Number of messages of `MESSAGE_BYTES` in a full batch."""
 TIMEOUT: Final = 2 * TIMEOUT_SECONDS
 """Longest wait for a join or for the next event, in seconds."""
 MIN_PAUSE: Final = 1.0
@@ -96,49 +95,49 @@ class Tally:
                 self.pauses.append(now - self.ended)
             self.ended = now
 
+    def add(self, payload: bytes) -> None:
+        """Count one message without looking at the clock."""
+        if HEADER.unpack_from(payload)[0] != self.received:
+            self.misplaced += 1
+        self.received += 1
 
-class Member:
-    """Member of the cluster with the default settings, in a process of its own."""
 
-    def __init__(self, driver: ClusterDriver) -> None:
-        self._driver = driver
-        self._poll = select.poll()
+class Member(ABC):
+    """Origin or reader of broadcasts, in a process of its own. Its resources end with `stack`."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack = stack
         self._tally, self._cpu_at_start = Tally(), 0.0
 
-    def start(self, seeds: Sequence[str]) -> str:
-        self._driver.start("127.0.0.1:0", seeds=seeds)
-        self._poll.register(self._driver.fd, select.POLLIN)
-        return self._driver.address
+    @abstractmethod
+    def start(self, seeds: Sequence[Any]) -> object:
+        """Start the origin if `seeds` is empty, and otherwise a reader. Return the seed for the readers."""
 
+    @abstractmethod
     def wait_for_members(self, count: int) -> None:
-        def have_joined() -> bool:
-            return sum(member.status == "alive" and bool(member.address) for member in self._driver.members()) >= count
+        """Wait until the origin's messages reach the other `count - 1` members."""
 
-        poll_until(have_joined, f"{count} members have joined", TIMEOUT, pause=count / 200)
-        self._driver.drain()
+    @abstractmethod
+    def send(self, source: Iterable[bytes]) -> None:
+        """Broadcast the messages, and wait for room whenever the readers are behind."""
 
-    def send(self, count: int, size: int, rate: float | None) -> None:
+    @abstractmethod
+    def read(self, count: int) -> None:
+        """Read into the tally until `count` messages have arrived or have been reported as lost."""
+
+    def broadcast(self, count: int, size: int, rate: float | None) -> None:
         """Broadcast at `rate` a second, or as fast as the readers allow."""
-        tally = self._begin(Tally(began=time.monotonic()))
+        self._begin(Tally(began=time.monotonic()))
         source = messages(count, size)
-        for _ in paced(count, rate) if rate else range(count):
-            message = next(source)
-            while True:
-                try:
-                    self._driver.broadcast(message)
-                    break
-                except CapacityError:
-                    self._read(tally)
+        self.send((next(source) for _ in paced(count, rate)) if rate else source)
 
     def receive(self, count: int, keeps_latencies: bool) -> None:
-        """Read until `count` messages have arrived or have been reported as lost."""
-        tally = self._begin(Tally(keeps_latencies))
-        while tally.received + tally.lost < count:
-            self._read(tally)
+        self._begin(Tally(keeps_latencies))
+        self.read(count)
+        self._tally.ended = time.monotonic()
 
     def finish(self) -> dict[str, Any]:
-        """Return the fields of the latest tally. Call when all readers are done, because the native thread works until then."""
-        self._tally.count(self._driver.drain())
+        """Return the fields of the latest tally. Call when all readers are done, because native threads work until then."""
         self._tally.cpu_seconds = time.process_time() - self._cpu_at_start
         return vars(self._tally)
 
@@ -146,14 +145,84 @@ class Member:
         """Return a size of proc_pid_status(5), such as VmRSS, in bytes."""
         return int(Path("/proc/self/status").read_text().partition(f"{name}:")[2].split()[0]) * 1024
 
-    def _begin(self, tally: Tally) -> Tally:
+    def _begin(self, tally: Tally) -> None:
         self._tally, self._cpu_at_start = tally, time.process_time()
-        return tally
 
-    def _read(self, tally: Tally) -> None:
+
+def wait_for_view(cluster: AsyncCluster | ClusterDriver, count: int) -> None:
+    def have_joined() -> bool:
+        return sum(member.status == "alive" and bool(member.address) for member in cluster.members()) >= count
+
+    poll_until(have_joined, f"{count} members have joined", TIMEOUT, pause=count / 200)
+
+
+class DriverMember(Member):
+    """`ClusterDriver` with the default settings. Its tally also has latencies, pauses and suspicions."""
+
+    def start(self, seeds: Sequence[str]) -> str:
+        self._driver, self._poll = self._stack.enter_context(ClusterDriver(KeyManager())), select.poll()
+        self._driver.start("127.0.0.1:0", seeds=seeds)
+        self._poll.register(self._driver.fd, select.POLLIN)
+        return self._driver.address
+
+    def wait_for_members(self, count: int) -> None:
+        wait_for_view(self._driver, count)
+        self._driver.drain()
+
+    def send(self, source: Iterable[bytes]) -> None:
+        for message in source:
+            while True:
+                try:
+                    self._driver.broadcast(message)
+                    break
+                except CapacityError:
+                    self._wait_for_events()
+
+    def read(self, count: int) -> None:
+        while self._tally.received + self._tally.lost < count:
+            self._wait_for_events()
+
+    def finish(self) -> dict[str, Any]:
+        self._tally.count(self._driver.drain())
+        return super().finish()
+
+    def _wait_for_events(self) -> None:
+        tally = self._tally
         if not self._poll.poll(TIMEOUT * 1e3):
             raise TimeoutError(f"no event for {TIMEOUT:g} s, after {tally.received} messages and {tally.lost} lost")
         tally.count(self._driver.drain())
+
+
+class AsyncMember(Member):
+    """`AsyncCluster` with the default settings, on the standard library's event loop."""
+
+    def start(self, seeds: Sequence[str]) -> str:
+        self._run = self._stack.enter_context(asyncio.Runner()).run
+        self._cluster = self._run(AsyncCluster("127.0.0.1:0", seeds=seeds).__aenter__())
+        self._stack.callback(lambda: self._run(self._cluster.__aexit__()))
+        return self._cluster.address
+
+    def wait_for_members(self, count: int) -> None:
+        wait_for_view(self._cluster, count)
+
+    def send(self, source: Iterable[bytes]) -> None:
+        async def send_all() -> None:
+            for message in source:
+                await self._cluster.broadcast(message)
+
+        self._run(send_all())
+
+    def read(self, count: int) -> None:
+        async def read_all(tally: Tally) -> None:
+            async for event in self._cluster:
+                if type(event) is BroadcastReceived:
+                    tally.add(event.payload)
+                elif type(event) is BroadcastsLost:
+                    tally.lost += event.count
+                if tally.received + tally.lost >= count:
+                    return
+
+        self._run(read_all(self._tally))
 
 
 class Run(NamedTuple):
@@ -178,6 +247,11 @@ class Run(NamedTuple):
         return sum(member.cpu_seconds for member in (self.origin, *self.readers)) / self.sent * 1e6
 
     @property
+    def delivery_cost(self) -> float:
+        """Share of one reader in `cost`, in microseconds."""
+        return self.cost / len(self.readers)
+
+    @property
     def suspicions(self) -> int:
         return sum(member.suspicions for member in (self.origin, *self.readers))
 
@@ -197,15 +271,16 @@ class Run(NamedTuple):
 
 
 class MemberProcess:
-    """Process that runs a `Member`, and ends with `stack`."""
+    """Process that runs a member of the given class, and ends with `stack`."""
 
-    def __init__(self, stack: ExitStack) -> None:
+    def __init__(self, stack: ExitStack, kind: type[Member]) -> None:
         self._connection, theirs = Pipe()
         stack.enter_context(self._connection)
         with theirs:
             command = [sys.executable, __file__, str(theirs.fileno())]
             process = stack.enter_context(subprocess.Popen(command, pass_fds=[theirs.fileno()]))
         stack.callback(process.kill)
+        self._connection.send(kind)
 
     def begin(self, method: str, *arguments: object) -> None:
         """Call a method of the member without waiting for its `result`."""
@@ -232,7 +307,7 @@ class BroadcastCluster(NamedTuple):
         """Broadcast `count` messages, and wait until all readers have read them."""
         for reader in self.readers:
             reader.begin("receive", count, keeps_latencies)
-        self.origin.call("send", count, size, rate)
+        self.origin.call("broadcast", count, size, rate)
         for reader in self.readers:
             reader.result()
         origin, *readers = (Tally(**member.call("finish")) for member in (self.origin, *self.readers))
@@ -243,10 +318,10 @@ class BroadcastCluster(NamedTuple):
 
 
 @contextmanager
-def broadcast_cluster(size: int) -> Iterator[BroadcastCluster]:
+def broadcast_cluster(size: int, kind: type[Member] = DriverMember) -> Iterator[BroadcastCluster]:
     """Start `size` members, and wait until each of them knows all others."""
     with ExitStack() as stack:
-        origin, *readers = members = [MemberProcess(stack) for _ in range(size)]
+        origin, *readers = members = [MemberProcess(stack, kind) for _ in range(size)]
         seed = origin.call("start", [])
         for reader in readers:
             reader.call("start", [seed])
@@ -255,51 +330,13 @@ def broadcast_cluster(size: int) -> Iterator[BroadcastCluster]:
         for member in members:
             member.result()
         cluster = BroadcastCluster(origin, readers)
-        cluster.run(BATCH_MESSAGES).verified()  # the first packet to a member includes a key exchange
+        cluster.run(10).verified()  # the first packet to a member includes a key exchange
         yield cluster
 
 
-def floor_cost(count: int, readers: int) -> float:
-    """Return the processor time for one message, in microseconds, of only the work that no implementation can avoid.
-
-    One thread signs each full batch once, and for each reader seals it, sends it over loopback, receives it, opens it and creates
-    its events. Messages are made and checked as in `Member`. There are no acknowledgements, timers, queues or switches between
-    threads, and as in the product, a reader does not verify the signature of a batch that comes from its origin. The loop is in
-    Python, and nothing is subtracted for that.
-    """
-    keys = KeyManager()
-    origin_id, origin_links = keys.node_id, PairwiseLinks(keys)
-    head = bytes(26) + keys.public_key  # as long as the head of a batch in rust/gossip/src/engine/batch.rs
-    length = MESSAGE_BYTES.to_bytes(2, "little")
-    stride = len(length) + MESSAGE_BYTES
-    starts = range(len(head) + len(length), len(head) + BATCH_MESSAGES * stride, stride)
-    batches = max(1, count // BATCH_MESSAGES)
-    source = messages(batches * BATCH_MESSAGES, MESSAGE_BYTES)
-    with ExitStack() as stack:
-        sender = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-        sender.bind(("127.0.0.1", 0))
-        peers = []
-        for _ in range(readers):
-            receiver = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-            receiver.bind(("127.0.0.1", 0))
-            links = PairwiseLinks(KeyManager())
-            links.establish(origin_links.hello)
-            peers.append((origin_links.establish(links.hello), receiver.getsockname(), receiver, links, Tally()))
-        began = time.process_time()
-        for _ in range(batches):
-            batch = length.join([head, *(next(source) for _ in starts)])
-            batch += keys.sign(batch)
-            for peer_id, address, receiver, links, tally in peers:
-                sender.sendto(origin_links.seal(peer_id, batch), address)
-                opened = links.open(receiver.recv(2048)).payload
-                tally.count([BroadcastReceived(origin_id, False, opened[at : at + MESSAGE_BYTES], 0) for at in starts])
-        seconds = time.process_time() - began
-    return seconds / Run(batches * BATCH_MESSAGES, Tally(), [tally for *_, tally in peers]).verified().sent * 1e6
-
-
 def serve(parent: Connection) -> None:
-    with ClusterDriver(KeyManager()) as driver, suppress(EOFError, KeyboardInterrupt):
-        member = Member(driver)
+    with ExitStack() as stack, suppress(EOFError, KeyboardInterrupt):
+        member = parent.recv()(stack)
         while True:
             method, arguments = parent.recv()
             parent.send(getattr(member, method)(*arguments))

@@ -1,8 +1,8 @@
-"""Rate, latency and memory of broadcasts among real processes on loopback.
+"""Cost, rate, latency and memory of broadcasts among real processes on loopback, beside Zenoh, ZeroMQ and plain TLS.
 
     make bench-broadcasts                    # some minutes; prints the table
     make bench-broadcasts ARGS=--write       # and writes it to docs/internals/benchmarks.md
-    make bench-broadcasts ARGS="--only rate" # measures one part
+    make bench-broadcasts ARGS="--only cost" # measures one part
 
 A run fails if a member that keeps reading misses a message, or gets one twice or out of order.
 """
@@ -12,21 +12,55 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple
 
-from broadcast_members import BroadcastCluster, Tally, broadcast_cluster, floor_cost
-from page import Row, Section, check_condition, describe_origin, format_ratio, options, report, row_with_verdict
+from broadcast_members import AsyncMember, BroadcastCluster, Member, Tally, broadcast_cluster
+from broadcast_rivals import CurveMember, TlsMember, ZenohMember
+from page import (
+    Row,
+    Section,
+    check_bars,
+    check_condition,
+    describe_origin,
+    format_ratio,
+    options,
+    report,
+    row_with_verdict,
+)
 
 MEMBERS: Final = 5
+ZENOH: Final = "Zenoh with TLS"
+RIVALS: Final[dict[str, type[Member]]] = {
+    ZENOH: ZenohMember,
+    "pyzmq with CURVE": CurveMember,
+    "plain TLS streams": TlsMember,
+}
+
+
+class MessageSize(NamedTuple):
+    label: str
+    size: int
+    messages: int
+    """Messages of one round. They take several times the origin's log, so the figures include back-pressure."""
+    bars: tuple[float, float]
+    """Bar and goal of the ratio to Zenoh."""
+
+
+SIZES: Final = (
+    MessageSize("100 B", 100, 200_000, (1.0, 0.8)),
+    MessageSize("1 KiB", 1 << 10, 60_000, (1.5, 1.0)),
+    MessageSize("64 KiB", 64 << 10, 2_000, (1.5, 1.0)),
+)
 
 
 class WorkAmount(NamedTuple):
     """Amounts of work of one run."""
 
     rounds: int = 7
-    rate_messages: int = 90_000
-    """Messages of one round. They take more than twice the origin's log, so the rate includes back-pressure."""
+    message_share: float = 1.0
+    """Share of the messages of `SIZES` that a round sends."""
     large_cluster: int = 100
     large_cluster_messages: int = 20_000
     bursts: int = 21
@@ -34,25 +68,33 @@ class WorkAmount(NamedTuple):
     stop_seconds: float = 60.0
 
 
-QUICK: Final = WorkAmount(1, 900, 6, 90, 1, 10, 0.1)
+QUICK: Final = WorkAmount(1, 0.005, 6, 90, 1, 10, 0.1)
 
 
-def measure_rate(amount: WorkAmount) -> Iterator[Row]:
-    """Send as fast as the readers allow, by turns with the physical limit."""
-    with broadcast_cluster(MEMBERS) as cluster:
-        pairs = [
-            (cluster.run(amount.rate_messages).verified(), floor_cost(amount.rate_messages // 4, MEMBERS - 1))
-            for _ in range(amount.rounds)
-        ]
-    rates = [run.rate for run, _ in pairs]
-    spread = f" ({min(rates):,.0f} to {max(rates):,.0f})"
-    yield row_with_verdict(f"{MEMBERS} members: messages a second", median(rates), ",.0f", 30_000, 50_000, spread)
-    ratio = geometric_mean(run.cost / floor for run, floor in pairs)
-    ours, limit = median(run.cost for run, _ in pairs), median(floor for _, floor in pairs)
-    check = check_condition("≤ 3", ratio <= 3)
-    yield Row("CPU per broadcast", f"{ours:.1f} µs", f"physical limit: {limit:.1f} µs", format_ratio(ratio), check)
-    origin = median(run.origin.cpu_seconds / run.sent for run, _ in pairs) * 1e6
-    yield Row("… of that, at the origin", f"{origin:.1f} µs", is_published=False)
+def measure_cost(amount: WorkAmount) -> Iterator[Row]:
+    """Send as fast as the readers allow, by turns with the rivals. A rival that cannot be installed or started is left out."""
+    with ExitStack() as stack:
+        ours, rivals = stack.enter_context(broadcast_cluster(MEMBERS, AsyncMember)), {}
+        for name, kind in RIVALS.items():
+            try:
+                rivals[name] = stack.enter_context(broadcast_cluster(MEMBERS, kind))
+            except RuntimeError:
+                yield Row("CPU per delivery", "", f"{name}: not measured")
+        for label, size, messages, bars in SIZES:
+            count = round(messages * amount.message_share)
+            rounds = [
+                [cluster.run(count, size=size).verified() for cluster in (ours, *rivals.values())]
+                for _ in range(amount.rounds)
+            ]
+            our_runs, *rival_runs = zip(*rounds, strict=True)
+            cost, rate = median(run.delivery_cost for run in our_runs), median(run.rate for run in our_runs)
+            for name, runs in zip(rivals, rival_runs, strict=True):
+                ratios = [run.cost / theirs.cost for run, theirs in zip(our_runs, runs, strict=True)]
+                baseline = f"{name}: {median(run.delivery_cost for run in runs):,.1f} µs"
+                ratio = format_ratio(geometric_mean(ratios), (min(ratios), max(ratios)))
+                check = check_bars(geometric_mean(ratios), bars if name == ZENOH else None)
+                yield Row(f"CPU per delivery of {label}", f"{cost:,.1f} µs", baseline, ratio, check)
+            yield Row(f"… messages of {label} a second", f"{rate:,.0f} ({rate * size / 1e6:,.0f} MB/s)")
 
 
 def measure_large_cluster(amount: WorkAmount) -> Iterator[Row]:
@@ -99,7 +141,7 @@ def measure_stopped_reader(amount: WorkAmount) -> Iterator[Row]:
 
 
 PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
-    "rate": measure_rate,
+    "cost": measure_cost,
     "large": measure_large_cluster,
     "burst": measure_burst,
     "latency": measure_latency,
@@ -110,12 +152,13 @@ PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
 def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
+    parser.add_argument("--rounds", type=int, default=WorkAmount().rounds, help="rounds of the part `cost`")
     chosen = parser.parse_args()
     if chosen.write and (chosen.quick or chosen.only):
         parser.error("--write needs a complete run")
     rows: list[Row] = []
     for name in chosen.only or PARTS:
-        rows += PARTS[name](QUICK if chosen.quick else WorkAmount())
+        rows += PARTS[name](QUICK if chosen.quick else WorkAmount(rounds=chosen.rounds))
         print(f"{name} done, at a load average of {os.getloadavg()[0]:.1f}", file=sys.stderr, flush=True)
     return report(Section("broadcasts", describe_origin("bench-broadcasts"), rows), chosen)
 

@@ -20,6 +20,8 @@ class Certificate(NamedTuple):
     """PEM file with a P-256 key and its certificate."""
     trust: Tls
     """Options of clients that make a full handshake for every connection, as new users do."""
+    authority: bytes
+    """Certificate of the issuer, in PEM."""
 
 
 def issue_certificate(stack: ExitStack) -> Certificate:
@@ -28,4 +30,4 @@ def issue_certificate(stack: ExitStack) -> Certificate:
     file = Path(stack.enter_context(TemporaryDirectory(prefix="palaver-"))) / "certificate.pem"
     authority.issue_cert(HOST).private_key_and_cert_chain_pem.write_to_path(file)
     root = ssl.PEM_cert_to_DER_cert(authority.cert_pem.bytes().decode())
-    return Certificate(file, Tls(HOST, (root,), resumes=False))
+    return Certificate(file, Tls(HOST, (root,), resumes=False), authority.cert_pem.bytes())

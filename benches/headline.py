@@ -23,7 +23,9 @@ from statistics import geometric_mean, median
 from typing import Final, NamedTuple
 
 import uvloop
-from broadcast_members import MESSAGE_BYTES, broadcast_cluster, floor_cost
+from broadcast_members import AsyncMember, broadcast_cluster
+from broadcast_rivals import TlsMember
+from broadcasts import MEMBERS, SIZES
 from call_setup import fill, measured_node
 from compare_core import format_figure, measure_python
 from compare_gateway import FANOUT, JOIN, PLAIN, RELAY, Comparison, measure_life
@@ -70,15 +72,15 @@ class WorkAmount(NamedTuple):
     """Receivers of each media packet."""
     media_pairs: int = 8
     media_seconds: float = 1.0
-    broadcast_pairs: int = 7
-    broadcasts: int = 90_000
-    """Messages of one measurement. They take more than twice the origin's log, so the figure includes back-pressure."""
+    broadcast_pairs: int = 5
+    broadcast_share: float = 0.5
+    """Share of the messages of `broadcasts.SIZES` that one measurement sends."""
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
 
 
-QUICK: Final = WorkAmount(QUICK_EFFORT, 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 900, (60, 3), 0.3)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 0.005, (60, 3), 0.3)
 """Bursts are long, because a busy machine may have no time for a server in a short one."""
 
 
@@ -230,15 +232,17 @@ def measure_core(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigur
 
 
 def measure_broadcasts(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
-    """Compare five processes with a loop that only signs, seals, sends, receives and opens the same batches."""
-    pairs, rates = [], []
-    with broadcast_cluster(5) as cluster:
-        for _ in rounds(amount.broadcast_pairs):
-            run = cluster.run(amount.broadcasts).verified()
-            pairs.append(CostPair(run.cost, floor_cost(amount.broadcasts // 4, len(cluster.readers))))
-            rates.append(run.rate)
-    what = f"broadcast of {MESSAGE_BYTES} bytes among 5 processes, {median(rates):,.0f} a second on one core"
-    yield HeadlineFigure(what, "signature, cipher, system calls and Python objects alone", pairs)
+    """Compare five processes with `AsyncCluster` with five that send the same messages over plain TLS streams."""
+    with broadcast_cluster(MEMBERS, AsyncMember) as ours, broadcast_cluster(MEMBERS, TlsMember) as theirs:
+        for label, size, messages, _ in SIZES:
+            count = round(messages * amount.broadcast_share)
+            pairs = [
+                CostPair(*(cluster.run(count, size=size).verified().delivery_cost for cluster in (ours, theirs)))
+                for _ in rounds(amount.broadcast_pairs)
+            ]
+            yield HeadlineFigure(
+                f"broadcast of {label} among {MEMBERS} processes, each reader", "plain TLS streams", pairs
+            )
 
 
 def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
@@ -347,9 +351,8 @@ def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, fold
         " uvloop also parses messages. Neither relay checks tokens, limits or permissions.",
         "Two workers share one core, so a ratio of 2 would mean that a second core adds nothing. The join of a room includes"
         " leaving it, and both rooms list 50 participants.",
-        "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline is"
-        " one thread that signs each batch of nine messages, and for each reader seals, sends, receives and opens the batch and"
-        " creates the events. The baseline has no acknowledgements, queues or switches between threads.",
+        "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline"
+        " writes the same messages to a buffered TLS stream for each reader, without an event loop, membership or repair.",
         "The set-up of a call includes the joins, ICE, DTLS and all offers for microphones and cameras, but no media.",
     ]
     if foreign > BUSY_SHARE:

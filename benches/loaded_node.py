@@ -51,7 +51,7 @@ class LoadedNode:
     ) -> None:
         self._trust = None
         if tls:
-            file, self._trust = issue_certificate(stack)
+            file, self._trust, _ = issue_certificate(stack)
             flags = ("--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}", *flags)
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")

@@ -18,6 +18,7 @@ UV: Final = "uv>=0.13,<0.14"
 
 PYTHON_LOCKS: Final = {
     "tests/locks/tools.txt": ("pyproject.toml", "--extra=dev", "--extra=dist"),
+    "tests/locks/broadcast-rivals.txt": ("tests/locks/broadcast-rivals.in",),
     "tests/locks/livekit-agents.txt": ("tests/locks/livekit-agents.in",),
     # With Palaver's own dependencies, the lock also shows that both packages fit into one environment.
     "tests/locks/pipecat.txt": ("tests/locks/pipecat.in", "pyproject.toml"),

@@ -35,6 +35,8 @@ FIGURES = (
     "Ed25519",
     "signature",
     "broadcast",
+    "broadcast",
+    "broadcast",
     "media",
     "set-up",
     "set-up",
@@ -60,7 +62,10 @@ def test_benchmark_report_has_every_headline_figure_in_its_table_and_its_chart(t
 
 def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "broadcasts.py", "--quick"], text=True)
-    for row in ("5 members", "physical limit", "suspicions", "burst", "single message", "one reader stops", "pauses"):
+    for size in ("100 B", "1 KiB", "64 KiB"):
+        rows = re.findall(rf"CPU per delivery of {size} +\| [\d,.]+ µs +\| (\w+)[^|]+ µs +\| \d", output)
+        assert rows == ["Zenoh", "pyzmq", "plain"], output
+    for row in ("suspicions", "burst", "single message", "one reader stops", "pauses"):
         assert row in output
 
 
