@@ -21,6 +21,7 @@ from palaver.core.async_cluster import AsyncCluster
 from palaver.core.errors import *
 from palaver.core.events import *
 from palaver.core.types import *
+from palaver.errors import PalaverError
 
 __all__ = [
     "Alone", "ArgumentError", "Beat", "Blocked", "BroadcastBuffer", "BroadcastReceived", "BroadcastsLost",
@@ -38,6 +39,8 @@ __all__ += [
     "AsyncCluster", "MessageReceived", "MessagesUnconfirmed", "ReplyReceived", "RequestError", "RequestFailed",
     "RequestReceived", "Tags", "Writable",
 ]  # fmt: skip
+
+__all__ += ["PalaverError"]
 
 # New code imports the message path from palaver.native.
 __all__ += [

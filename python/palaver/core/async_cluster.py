@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import ipaddress
+import itertools
 import logging
+import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
 from palaver.core._native import ClusterDriver, KeyManager
+from palaver.core.credentials import IDENTITY_FILE, admission_by_secret, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import (
     BroadcastReceived,
     BroadcastsLost,
     Event,
+    IdentityConflict,
     Joined,
     Member,
     MessageReceived,
@@ -25,13 +31,30 @@ from palaver.core.events import (
     Stopped,
     Writable,
 )
+from palaver.errors import SettingsError
+from palaver.storage.private_file import lock_directory
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
-RequestHandler = Callable[[str, bytes], Awaitable[bytes]]
+Payload = bytes | bytearray | memoryview
+RequestHandler = Callable[[str, bytes], Awaitable[Payload]]
 """Coroutine function that takes the id of the asking member and the payload of its request, and returns the reply."""
 
+DEFAULT_CLUSTER: Final = "palaver"
+"""Name of the cluster if the program gives none, as in `ClusterDriver`."""
+MAX_PAYLOAD_BYTES: Final = 64 << 10
+"""Maximum size of a payload. The driver checks it for messages to other members."""
+MAX_OWN_BYTES: Final = 4 << 20
+"""Size of the unread messages of a member to itself at which `send` waits."""
+OWN_MESSAGE_OVERHEAD: Final = 256
+"""Bytes that each message of a member to itself counts in addition to its payload, so that empty ones are bounded, too."""
+NO_TIMEOUT: Final = 365 * 86_400.0
+"""Seconds that the driver, which takes only finite times, gets for a timeout of None."""
+DEPARTURE_SECONDS: Final = 1.0
+"""Time that `leave` has for the departure if request handlers have used up its timeout."""
+LEAVING: Final = "the member is leaving"
+"""Text of a refusal that the asking member reports as `unreachable`, because another member should get the request."""
 MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
@@ -40,6 +63,9 @@ SENDS_PER_TURN: Final = 256
 """Number of messages after which a task that sends without a pause lets other tasks run."""
 _MESSAGES: Final = (BroadcastReceived, BroadcastsLost, MessageReceived)
 """Events that keep their room in the driver's queue until the program has read them."""
+_ADMISSION_OPTIONS: Final = ("authorities", "allowed_keys", "administrators", "ticket")
+_UNAVAILABLE: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
+"""Errors for an address that another process has, or that belongs to another machine."""
 
 
 class AsyncCluster:
@@ -53,73 +79,134 @@ class AsyncCluster:
 
     def __init__(
         self,
-        bind: str = "127.0.0.1:0",
+        bind: str | Sequence[str] = "127.0.0.1:0",
         *,
         seeds: Sequence[str] = (),
         name: str = "",
         tags: Mapping[str, str] | None = None,
         on_request: RequestHandler | None = None,
         keys: KeyManager | None = None,
+        secret: str | bytes | None = None,
         advertise: str | None = None,
-        join_timeout: float = 5.0,
+        join_timeout: float | None = 5.0,
         **options: Any,
     ) -> None:
-        """Create a member that has not started. Raise ArgumentError.
+        """Create a member that has not started. Raise ArgumentError, or OSError if the key in `state_dir` cannot be used.
 
-        `bind`, `advertise` and `seeds` are those of `ClusterDriver.start`, and `options` those of `ClusterDriver`. Without
-        `keys`, the member gets a new identity. Entering waits at most `join_timeout` seconds for a seed, and the member then
-        continues to try in the background.
+        `bind`, `advertise` and `seeds` are those of `ClusterDriver.start`, and may have host names. Of several addresses to
+        bind, the member takes the first that is free on this machine. `options` are those of `ClusterDriver`.
+
+        Without `keys`, the member has the key in its `state_dir`, or else a new one. `secret` admits exactly the members that
+        have the same one. Entering waits at most `join_timeout` seconds for a seed, and the member then continues to try in
+        the background.
         """
+        self._binds = [bind] if isinstance(bind, str) else list(bind)
+        if not self._binds or (len(self._binds) > 1 and advertise is not None):
+            raise ArgumentError("`bind` needs at least one address, and exactly one if there is `advertise`")
+        keys = keys or _default_keys(options.get("state_dir"))
+        if secret is not None:
+            if given := [option for option in _ADMISSION_OPTIONS if options.get(option) is not None]:
+                raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
+            options |= admission_by_secret(secret, options.get("cluster", DEFAULT_CLUSTER), keys)
         options.setdefault("takes_links", False)
-        self.driver = ClusterDriver(keys or KeyManager(), name=name, tags=dict(tags or {}), **options)
+        self.driver = ClusterDriver(keys, name=name, tags=dict(tags or {}), **options)
         """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
         self.has_joined = False
         """Whether a seed has answered."""
-        self._start = partial(self.driver.start, bind, advertise=advertise, seeds=seeds)
+        self._node_id = self.driver.node_id
+        self._advertise = advertise
+        self._seeds = seeds
+        self._admits_any_program = all(options.get(each) is None for each in ("cluster", "authorities", "allowed_keys"))
         self._join_timeout = join_timeout if seeds else 0.0
         self._on_request = on_request
         self._events: deque[Event] = deque()
         self._other_events = 0
+        self._own_bytes = 0
         self._has_news = asyncio.Event()
         self._is_writable = asyncio.Event()
         self._has_started = False
-        self._has_stopped = False
+        self._has_conflict = False
+        self._is_leaving = False
+        self._stop_reason: str | None = None
         self._sends = 0
+        self._own_request_ids = itertools.count(-1, -1)  # the driver's ids are not negative
         self._replies: dict[int, asyncio.Future[bytes]] = {}
         self._handlers: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Self:
         """Start the member, and wait for the join. Raise what `ClusterDriver.start` raises."""
-        self._start()
+        await self._start()
         self._has_started = True
         asyncio.get_running_loop().add_reader(self.driver.fd, self._drain)
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._join_timeout):
-                    while not (self.has_joined or self._has_stopped):
+                    while not (self.has_joined or self._stop_reason):
                         await self._wait_for_news()
         except BaseException:
             self._close()
             raise
         return self
 
+    async def _start(self) -> None:
+        """Start the driver at the first address that is free on this machine."""
+        advertise = self._advertise and await _resolve_address(self._advertise)
+        for bind in self._binds:
+            try:
+                self.driver.start(await _resolve_address(bind), advertise=advertise, seeds=self._seeds)
+            except OSError as error:
+                is_unavailable = isinstance(error, socket.gaierror) or error.errno in _UNAVAILABLE
+                if len(self._binds) == 1 or not is_unavailable:
+                    raise
+                continue
+            if self._admits_any_program and not bind.endswith(":0"):
+                log.warning(
+                    "the cluster member at %s has neither `cluster` nor `secret`: it can merge with the cluster of any other "
+                    "program that uses this port, or has used it",
+                    self.address,
+                )
+            return
+        raise OSError(errno.EADDRINUSE, f"none of these addresses is free on this machine: {', '.join(self._binds)}")
+
     async def __aexit__(self, *_: object) -> None:
         if not await self.leave():
-            log.warning("a cluster member has left before all of its messages were acknowledged")
+            log.warning(
+                "a cluster member has left before all of its messages were acknowledged and its requests answered"
+            )
 
-    async def leave(self, timeout: float = 5.0) -> bool:  # noqa: ASYNC109 - a timeout is no error here
-        """Flush, leave the cluster and stop. Return False if a member has not acknowledged a message in time."""
+    async def leave(self, timeout: float | None = 5.0) -> bool:  # noqa: ASYNC109 - a timeout is no error here
+        """Refuse new requests, finish the open ones, flush, leave the cluster and stop.
+
+        Return False if a request handler had to be cancelled, or a member has not acknowledged a message in time.
+        """
         self._check_started()
+        self._is_leaving = True
+        clock, timeout = asyncio.get_running_loop().time, _finite(timeout)
+        deadline = clock() + timeout
         try:
-            return await asyncio.to_thread(self.driver.leave, timeout)
+            has_answered = await self._wait_for_handlers(timeout)
+            remaining = max(deadline - clock(), min(timeout, DEPARTURE_SECONDS))
+            return await asyncio.to_thread(self.driver.leave, remaining) and has_answered and not self._has_conflict
         finally:
             self._close()
-            if cancelled := self._handlers - {asyncio.current_task()}:
-                await asyncio.wait(cancelled, timeout=timeout)
+            await self._wait_for_handlers(timeout)
+
+    async def _wait_for_handlers(self, seconds: float) -> bool:
+        """Wait for the open requests, except one that has called `leave`. Return whether all have ended."""
+        handlers = self._handlers - {asyncio.current_task()}
+        return not handlers or not (await asyncio.wait(handlers, timeout=seconds))[1]
 
     def _check_started(self) -> None:
         if not self._has_started:
             raise StoppedError("the member has not been started: enter it with `async with`")
+
+    def _check_running(self) -> None:
+        self._check_started()
+        if self._stop_reason:
+            raise self._stopped_error()
+
+    def _stopped_error(self) -> StoppedError:
+        return StoppedError(f"this member has stopped: {self._stop_reason}")
 
     def _close(self) -> None:
         asyncio.get_running_loop().remove_reader(self.driver.fd)
@@ -130,7 +217,7 @@ class AsyncCluster:
 
     @property
     def node_id(self) -> str:
-        return self.driver.node_id
+        return self._node_id
 
     @property
     def address(self) -> str:
@@ -152,32 +239,71 @@ class AsyncCluster:
 
     # --- sending ---
 
-    async def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
-        """Send up to 64 KiB to all members, and wait for room first if necessary. A cancelled call has sent nothing."""
-        await self._with_room(self.driver.broadcast, payload, urgent=urgent)
+    async def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
+        """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
+        await self._with_room(self.driver.broadcast, _as_bytes(payload), urgent=urgent)
 
-    async def send(self, node_id: str, payload: bytes) -> None:
-        """Send up to 64 KiB to one member, and wait for room first if necessary. Raise ArgumentError for an unknown member."""
-        await self._with_room(self.driver.send, node_id, payload)
+    async def send(self, node_id: str, payload: Payload) -> None:
+        """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary.
 
-    async def request(self, node_id: str, payload: bytes, *, timeout: float = 5.0) -> bytes:  # noqa: ASYNC109
-        """Return the reply of a member's `on_request` to up to 64 KiB.
+        Raise ArgumentError for an unknown member.
+        """
+        if node_id == self._node_id:
+            await self._with_room(self._queue_own_message, _own_payload(payload))
+        else:
+            await self._with_room(self.driver.send, node_id, _as_bytes(payload))
+
+    async def request(self, node_id: str, payload: Payload, *, timeout: float | None = 5.0) -> bytes:  # noqa: ASYNC109
+        """Return the reply of a member's `on_request` to up to 64 KiB. The member may be this one.
 
         Raise TimeoutError, or RequestError if the member is lost, restarts, or refuses the request. The member may then have
         received the request, but never gets it twice.
         """
         async with asyncio.timeout(timeout):
-            id = await self._with_room(self.driver.request, node_id, payload, timeout=timeout)
+            if is_own := node_id == self._node_id:
+                self._check_running()
+                id, payload = next(self._own_request_ids), _own_payload(payload)
+            else:
+                id = await self._with_room(self.driver.request, node_id, _as_bytes(payload), timeout=_finite(timeout))
             reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
             self._replies[id] = reply
+            handler = self._answer(RequestReceived(node_id, id, bytes(payload))) if is_own else None
             try:
                 return await reply
             finally:
                 del self._replies[id]
+                if handler is not None:
+                    handler.cancel()
 
-    async def flush(self, timeout: float = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
+    async def request_all(
+        self,
+        payload: Payload,
+        *,
+        tags: Mapping[str, str] | None = None,
+        timeout: float | None = 5.0,  # noqa: ASYNC109
+    ) -> dict[str, bytes | RequestError | TimeoutError]:
+        """Send a request to all members that have all of `tags`, including this one, and return the results by member id.
+
+        A result is the reply, or the error that `request` would raise. Members that are dead or have left are not asked.
+        """
+        payload = _own_payload(payload)
+
+        async def ask(node_id: str) -> bytes | RequestError | TimeoutError:
+            try:
+                return await self.request(node_id, payload, timeout=timeout)
+            except (RequestError, TimeoutError) as error:
+                return error
+            except ArgumentError as error:  # the member has gone meanwhile, or its release has no requests
+                return RequestError("unreachable", str(error))
+
+        members = (member for member in self.members() if member.status in ("alive", "suspect", "unreachable"))
+        ids = [member.node_id for member in members if (tags or {}).items() <= member.tags.items()]
+        return dict(zip(ids, await asyncio.gather(*map(ask, ids)), strict=True))
+
+    async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
         """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time."""
-        return await asyncio.to_thread(self.driver.flush, timeout)
+        self._check_running()
+        return await asyncio.to_thread(self.driver.flush, _finite(timeout))
 
     async def _with_room(self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
         self._sends += 1
@@ -188,7 +314,18 @@ class AsyncCluster:
                 return send(*arguments, **options)
             except CapacityError:
                 self._is_writable.clear()
+            except StoppedError:
+                self._check_running()  # raises an error with the reason
+                raise
             await self._is_writable.wait()
+
+    def _queue_own_message(self, payload: bytes) -> None:
+        self._check_running()
+        if self._own_bytes >= MAX_OWN_BYTES:
+            raise CapacityError("too many messages of this member to itself are unread")
+        self._own_bytes += len(payload) + OWN_MESSAGE_OVERHEAD
+        self._events.append(MessageReceived(self._node_id, payload))
+        self._has_news.set()
 
     # --- receiving ---
 
@@ -198,12 +335,15 @@ class AsyncCluster:
     async def __anext__(self) -> Event:
         """Return the next event. The last one is `Stopped`. Requests, replies and `Writable` are handled by this class."""
         while not self._events:
-            if self._has_stopped:
+            if self._stop_reason:
                 raise StopAsyncIteration
             self._check_started()
             await self._wait_for_news()
         event = self._events.popleft()
-        if isinstance(event, _MESSAGES):
+        if self._own_bytes and isinstance(event, MessageReceived) and event.origin == self._node_id:
+            self._own_bytes -= len(event.payload) + OWN_MESSAGE_OVERHEAD
+            self._is_writable.set()
+        elif isinstance(event, _MESSAGES):
             self.driver.release()
         else:
             self._other_events -= 1
@@ -220,6 +360,10 @@ class AsyncCluster:
             else:
                 self._handle(event)
         self._has_news.set()
+        if self._has_conflict and not self._stop_reason:
+            # The other members ignore this process. A departure would also remove the process that they accept.
+            log.error("the cluster member %s stops, because another process uses its key", self._node_id)
+            self._close()
 
     def _handle(self, event: Event) -> None:
         match event:
@@ -234,7 +378,11 @@ class AsyncCluster:
                 return
             case Joined():
                 self.has_joined = True
+            case IdentityConflict():
+                self._has_conflict = True
             case Stopped():
+                if self._has_conflict:
+                    event = Stopped(0, "another process uses its key")
                 self._stop(event)
         if self._other_events < MAX_OTHER_EVENTS:
             self._other_events += 1
@@ -243,13 +391,13 @@ class AsyncCluster:
         self._events.append(event)
 
     def _stop(self, event: Stopped) -> None:
-        self._has_stopped = True
+        self._stop_reason = event.why
         self._is_writable.set()
         for task in self._handlers:
             task.cancel()
         for reply in self._replies.values():
             if not reply.done():
-                reply.set_exception(StoppedError(f"this member has stopped: {event.why}"))
+                reply.set_exception(self._stopped_error())
 
     def _resolve(self, event: ReplyReceived | RequestFailed) -> None:
         reply = self._replies.get(event.request_id)
@@ -260,30 +408,95 @@ class AsyncCluster:
         elif event.why == "timeout":
             reply.set_exception(TimeoutError(f"member {event.node_id} has not replied in time"))
         else:
-            reply.set_exception(RequestError(event.why, event.text))
+            reply.set_exception(RequestError("unreachable" if event.text == LEAVING else event.why, event.text))
 
-    def _answer(self, request: RequestReceived) -> None:
-        if self._on_request is not None and len(self._handlers) < MAX_HANDLERS:
+    # --- answering ---
+
+    def _answer(self, request: RequestReceived) -> asyncio.Task[None] | None:
+        """Return the task that answers a request, or refuse the request and return None."""
+        if self._on_request is None:
+            reason = "the member has no on_request"
+        elif self._is_leaving:
+            reason = LEAVING
+        elif len(self._handlers) >= MAX_HANDLERS:
+            reason = "the member has too many requests"
+        else:
             task = asyncio.create_task(self._run_handler(self._on_request, request), name="request of a cluster member")
             self._handlers.add(task)
             task.add_done_callback(self._handlers.discard)
-            return
-        reason = "the member has no on_request" if self._on_request is None else "the member has too many requests"
+            return task
         with suppress(ArgumentError, CapacityError, StoppedError):  # the request then ends at its timeout
-            self.driver.refuse(request.origin, request.request_id, reason)
+            self._refuse(request, reason)
+        return None
 
     async def _run_handler(self, handler: RequestHandler, request: RequestReceived) -> None:
-        origin, id = request.origin, request.request_id
         reply = None
         try:
-            reply = await handler(origin, request.payload)
-            await self._with_room(self.driver.reply, origin, id, reply)
+            reply = await handler(request.origin, request.payload)
+            await self._with_room(self._reply, request, _as_bytes(reply))
         except Exception as error:
             is_handler_fault = reply is None
             # Both errors mean that this member or the one that has asked is gone.
             with suppress(ArgumentError, StoppedError):
                 text = f"{type(error).__name__}: {error}"[:1000].encode(errors="replace").decode()
-                await self._with_room(self.driver.refuse, origin, id, text)
+                await self._with_room(self._refuse, request, text)
                 is_handler_fault = True  # the refusal was accepted, so the reply itself was invalid
             if is_handler_fault:
                 log.exception("on_request has failed")
+
+    def _reply(self, request: RequestReceived, payload: bytes) -> None:
+        if request.origin == self._node_id:
+            self._resolve(ReplyReceived(request.origin, request.request_id, _own_payload(payload)))
+        else:
+            self.driver.reply(request.origin, request.request_id, payload)
+
+    def _refuse(self, request: RequestReceived, text: str) -> None:
+        if request.origin == self._node_id:
+            self._resolve(RequestFailed(request.origin, request.request_id, "refused", text))
+        else:
+            self.driver.refuse(request.origin, request.request_id, text)
+
+
+def _default_keys(state_dir: str | Path | None) -> KeyManager:
+    """Return the key pair that is stored in a state directory, or a new one if there is no directory."""
+    if not state_dir:
+        return KeyManager()
+    directory = Path(state_dir)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    try:
+        with lock_directory(directory):  # a second process must not replace the key that the first has just created
+            return load_or_create_keys(directory / IDENTITY_FILE)
+    except SettingsError as error:
+        raise OSError(str(error)) from None
+
+
+async def _resolve_address(address: str) -> str:
+    """Return `IP:PORT` for `HOST:PORT`, with IPv4 if the host has both families. Leave all else for the driver to check."""
+    host, _, port = address.rpartition(":")
+    with suppress(ValueError):
+        ipaddress.ip_address(host)
+        return address
+    if not host or ":" in host or not port.isdecimal():
+        return address
+    found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+    family, *_, (ip, *_) = min(found, key=lambda entry: entry[0] != socket.AF_INET)
+    return f"{ip}:{port}" if family == socket.AF_INET else f"[{ip}]:{port}"
+
+
+def _finite(timeout: float | None) -> float:
+    return NO_TIMEOUT if timeout is None else timeout
+
+
+def _as_bytes(payload: Payload) -> bytes:
+    """Copy a buffer, which its owner may change while the call waits for room."""
+    return bytes(payload) if isinstance(payload, (bytearray, memoryview)) else payload
+
+
+def _own_payload(payload: Payload) -> bytes:
+    """Return a payload for this member itself, after the checks that the driver makes for other receivers."""
+    payload = _as_bytes(payload)
+    if not isinstance(payload, bytes):
+        raise TypeError(f"a payload must be bytes, not {type(payload).__name__}")
+    if len(payload) > MAX_PAYLOAD_BYTES:
+        raise ArgumentError(f"a payload has at most {MAX_PAYLOAD_BYTES} bytes, not {len(payload)}; nothing was sent")
+    return payload

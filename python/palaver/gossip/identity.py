@@ -11,13 +11,14 @@ import msgspec
 from msgspec import Struct
 
 from palaver.core import KeyManager
+from palaver.core.credentials import IDENTITY_FILE as IDENTITY_FILE
+from palaver.core.credentials import load_or_create_keys, save_keys
 from palaver.errors import SettingsError
 from palaver.gossip.invitation import Invitation, MissingInvitation, read_invitation
 from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error
 from palaver.storage.private_file import read_private, write_private
 
-IDENTITY_FILE: Final = "identity"
 CREDENTIALS_FILE: Final = CREDENTIALS_PATH.name
 
 
@@ -52,18 +53,7 @@ class IdentityStore:
 
     def keys(self) -> KeyManager:
         """Return the node's key pair, which is created on first use. Raises SettingsError if the file is invalid."""
-        path = self.directory / IDENTITY_FILE
-        data = read_private(path)
-        if data is None:
-            keys = KeyManager()
-            self._write_key(keys)
-            return keys
-        try:
-            return KeyManager(bytes.fromhex(data.decode("ascii").strip()))
-        except ValueError:
-            raise SettingsError(
-                f"{path}: is not a node's key; restore it, or delete it to begin as a new node"
-            ) from None
+        return load_or_create_keys(self.directory / IDENTITY_FILE)
 
     def credentials(self) -> Credentials | None:
         """Return the stored credentials, or None.
@@ -109,7 +99,7 @@ class IdentityStore:
             raise SettingsError("the invitation has expired: request a new one (`palaver cluster invite`)")
         if not has_key:
             if invitation.private_key:
-                self._write_key(KeyManager(invitation.private_key))
+                save_keys(self.directory / IDENTITY_FILE, KeyManager(invitation.private_key))
             self._check_key(invitation)
         self.save(Credentials.of(invitation))
 
@@ -136,6 +126,3 @@ class IdentityStore:
         return is_newer or invitation.not_after < time.time() <= stored.not_after
 
     holds_later = has_newer_credentials  # name in release 0.2.0
-
-    def _write_key(self, keys: KeyManager) -> None:
-        write_private(self.directory / IDENTITY_FILE, f"{keys.get_private_key().hex()}\n".encode())

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import socket
+import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -11,13 +13,17 @@ from typing import Any, TypeVar
 
 import pytest
 
+from harness.coturn import free_port
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     AsyncCluster,
     BroadcastReceived,
+    IdentityConflict,
     KeyManager,
     MessageReceived,
+    PalaverError,
+    Refused,
     RequestError,
     Stopped,
     StoppedError,
@@ -27,6 +33,7 @@ from palaver.core import (
 T = TypeVar("T")
 Join = Callable[..., Awaitable[AsyncCluster]]
 LARGEST = bytes(64 << 10)
+SECRET = secrets.token_hex(16)
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -244,10 +251,10 @@ async def test_async_cluster_request_fails_when_either_member_leaves(
     client = await join(server)
     request = asyncio.create_task(client.request(server.node_id, b"", timeout=TIMEOUT_SECONDS))
     await handler.was_called.wait()
-    await {"server": server, "client": client}[leaver].leave()
+    await {"server": server, "client": client}[leaver].leave(0.1)
     with pytest.raises(error):
         await request
-    await server.leave()
+    await server.leave(0.1)
     assert handler.was_cancelled.is_set()
 
 
@@ -278,3 +285,216 @@ async def test_async_cluster_used_before_entering_its_context_raises_stopped_err
             await call
     async with member:
         assert member.peers() == []
+
+
+async def test_leave_lets_open_requests_finish_and_turns_new_ones_away(join: Join) -> None:
+    was_called, may_reply = asyncio.Event(), asyncio.Event()
+
+    async def answer(_: str, payload: bytes) -> bytes:
+        was_called.set()
+        await may_reply.wait()
+        return payload
+
+    server = await join(on_request=answer)
+    client = await join(server)
+    request = asyncio.create_task(client.request(server.node_id, b"open", timeout=None))
+    await was_called.wait()
+    leaving = asyncio.create_task(server.leave(None))
+    with pytest.raises(RequestError, match="is leaving") as refusal:
+        await client.request(server.node_id, b"new", timeout=None)
+    assert refusal.value.why == "unreachable"
+    may_reply.set()
+    assert (await request, await leaving) == (b"open", True)
+
+
+async def test_leave_returns_false_if_it_has_to_cancel_a_handler(join: Join) -> None:
+    handler = StalledHandler()
+    member = await join(on_request=handler)
+    request = asyncio.create_task(member.request(member.node_id, b"", timeout=None))
+    await handler.was_called.wait()
+    assert not await member.leave(0.1)
+    assert handler.was_cancelled.is_set()
+    with pytest.raises(StoppedError):
+        await request
+
+
+async def test_request_to_oneself_has_the_results_and_limits_of_any_other(join: Join) -> None:
+    async def answer(origin: str, payload: bytes) -> Any:
+        return {b"origin": origin.encode(), b"text": "no bytes", b"long": LARGEST + b"."}[payload]
+
+    member = await join(on_request=answer)
+    assert await member.request(member.node_id, b"origin") == member.node_id.encode()
+    for payload, error in [(b"unknown", "KeyError"), (b"text", "TypeError"), (b"long", "ArgumentError")]:
+        with pytest.raises(RequestError, match=rf"refused \({error}: "):
+            await member.request(member.node_id, payload)
+    with pytest.raises(ArgumentError):
+        await member.request(member.node_id, LARGEST + b".")
+    silent = await join()
+    with pytest.raises(RequestError, match="has no on_request"):
+        await silent.request(silent.node_id, b"")
+
+
+async def test_request_to_oneself_cancels_its_handler_at_the_timeout(join: Join) -> None:
+    handler = StalledHandler()
+    member = await join(on_request=handler)
+    with pytest.raises(TimeoutError):
+        await member.request(member.node_id, b"", timeout=0.01)
+    await handler.was_cancelled.wait()
+
+
+async def test_messages_to_oneself_arrive_in_order_and_wait_for_the_reader(join: Join) -> None:
+    member = await join()
+    payloads = [bytes([number]) * len(LARGEST) for number in range(80)]
+
+    async def send_all() -> None:
+        for payload in payloads:
+            await member.send(member.node_id, payload)
+
+    sending = asyncio.create_task(send_all())
+    await asyncio.sleep(0)  # the task runs until the queue is full
+    assert not sending.done()
+    assert await read(member, MessageReceived, 80) == [MessageReceived(member.node_id, each) for each in payloads]
+    await sending
+
+
+async def test_request_all_returns_the_reply_or_error_of_each_member_with_the_tags(join: Join) -> None:
+    asker = await join(on_request=echo, tags={"role": "cache"})
+    cache = await join(asker, on_request=echo, tags={"role": "cache"})
+    web, gone = await join(asker), await join(asker)
+    await gone.leave()
+    results = await asker.request_all(b"hello", timeout=None)
+    refusal = results.pop(web.node_id)
+    assert isinstance(refusal, RequestError) and refusal.why == "refused"
+    assert results == {asker.node_id: b"hello", cache.node_id: b"hello"}
+    assert await asker.request_all(b"hello", tags={"role": "cache"}, timeout=None) == results
+    stalled = await join(asker, on_request=StalledHandler(), tags={"role": "slow"})
+    (result,) = (await asker.request_all(b"", tags={"role": "slow"}, timeout=0.01)).values()
+    assert isinstance(result, TimeoutError)
+    await stalled.leave(0.1)
+
+
+async def test_members_that_answer_each_other_by_requests_do_not_stall_under_load(join: Join) -> None:
+    one = await join(on_request=echo, queue=8)
+    other = await join(one, on_request=echo, queue=8)
+
+    async def ask(asker: AsyncCluster, asked: AsyncCluster) -> list[bytes]:
+        return await asyncio.gather(*(asker.request(asked.node_id, LARGEST, timeout=None) for _ in range(40)))
+
+    assert await asyncio.gather(ask(one, other), ask(other, one)) == [[LARGEST] * 40] * 2
+
+
+@pytest.mark.parametrize("kind", [bytearray, memoryview])
+async def test_async_cluster_takes_buffers_as_payloads(join: Join, kind: Callable[[bytes], Any]) -> None:
+    async def answer(_: str, payload: bytes) -> Any:
+        return kind(payload)
+
+    reader = await join(on_request=answer)
+    sender = await join(reader)
+    await sender.broadcast(kind(b"all"))
+    assert (await read(reader, BroadcastReceived))[0].payload == b"all"
+    for member in (sender, reader):
+        await member.send(reader.node_id, kind(b"one"))
+        assert (await read(reader, MessageReceived))[0].payload == b"one"
+        reply = await member.request(reader.node_id, kind(b"request"), timeout=None)
+        assert (type(reply), reply) == (bytes, b"request")
+    assert await sender.flush(None) == []
+
+
+async def test_async_cluster_binds_and_advertises_host_names(join: Join) -> None:
+    assert (await join(bind="localhost:0")).address.startswith("127.0.0.1:")
+    assert (await join(advertise="localhost:7946")).address == "127.0.0.1:7946"
+    with pytest.raises(ArgumentError, match="IP:PORT"):
+        await join(bind="localhost")
+
+
+async def test_members_with_one_list_of_addresses_each_take_a_free_one(join: Join) -> None:
+    of_another_machine, taken = "192.0.2.7:7946", (await join()).address
+    options = {"bind": [of_another_machine, taken, f"127.0.0.1:{free_port()}"], "secret": SECRET}
+    assert (await join(**options)).address == options["bind"][2]
+    with pytest.raises(OSError, match="none of these addresses is free"):
+        await join(**options)
+    with pytest.raises(ArgumentError, match="exactly one"):
+        AsyncCluster(options["bind"], advertise=taken)
+
+
+async def test_secret_admits_its_holders_and_nobody_else(join: Join) -> None:
+    first = await join(secret=SECRET, on_request=echo)
+    for form in (f"{SECRET}\n", SECRET.encode()):
+        assert await (await join(first, secret=form)).request(first.node_id, b"in", timeout=None) == b"in"
+    for secret, why in [(SECRET[::-1], "not signed by a known authority"), (None, "no ticket")]:
+        member = await join(secret=SECRET)
+        async with AsyncCluster(seeds=[member.address], secret=secret, join_timeout=0) as stranger:
+            (refusal,) = await read(member, Refused)
+            assert refusal.node_id == stranger.node_id and why in refusal.why
+            assert member.peers() == stranger.peers() == []
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"secret": SECRET[:31]}, "too short.*at least 32 bytes"),
+        ({"secret": SECRET[:16] + " " * 16}, "too short"),
+        ({"secret": SECRET[:16] + "\udcff"}, "too short"),
+        ({"secret": ""}, "too short"),
+        ({"secret": [SECRET]}, "must be a str or bytes"),
+        ({"secret": SECRET, "allowed_keys": []}, "cannot be combined with `allowed_keys`"),
+    ],
+    ids=["short", "padded", "surrogate", "empty", "list", "combined"],
+)
+def test_unusable_secret_is_refused_with_the_cause_and_is_not_shown(options: dict[str, Any], cause: str) -> None:
+    with pytest.raises((PalaverError, TypeError), match=cause) as refusal:
+        AsyncCluster(**options)
+    assert SECRET[:16] not in repr(refusal.value) + "".join(traceback.format_exception(refusal.value))
+
+
+async def test_member_keeps_its_secret_out_of_attributes_logs_and_files(
+    join: Join, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("DEBUG")
+    member = await join(await join(secret=SECRET), secret=SECRET, state_dir=tmp_path)
+    await member.leave()
+    files = [path.read_bytes() for path in tmp_path.iterdir()]
+    assert files and SECRET not in repr([member, vars(member), caplog.text, files])
+
+
+@pytest.mark.parametrize(
+    ("options", "is_warned"), [({}, True), ({"cluster": "palaver"}, False), ({"secret": SECRET}, False)]
+)
+async def test_member_at_a_fixed_port_warns_if_any_program_can_merge_with_it(
+    join: Join, caplog: pytest.LogCaptureFixture, options: dict[str, str], is_warned: bool
+) -> None:
+    await join(**options)
+    assert caplog.text == ""
+    await join(bind=f"127.0.0.1:{free_port()}", **options)
+    assert ("neither `cluster` nor `secret`" in caplog.text) == is_warned
+
+
+async def test_member_stops_and_fails_its_calls_when_another_process_takes_over_its_key(
+    join: Join, caplog: pytest.LogCaptureFixture
+) -> None:
+    seed, keys = await join(), KeyManager()
+    older = await join(seed, keys=keys, settings={"probe_interval": 0.2, "probe_timeout_max": 0.1})
+    newer = await join(seed, keys=keys, on_request=echo)
+    events = [event async for event in older]
+    assert IdentityConflict() in events
+    assert events[-1] == Stopped(0, "another process uses its key")
+    assert caplog.text.count("another process uses its key") == 1
+    for call in (older.broadcast(b""), older.send(seed.node_id, b""), older.request(seed.node_id, b""), older.flush()):
+        with pytest.raises(StoppedError, match="another process uses its key"):
+            await call
+    assert not await older.leave()
+    assert await seed.request(newer.node_id, b"still there", timeout=None) == b"still there"
+
+
+async def test_state_directory_keeps_the_key_of_a_member(join: Join, tmp_path: Path) -> None:
+    seed, directory = await join(), tmp_path / "state"
+    first = await join(seed, state_dir=directory)
+    with pytest.raises(BlockingIOError):
+        await join(state_dir=directory)
+    await first.leave()
+    assert (await join(seed, state_dir=directory)).node_id == first.node_id
+    assert len(seed.members()) == 2
+    assert (directory / "identity").stat().st_mode & 0o777 == 0o600
+    (directory / "identity").write_text("damaged")
+    with pytest.raises(OSError, match="is not a node's key"):
+        AsyncCluster(state_dir=directory)
