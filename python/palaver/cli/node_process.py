@@ -26,8 +26,13 @@ if TYPE_CHECKING:
 GARBAGE_THRESHOLDS: Final = (10_000, 2, 76)
 """Number of new objects before a collection of the youngest generation, and ratios for the older ones (gc.set_threshold).
 The middle generation is kept small, because collecting 100,000 objects holds up all rooms for about 50 ms."""
-LARGE_BYTES: Final = 64 * 1024
-"""Block size from which malloc uses mmap, in bytes, so that freed blocks such as a room's event log return to the system."""
+LARGE_BYTES: Final = 512 * 1024
+"""Block size from which malloc uses mmap, in bytes, so that freed blocks such as a room's event log return to the system.
+The SDP of a meeting of 100 is smaller. Each of its copies would otherwise cost a page fault for every 4 KiB."""
+KEPT_FREE_BYTES: Final = 8 * 1024 * 1024
+"""Free memory that malloc keeps at the end of its heap, in bytes, for the copies of the next SDP."""
+M_TRIM_THRESHOLD: Final = -1
+"""Number of the mallopt(3) parameter that sets how much free memory the heap keeps."""
 M_MMAP_THRESHOLD: Final = -3
 """Number of the mallopt(3) parameter that sets the mmap threshold."""
 
@@ -137,6 +142,7 @@ def release_free_memory() -> None:
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, LARGE_BYTES)
+        mallopt(M_TRIM_THRESHOLD, KEPT_FREE_BYTES)
 
 
 def raise_file_limit() -> None:

@@ -130,6 +130,11 @@ impl<R, E> EventLogTail<R, E> {
     }
 }
 
+/// Size above which a ring buffer leaves the heap, where the buffers of closed rooms would remain as holes, in bytes.
+const MAX_HEAP_BYTES: usize = 64 << 10;
+/// Smallest block that malloc maps by itself, in bytes (`LARGE_BYTES` in `cli/node_process.py`). Its unused pages cost no memory.
+const MAPPED_BYTES: usize = 512 << 10;
+
 /// Ring buffer of frames in order of arrival. One shared buffer causes fewer allocations and cache misses than one for each frame.
 #[derive(Clone, Debug, Default)]
 struct FrameRingBuffer {
@@ -142,7 +147,9 @@ impl FrameRingBuffer {
     fn push(&mut self, frame: &[u8]) {
         let free = self.bytes.capacity() - self.bytes.len();
         if frame.len() > free {
-            self.bytes.reserve_exact(frame.len().max(self.bytes.len() / 16));
+            let wanted = self.bytes.len() + frame.len().max(self.bytes.len() / 16);
+            let capacity = if wanted > MAX_HEAP_BYTES { wanted.max(MAPPED_BYTES) } else { wanted };
+            self.bytes.reserve_exact(capacity - self.bytes.len());
         }
         self.bytes.extend(frame);
         self.sizes.push_back(frame.len());
@@ -179,7 +186,16 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{EventLogTail, FrameRingBuffer, LogEntryView};
+    use super::{EventLogTail, FrameRingBuffer, LogEntryView, MAPPED_BYTES, MAX_HEAP_BYTES};
+
+    #[test]
+    fn a_growing_ring_buffer_skips_the_sizes_that_would_fragment_the_heap() {
+        let mut frames = FrameRingBuffer::default();
+        while frames.bytes.len() < 2 * MAPPED_BYTES {
+            frames.push(&[0; 3_000]);
+            assert!(!(MAX_HEAP_BYTES + 1..MAPPED_BYTES).contains(&frames.bytes.capacity()));
+        }
+    }
 
     proptest! {
         #[test]
