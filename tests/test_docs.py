@@ -35,6 +35,7 @@ OTHERS = {
     "media.enabled",
     "node.example",
     "node.lock",
+    "node.membership",
     "node/node.py",
     "recording.json",
 }

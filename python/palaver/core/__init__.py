@@ -42,6 +42,8 @@ __all__ += [
 
 __all__ += ["PalaverError"]
 
+__all__ += ["Flushed"]
+
 # New code imports the message path from palaver.native.
 __all__ += [
     "ClientLink", "ClientProxy", "Desk", "Dialogue", "FastPath", "FastPaths", "Ferry", "FrameError", "FrameParser",

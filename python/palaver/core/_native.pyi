@@ -40,6 +40,7 @@ from typing import Any, Final, Generic, Literal, Self, TypeVar, final
 from typing_extensions import disjoint_base
 
 from palaver.core.events import Event, Member, Reachability
+from palaver.core.node_views import NodeMembership, NodeMetrics
 from palaver.core.types import MediaKind, Members, Priority, Row, Status
 
 __all__ = [
@@ -71,6 +72,7 @@ __all__ = [
     "Node",
     "NodeMetadata",
     "NodeRecord",
+    "NodeTable",
     "OfferAnswer",
     "Opened",
     "Outbox",
@@ -421,14 +423,21 @@ class GossipStrategy:
     cost, and still leaves the zone in every round. If one side has too few nodes, the other provides more. A single peer is from
     another zone one time in four. Without a zone, all peers are equally likely.
 
-    Only ``Node`` objects have a location. Any other object counts as being in another zone.
+    A ``Node``, ``ProductionNode`` or ``Member`` has a location. Any other object counts as being in another zone.
     """
 
     def __new__(cls, place: NodeMetadata | None = None, *, seed: int | None = None) -> GossipStrategy: ...
     def select_peer(self, node_list: Iterable[_T]) -> _T | None:
         """Return one peer, or None if ``node_list`` is empty. The list should not contain the own node."""
-    def select_peers(self, node_list: Iterable[_T], k: int, *, weights: Sequence[float] | None = None) -> list[_T]:
-        """Return ``k`` different peers, or all if there are fewer.
+    def select_peers(
+        self,
+        node_list: Iterable[_T],
+        k: int,
+        *,
+        weights: Sequence[float] | None = None,
+        place: NodeMetadata | None = None,
+    ) -> list[_T]:
+        """Return ``k`` different peers, or all if there are fewer. ``place`` replaces the strategy's own for this call.
 
         ``weights`` apply within the own zone and outside of it, as in FanoutStrategy, whose exceptions are also raised.
         Takes O(k) for a list without zone and weights, O(n) with either.
@@ -639,6 +648,9 @@ class GossipMessage:
 
     Last heartbeats refer to a local clock, so they are 0.0 in a message. A view of more than 38,836 members does not fit into one
     envelope and raises ArgumentError; send ``difference`` instead.
+
+    The membership of a ProductionNode brings its signed records, about 200 bytes per member, if ``cluster`` is the node's. For
+    this, no cluster name stands for the default of nodes, ``palaver``.
     """
 
     def __new__(
@@ -1017,7 +1029,7 @@ class ProductionNode:
     the caller, because nothing is bound.
 
     In a forked process, the node starts a new incarnation and key exchange. If the parent continues to use it, too, both have
-    the same key (IdentityConflict).
+    the same key (IdentityConflict). Messages, requests and flushes in progress stay with the parent.
     """
 
     def __new__(
@@ -1036,11 +1048,13 @@ class ProductionNode:
         seed: int | None = None,
         now: float | None = None,
         unix_time: float | None = None,
+        tags: dict[str, str] | None = None,
     ) -> ProductionNode: ...
     @property
     def name(self) -> str: ...
     node_id: Final[str]
     address: Final[str]
+    metadata: Final[NodeMetadata]
     @property
     def incarnation(self) -> int:
         """Incarnation, which starts at 2**16 × Unix time and increases by one with each refutation."""
@@ -1048,16 +1062,18 @@ class ProductionNode:
     def status(self) -> Status:
         """Status of this node in its own view: alive, left or banned."""
     @property
-    def membership(self) -> Members:
-        """View of the cluster, ``{id: (incarnation, status, last_heartbeat)}``: a new dict each time."""
+    def membership(self) -> NodeMembership:
+        """A new dict ``{id: (incarnation, status, last_heartbeat)}`` that also works as a MembershipTable."""
     @property
-    def metrics(self) -> dict[str, int]:
-        """Counters of the engine, named as in ClusterDriver.counters."""
+    def metrics(self) -> NodeMetrics:
+        """MetricsTracker of the node, which is also a new dict with the engine's counters, named as in ClusterDriver.counters."""
     @property
     def root(self) -> bytes:
         """Digest of the membership view, 16 bytes. Equal on two nodes exactly if their views are equal."""
     def members(self) -> list[Member]:
         """Return all members sorted by id, including this node."""
+    def member(self, node_id: str | bytes) -> Member | None:
+        """Return one member, or None if it is unknown."""
     def update_status(
         self,
         status: Status | None = None,
@@ -1080,6 +1096,8 @@ class ProductionNode:
         Signatures, admission and cluster are checked as usual, and queued packets between the two nodes are delivered. Raise
         StoppedError if one of them has left or was banned.
         """
+    def gossip_message(self) -> GossipMessage:
+        """Return ``membership.snapshot()`` as a message that this node has signed, for ``receive_gossip`` of another node."""
     def send_gossip(self, *, now: float | None = None) -> list[tuple[str, bytes, bool]]:
         """Run all due timers, and return the packets to send as ``(address, payload, stream)``.
 
@@ -1087,21 +1105,74 @@ class ProductionNode:
         most 4,096 packets are queued; beyond that, the oldest are dropped.
         """
     def receive_gossip(
-        self, payload: bytes, from_address: str, *, stream: bool = False, now: float | None = None
+        self,
+        payload: bytes | GossipMessage,
+        from_address: str | None = None,
+        *,
+        stream: bool = False,
+        now: float | None = None,
     ) -> bool:
-        """Process a received packet.
+        """Process a received packet or GossipMessage, and return whether it was accepted. ``send_gossip`` returns the answers.
 
-        Return whether it was accepted. Invalid packets are counted and change nothing. After the end, none is accepted.
-        ``send_gossip`` returns the answers. Raise ArgumentError for an invalid address.
+        A packet needs ``from_address``; raise ArgumentError for an invalid one. Invalid packets are counted and change nothing.
+        After the end, none is accepted.
+
+        A message names its sender, and is merged as by ``membership.merge``, whose exceptions are also raised. But a failure
+        without a certificate only makes its member suspect. Raise SignatureError if the signature is wrong or the sender is not a
+        member, and ArgumentError for a message of another cluster.
         """
     def heartbeat(self, *, now: float | None = None) -> float | None:
         """Run all due timers, such as probes. Return when to call this method again, or None if the node has stopped."""
     def broadcast(self, payload: bytes, *, urgent: bool = False, now: float | None = None) -> None:
         """Send to every member, as ``ClusterDriver.broadcast`` does. Raise ArgumentError, CapacityError or StoppedError."""
+    def send(self, node_id: str | bytes, payload: bytes, *, now: float | None = None) -> None:
+        """Send to one member, as ``ClusterDriver.send`` does."""
+    def request(self, node_id: str | bytes, payload: bytes, *, timeout: float = 5.0, now: float | None = None) -> int:
+        """Send a request and return its id, as ``ClusterDriver.request`` does."""
+    def reply(self, node_id: str | bytes, request_id: int, payload: bytes, *, now: float | None = None) -> None:
+        """Answer a ``RequestReceived``, as ``ClusterDriver.reply`` does."""
+    def refuse(self, node_id: str | bytes, request_id: int, text: str, *, now: float | None = None) -> None:
+        """Make a ``RequestReceived`` fail at its origin, as ``ClusterDriver.refuse`` does."""
+    def flush(self, timeout: float = 5.0, *, now: float | None = None) -> int:
+        """Begin a flush and return its id. ``Flushed`` follows once all messages so far are acknowledged, or at the timeout."""
+    def set_tags(self, tags: dict[str, str], *, now: float | None = None) -> None:
+        """Replace this node's tags, as ``ClusterDriver.set_tags`` does."""
     def drain(self) -> list[Event]:
-        """Return the queued events in order. At most the latest 4,096 are kept."""
+        """Return the queued events in order.
+
+        Unread messages slow their senders down, as with a ClusterDriver, and ``BroadcastsLost`` reports every gap. Of the notices
+        about the view, such as ``ViewChanged`` and ``Suspected``, the latest 4,096 are kept.
+        """
     def print_membership(self) -> None:
         """Print one line per member. A star marks this node."""
+
+@final
+class NodeTable:
+    """Native part of ``ProductionNode.membership``, which palaver/core/node_views.py documents."""
+
+    self_node_id: Final[str]
+    @property
+    def members(self) -> Members: ...
+    @property
+    def root(self) -> bytes: ...
+    @property
+    def buckets(self) -> bytes: ...
+    def snapshot(self) -> Members: ...
+    def snapshot_bytes(self) -> bytes: ...
+    def difference(self, buckets: bytes) -> bytes: ...
+    def record(self, node_id: str | bytes) -> NodeRecord | None: ...
+    def beat(self, node_id: str | bytes) -> Beat | None: ...
+    def merge(self, incoming: Members, *, now: float | None = None) -> Members: ...
+    def merge_bytes(self, data: bytes, *, now: float | None = None) -> Merged: ...
+    def update(
+        self,
+        node_id: str | bytes,
+        incarnation: int | None = None,
+        status: Status = "alive",
+        last_heartbeat: float | None = None,
+        *,
+        now: float | None = None,
+    ) -> bool: ...
 
 @final
 class WriteAheadLog:
@@ -1182,7 +1253,7 @@ class StateStore:
 
     def __new__(cls, directory: str | PathLike[str]) -> StateStore: ...
     directory: Final[str]
-    def save_membership(self, table: MembershipTable, *, seq: int = 0) -> None:
+    def save_membership(self, table: MembershipTable | NodeMembership, *, seq: int = 0) -> None:
         """Save the membership durably: new file, fsync, rename, fsync of the directory. The previous version is kept.
 
         If the disk is full or fails before the rename, both saved versions are unchanged. ``seq`` is the number of the last

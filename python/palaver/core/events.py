@@ -120,6 +120,17 @@ class Writable:
 
 
 @dataclass(frozen=True, slots=True)
+class Flushed:
+    """A flush has ended, because all receivers have acknowledged the earlier messages or its time is up."""
+
+    flush_id: int
+    unconfirmed: tuple[str, ...]
+    """Members that have not acknowledged a message, sorted."""
+    awaits_join: bool
+    """Whether broadcasts still wait for the first join, so that their receivers are unknown."""
+
+
+@dataclass(frozen=True, slots=True)
 class PartitionSuspected:
     """So many members are unreachable at once that a network partition is likely. No member is declared dead in this state."""
 
@@ -225,6 +236,7 @@ Event = (
     | ReplyReceived
     | RequestFailed
     | Writable
+    | Flushed
     | PartitionSuspected
     | PartitionEnded
     | Paused

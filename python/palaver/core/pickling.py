@@ -12,8 +12,8 @@ REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
     **dict.fromkeys(
         (
-            _native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode, _native.TlsServerConfig,
-            _native.TlsStream,
+            _native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode, _native.NodeTable,
+            _native.TlsServerConfig, _native.TlsStream,
         ),
         "a copy would spread secret keys and repeat nonces",
     ),

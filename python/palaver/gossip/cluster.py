@@ -20,7 +20,10 @@ would reject the new node's signed record as too old (EngineConfig::record_age).
 
 
 class Cluster:
-    """In-process cluster whose nodes gossip in explicit rounds, with a strategy that selects the partners of each node."""
+    """In-process cluster whose nodes gossip in explicit rounds, with a strategy that selects the partners of each node.
+
+    A GossipStrategy prefers each node's own zone. The strategy's `place` applies to nodes without a zone.
+    """
 
     def __init__(self, strategy: GossipStrategy | FanoutStrategy | None = None, *, fanout: int = 1) -> None:
         """Create an empty cluster in which each node gossips with `fanout` others per round. Raises ArgumentError below 1."""
@@ -74,7 +77,7 @@ class Cluster:
         changed = 0
         for node in members:
             others = [other for other in members if other is not node]
-            for other in self._select_partners(others):
+            for other in self._select_partners(node, others):
                 changed += node.gossip_to(other, now=now)
         self._deliver_packets(now)
         return changed
@@ -95,9 +98,11 @@ class Cluster:
                 )
         self._new_nodes.clear()
 
-    def _select_partners(self, others: list[ProductionNode]) -> list[ProductionNode]:
+    def _select_partners(self, node: ProductionNode, others: list[ProductionNode]) -> list[ProductionNode]:
         if isinstance(self.strategy, FanoutStrategy):
             return self.strategy.select_targets(others, self.fanout)
+        if isinstance(self.strategy, GossipStrategy) and node.metadata.zone:
+            return self.strategy.select_peers(others, self.fanout, place=node.metadata)
         return self.strategy.select_peers(others, self.fanout)
 
     def _deliver_packets(self, now: float) -> None:

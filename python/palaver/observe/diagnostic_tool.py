@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Final
 
 from msgspec import Struct
@@ -40,7 +41,7 @@ class DiagnosticTool:
         self.metrics = metrics
 
     def report_gossip_activity(self) -> DiagnosticReport:
-        """Report the gossip exchanges with each member, and members with very few. At most one exchange per second is counted."""
+        """Report the gossip exchanges with each member, and members with very few."""
         counts = self.metrics.gossip_counts
         if not counts:
             return DiagnosticReport("gossip activity", False, ("no gossip exchange with other members yet",))
@@ -61,8 +62,9 @@ class DiagnosticTool:
         findings += [f"{node} was suspected {_times(count)}" for node, count in worst]
         return DiagnosticReport("failures", False, tuple(findings))
 
-    def report_heartbeat_health(self, now: float) -> DiagnosticReport:
-        """Report members whose heartbeat is later than usual. `now` is a time of the tracker's clock, in seconds."""
+    def report_heartbeat_health(self, now: float | None = None) -> DiagnosticReport:
+        """Report members whose heartbeat is later than usual. `now` is by the tracker's clock, by default `time.monotonic()`."""
+        now = time.monotonic() if now is None else now
         heartbeats = self.metrics.heartbeats
         if not heartbeats:
             return DiagnosticReport("heartbeats", False, ("nobody was heard",))

@@ -6,6 +6,7 @@ import json
 import logging
 import math
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import Literal
 
 from prometheus_client import CollectorRegistry, ProcessCollector
@@ -14,8 +15,10 @@ from prometheus_client.core import Metric as Family
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from prometheus_client.registry import Collector
 
+from palaver.core.metrics_tracker import MetricsTracker
+from palaver.core.node_views import NodeMetrics
 from palaver.observe.histogram import Histogram
-from palaver.observe.metric import Metric, MetricSource
+from palaver.observe.metric import Metric, MetricSource, counters
 
 _log = logging.getLogger(__name__)
 
@@ -29,8 +32,11 @@ class MetricsExporter:
 
     content_type = CONTENT_TYPE_PLAIN_0_0_4
 
-    def __init__(self, sources: Mapping[str, MetricSource]) -> None:
-        self._sources = dict(sources)
+    def __init__(self, sources: Mapping[str, MetricSource] | MetricsTracker) -> None:
+        """Create an exporter for sources by name, or for a tracker, such as the `metrics` of a ProductionNode."""
+        self._sources: dict[str, MetricSource] = (
+            {"gossip": partial(_gossip_metrics, sources)} if isinstance(sources, MetricsTracker) else dict(sources)
+        )
         self._registry = CollectorRegistry()
         self._registry.register(_SourceCollector(self._sources))
         ProcessCollector(registry=self._registry)
@@ -49,6 +55,15 @@ class MetricsExporter:
         if format != "json":
             raise ValueError(f"metrics are exported as prometheus or json, not {format!r}")
         return json.dumps({family.name: _as_json(family) for family in self._registry.collect()}).encode()
+
+
+def _gossip_metrics(tracker: MetricsTracker) -> list[Metric]:
+    """Return the totals of a tracker, and the engine's counters if the tracker is that of a ProductionNode."""
+    summary = tracker.get_summary()
+    totals = {"exchanges": summary.gossips, "heartbeats": summary.heartbeats, "suspicions": summary.suspicions}
+    if isinstance(tracker, NodeMetrics):
+        totals |= tracker.counters
+    return counters("gossip", totals)
 
 
 def _as_json(family: Family) -> dict[str, object]:

@@ -73,6 +73,7 @@ mod _native {
         failure_detector::FailureDetector,
         message::GossipMessage,
         node::Node,
+        node_table::NodeTable,
         production_node::ProductionNode,
         strategy::{FanoutStrategy, GossipStrategy},
     };

@@ -96,7 +96,8 @@ pub struct RawTlvRecord<'a> {
 }
 
 impl RawTlvRecord<'_> {
-    pub(crate) fn body(&self) -> &[u8] {
+    /// Return the record without its header.
+    pub fn body(&self) -> &[u8] {
         &self.whole[HEAD..]
     }
 

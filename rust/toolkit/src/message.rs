@@ -3,6 +3,8 @@
 use palaver_gossip::record::{self, TlvRecord};
 use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry, PacketHeader, Time};
 
+use crate::encode_view;
+
 /// Type of envelopes that contain a [`GossipMessage`].
 pub const MESSAGE_KIND: u8 = 1;
 
@@ -14,22 +16,19 @@ pub struct GossipMessage {
 }
 
 impl GossipMessage {
-    /// Encode and sign a snapshot.
+    /// Encode and sign a snapshot, with those of the signed `records` that are about its members.
     pub fn sign(
         keys: &KeyManager,
-        snapshot: &[MemberEntry],
-        cluster: ClusterTag,
+        (snapshot, records): (&[MemberEntry], &[u8]),
+        cluster: &str,
         epoch: u64,
         seq: u64,
     ) -> Result<Self, Error> {
         let mut snapshot: Vec<MemberEntry> =
             snapshot.iter().map(|entry| MemberEntry { last_heartbeat: Time::ZERO, ..*entry }).collect();
         snapshot.sort_unstable_by_key(|entry| (entry.id, entry.precedence));
-        let mut payload = Vec::with_capacity(snapshot.len() * record::STATUS_RECORD_LENGTH);
-        for entry in &snapshot {
-            record::write_status(&mut payload, &entry.id, entry.precedence);
-        }
-        let header = PacketHeader { kind: MESSAGE_KIND, cluster, epoch, seq };
+        let payload = encode_view(&snapshot, records)?;
+        let header = PacketHeader { kind: MESSAGE_KIND, cluster: ClusterTag::of(cluster), epoch, seq };
         Ok(Self { envelope: GossipEnvelope::seal(keys, header, &payload)?, snapshot })
     }
 
@@ -54,6 +53,11 @@ impl GossipMessage {
         &self.envelope
     }
 
+    /// Return whether the message has signed records besides its rows.
+    pub fn has_records(&self) -> bool {
+        self.envelope.payload().len() > self.snapshot.len() * record::STATUS_RECORD_LENGTH
+    }
+
     /// Return the snapshot in ascending order of id.
     pub fn snapshot(&self) -> &[MemberEntry] {
         &self.snapshot
@@ -71,7 +75,7 @@ mod tests {
         let precedence = VersionedStatus::new(4, Status::Suspect).unwrap();
         let entry = MemberEntry { id: keys.node_id(), precedence, last_heartbeat: Time::new(9.0).unwrap() };
         let tag = ClusterTag::of("");
-        let sent = GossipMessage::sign(&keys, &[entry], tag, 1, 2).unwrap();
+        let sent = GossipMessage::sign(&keys, (&[entry], &[]), "", 1, 2).unwrap();
         let read = GossipMessage::decode(sent.envelope().as_bytes(), tag).unwrap();
         assert_eq!(read, sent);
         assert_eq!(read.snapshot(), [MemberEntry { last_heartbeat: Time::ZERO, ..entry }]);

@@ -9,14 +9,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::engine::{
-    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Member, OutgoingMessage, Output,
+    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Member, OutgoingMessage, Output, Tags,
 };
 use palaver_gossip::{Error, NodeId, Status, Time, Vitals, first_incarnation};
 
+use crate::event_queue::{EventQueue, LANE_ROOM};
+
 /// Maximum number of queued packets. The oldest are dropped, as on any network.
 const MAX_PACKETS: usize = 4_096;
-/// Maximum number of queued events. The oldest are dropped.
-const MAX_EVENTS: usize = 4_096;
 /// Maximum number of round trips in which [`gossip`] delivers packets between two nodes of one process.
 const MAX_ROUNDS: usize = 16;
 
@@ -44,19 +44,38 @@ pub struct LocalMemberUpdate {
     pub draining: Option<bool>,
 }
 
+/// Something that a node has noticed about another member, for its metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Observation {
+    /// The member has sent a ping, an ack or its view.
+    Gossip,
+    /// The member was alive at this time.
+    Heartbeat(Time),
+    /// The member has stopped answering this node, or has become unreachable.
+    Suspicion,
+    /// The member has been removed from the view.
+    Removal,
+}
+
 /// Gossip engine with queues for its outgoing packets and events, for programs that do their own I/O.
+///
+/// Call [`Self::take_observations`] after each operation, because observations have no bound.
 #[derive(Debug)]
 pub struct ProductionNode {
-    engine: Engine,
+    pub(crate) engine: Engine,
     /// Unix time in milliseconds at which the caller's monotonic clock was zero.
     unix_at_zero: f64,
-    latest: Time,
+    pub(crate) latest: Time,
     outbox: VecDeque<Packet>,
-    events: VecDeque<Event>,
+    events: EventQueue,
+    observations: Vec<(NodeId, Observation)>,
     vitals: Vitals,
+    tags: Tags,
+    /// Sequence number of the latest [`crate::GossipMessage`].
+    pub(crate) messages_signed: u64,
     /// Settings and identity, kept for restarting the engine after a fork.
     config: EngineConfig,
-    identity: Identity,
+    pub(crate) identity: Identity,
     /// Id of the process that started the engine, for detecting a fork.
     process: u32,
 }
@@ -73,17 +92,22 @@ impl ProductionNode {
     ) -> Result<Self, Error> {
         let identity = Identity { incarnation: first_incarnation(None, unix as u64)?, ..identity }; // the conversion saturates
         let moment = ClockReading { now, unix_millis: (unix * 1_000.0) as u64 };
-        Ok(Self {
+        let mut node = Self {
             engine: Engine::new(config.clone(), identity.clone(), seed, moment)?,
             unix_at_zero: (unix - now.seconds()) * 1_000.0,
             latest: now,
             outbox: VecDeque::new(),
-            events: VecDeque::new(),
+            events: EventQueue::default(),
+            observations: Vec::new(),
             vitals: Vitals::default(),
+            tags: Tags::default(),
+            messages_signed: 0,
             config,
             identity,
             process,
-        })
+        };
+        node.free_room();
+        Ok(node)
     }
 
     /// Return a loopback address that follows from the node id, for nodes that only communicate within one process.
@@ -106,6 +130,11 @@ impl ProductionNode {
         &self.engine
     }
 
+    /// Return the name of the node's cluster.
+    pub fn cluster(&self) -> &str {
+        &self.config.cluster
+    }
+
     /// Return whether `process` is a fork of the one that started the engine. If so, call [`Self::restart_after_fork`] first.
     pub fn is_forked(&self, process: u32) -> bool {
         self.process != process
@@ -125,10 +154,12 @@ impl ProductionNode {
         let moment = self.moment(self.latest.max(now));
         let incarnation = first_incarnation(Some(self.engine.incarnation()), moment.unix_millis / 1_000)?;
         let identity = Identity { incarnation, exchange_secret, ..self.identity.clone() };
-        let engine = Engine::new(self.config.clone(), identity, seed, moment)?;
+        let engine = Engine::new(self.config.clone(), identity.clone(), seed, moment)?;
         let before = mem::replace(&mut self.engine, engine);
-        self.process = process;
+        (self.identity, self.process) = (identity, process);
         self.outbox.clear();
+        self.command(Command::SetQueueRoom(before.queue_room()), now)?;
+        self.set_tags(self.tags.clone(), now)?;
         self.command(Command::Restore(before.snapshot()), now)?;
         self.command(Command::Join(Vec::new()), now)?;
         self.command(Command::SetVitals(self.vitals), now)?;
@@ -144,6 +175,13 @@ impl ProductionNode {
             return Err(Error::Stopped);
         }
         self.handle(Input::Command(command), now)
+    }
+
+    /// Replace the node's tags.
+    pub fn set_tags(&mut self, tags: Tags, now: Time) -> Result<(), Error> {
+        self.command(Command::SetTags(tags.clone()), now)?;
+        self.tags = tags;
+        Ok(())
     }
 
     /// Set the node's load, or leave the cluster.
@@ -189,9 +227,20 @@ impl ProductionNode {
         mem::take(&mut self.outbox)
     }
 
-    /// Remove and return the queued events, oldest first.
-    pub fn take_events(&mut self) -> VecDeque<Event> {
-        mem::take(&mut self.events)
+    /// Remove and return the queued events, including the received messages that have waited for room in the queue.
+    pub fn take_events(&mut self) -> EventQueue {
+        loop {
+            let queued = self.events.len();
+            self.free_room();
+            if self.events.len() == queued {
+                return mem::take(&mut self.events);
+            }
+        }
+    }
+
+    /// Remove and return the observations about other members, oldest first.
+    pub fn take_observations(&mut self) -> Vec<(NodeId, Observation)> {
+        mem::take(&mut self.observations)
     }
 
     /// Return the membership as a text table with one line for each member. A star marks this node.
@@ -206,7 +255,7 @@ impl ProductionNode {
         std::iter::once(head).chain(self.engine.members().iter().map(line)).collect::<Vec<_>>().join("\n")
     }
 
-    fn moment(&self, now: Time) -> ClockReading {
+    pub(crate) fn moment(&self, now: Time) -> ClockReading {
         // The conversion saturates.
         ClockReading { now, unix_millis: (self.unix_at_zero + now.seconds() * 1_000.0) as u64 }
     }
@@ -216,13 +265,58 @@ impl ProductionNode {
         let moment = self.moment(self.latest);
         let mut output = Output::default(); // the log is not needed, because each start derives its incarnation from the clock
         let result = self.engine.handle(input, moment, &mut output);
+        self.queue(output);
+        result
+    }
+
+    /// Let the engine deliver messages as if the event queue were empty.
+    fn free_room(&mut self) {
+        if self.engine.queue_room() != [LANE_ROOM; 4] {
+            let _ = self.handle(Input::Command(Command::SetQueueRoom([LANE_ROOM; 4])), self.latest); // cannot fail
+        }
+    }
+
+    /// Queue the packets and events of the engine, and the observations that follow from them.
+    pub(crate) fn queue(&mut self, output: Output) {
         let packet = |stream| move |sent: OutgoingMessage| Packet { to: sent.to, bytes: sent.bytes, stream };
         self.outbox.extend(output.datagrams.into_iter().map(packet(false)));
         self.outbox.extend(output.streams.into_iter().map(packet(true)));
         self.outbox.drain(..self.outbox.len().saturating_sub(MAX_PACKETS));
-        self.events.extend(output.events);
-        self.events.drain(..self.events.len().saturating_sub(MAX_EVENTS));
-        result
+        if let Some(sender) = self.engine.take_heartbeat_sender() {
+            self.observe_exchange(sender);
+        }
+        for event in output.events {
+            self.observe_event(&event);
+            self.events.push(event);
+        }
+    }
+
+    fn observe_event(&mut self, event: &Event) {
+        match event {
+            Event::Suspected { node, suspect: true } => self.observe_peer(Observation::Suspicion, *node),
+            Event::View(changes) => {
+                for change in changes.iter().filter(|change| change.before != change.after) {
+                    match change.after {
+                        Some(Status::Unreachable) => self.observe_peer(Observation::Suspicion, change.node),
+                        None => self.observations.push((change.node, Observation::Removal)),
+                        Some(_) => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn observe_exchange(&mut self, peer: NodeId) {
+        self.observe_peer(Observation::Gossip, peer);
+        self.observe_peer(Observation::Heartbeat(self.latest), peer);
+    }
+
+    /// Queue an observation if `peer` is another member.
+    pub(crate) fn observe_peer(&mut self, observation: Observation, peer: NodeId) {
+        if peer != self.engine.id() && self.engine.status(&peer).is_some() {
+            self.observations.push((peer, observation));
+        }
     }
 
     fn take_packets_for(&mut self, to: SocketAddr) -> VecDeque<Packet> {
@@ -242,8 +336,13 @@ pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: T
     let root = |node| lock(node).engine.root();
     let before = [root(one), root(other)];
     for [from, to] in [[one, other], [other, one]] {
-        let records = lock(from).engine.snapshot();
-        lock(to).command(Command::Restore(records), now)?;
+        let (sender, records) = {
+            let from = lock(from);
+            (from.engine.id(), from.engine.snapshot())
+        };
+        let mut to = lock(to);
+        to.command(Command::Restore(records), now)?;
+        to.observe_exchange(sender);
     }
     for _ in 0..MAX_ROUNDS {
         let mut is_quiet = true;
@@ -310,6 +409,25 @@ mod tests {
     }
 
     #[test]
+    fn a_damaged_view_changes_nothing_or_adds_only_the_signed_member() {
+        let (one, other) = (node(1, "a"), node(2, "a"));
+        let view = lock(&other).encode_view(None).unwrap();
+        let mut receiver = lock(&one);
+        let alone = receiver.engine.clone();
+        receiver.merge(&view, at(1.0)).unwrap();
+        let joined = receiver.engine.root();
+        for position in 0..view.len() {
+            let mut flipped = view.clone();
+            flipped[position] ^= 1;
+            for damaged in [&flipped[..], &view[..position]] {
+                receiver.engine = alone.clone();
+                let is_merged = receiver.merge(damaged, at(1.0)).is_ok_and(|merged| !merged.changed.is_empty());
+                assert_eq!(receiver.engine.root(), if is_merged { joined } else { alone.root() }, "byte {position}");
+            }
+        }
+    }
+
+    #[test]
     fn a_node_cannot_set_its_own_status_to_dead() {
         let node = node(1, "a");
         let update = |status| LocalMemberUpdate { status: Some(status), load: Some(3), ..LocalMemberUpdate::default() };
@@ -325,7 +443,7 @@ mod tests {
         let update = LocalMemberUpdate { status: Some(Status::Left), ..LocalMemberUpdate::default() };
         lock(&node).update(update, at(1.0)).unwrap();
         lock(&node).run_timers(at(60.0));
-        assert!(matches!(lock(&node).take_events().back(), Some(Event::Stopped { .. })));
+        assert!(matches!(lock(&node).take_events().into_events().back(), Some(Event::Stopped { .. })));
         assert_eq!(lock(&node).update(LocalMemberUpdate::default(), at(60.0)), Err(Error::Stopped));
         assert_eq!(lock(&node).command(Command::Join(Vec::new()), at(60.0)), Err(Error::Stopped));
         assert!(!lock(&node).receive(([127, 0, 0, 1], 9).into(), b"", false, at(60.0)));

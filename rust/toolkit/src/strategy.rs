@@ -116,11 +116,23 @@ impl GossipStrategy {
         weights: Option<&[f64]>,
         is_at: impl Fn(usize, &NodeMetadata) -> bool,
     ) -> Result<Vec<usize>, Error> {
-        if self.place.zone().is_empty() {
-            return self.fanout.select(n, k, weights);
+        let has_zone = !self.place.zone().is_empty();
+        let local: Option<Vec<bool>> = has_zone.then(|| (0..n).map(|index| is_at(index, &self.place)).collect());
+        self.select_by_zone(n, k, weights, local.as_deref())
+    }
+
+    /// Select like [`Self::select_peers`] for any location. `local` says which of the `n` nodes are in its zone, or is None without a zone.
+    pub fn select_by_zone(
+        &mut self,
+        n: usize,
+        k: usize,
+        weights: Option<&[f64]>,
+        local: Option<&[bool]>,
+    ) -> Result<Vec<usize>, Error> {
+        match local {
+            Some(local) => self.fanout.select_zoned(local, k, weights),
+            None => self.fanout.select(n, k, weights),
         }
-        let local: Vec<bool> = (0..n).map(|index| is_at(index, &self.place)).collect();
-        self.fanout.select_zoned(&local, k, weights)
     }
 }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use palaver_gossip::{BroadcastBuffer, ClusterTag, IdHashBuilder, MembershipTable, NodeId, Time};
-use palaver_toolkit::{GossipMessage, queue_news};
+use palaver_toolkit::{GossipMessage, encode_view, queue_news};
 use proptest::prelude::*;
 
 fn corpus() -> Vec<Vec<u8>> {
@@ -36,6 +36,7 @@ proptest! {
             prop_assert_eq!(message.envelope().as_bytes(), &bytes);
         }
         let mut table = MembershipTable::new(own, 1_000, hasher).unwrap();
+        let _ = encode_view(&[], &bytes);
         if let Ok(merged) = table.merge_bytes(&bytes, Time::ZERO) {
             queue_news(&mut BroadcastBuffer::new(100, hasher).unwrap(), &merged.news, &own).unwrap();
         }

@@ -139,6 +139,8 @@ def good(annotation: ast.expr, tmp_path: Path) -> Any:
 
 
 def made(owner: str, tmp_path: Path) -> Any:
+    if owner == "NodeTable":
+        return palaver.core.ProductionNode().membership._table
     for kind, call in public():
         if (kind, call.name) == (owner, "__new__"):
             arguments = {name: good(parameters(call)[name], tmp_path) for name in required(call)}
@@ -150,7 +152,8 @@ def called(argument: Argument, value: Any, tmp_path: Path) -> Callable[[], objec
     """The call with this value, and good ones for what it cannot go without."""
     owner, call, name, _ = argument
     wanted = parameters(call)
-    given = {other: good(wanted[other], tmp_path) for other in required(call)} | {name: value}
+    needed = required(call) | ({"from_address"} & wanted.keys())  # optional only for a GossipMessage
+    given = {other: good(wanted[other], tmp_path) for other in needed} | {name: value}
     by_place = [given.pop(one.arg) for one in call.args.posonlyargs if one.arg in given]
     if call.name == "__new__" or not owner:
         return lambda: getattr(palaver.core, owner or call.name)(*by_place, **given)

@@ -9,13 +9,21 @@ import pytest
 from palaver.core import (
     ArgumentError,
     BroadcastReceived,
+    BroadcastsLost,
+    CapacityError,
+    Flushed,
     Joined,
     KeyManager,
+    MessageReceived,
     NodeMetadata,
     ProductionNode,
+    ReplyReceived,
+    RequestFailed,
+    RequestReceived,
     Stopped,
     StoppedError,
     ViewChanged,
+    Writable,
     sign_ticket,
 )
 
@@ -146,6 +154,84 @@ def test_load_sessions_and_drain_flag_of_a_node_are_updated_separately_and_gossi
     assert (seen.load, seen.sessions, seen.draining) == (300, 50, True)
 
 
+@pytest.mark.parametrize("seconds_between_reads", [0.02, 3.0])
+def test_burst_larger_than_the_event_queue_arrives_completely_and_in_order(seconds_between_reads: float) -> None:
+    network, (sender, reader) = joined(2)
+    sent = [b"%d" % number for number in range(10_000)]
+    for payload in sent:
+        sender.broadcast(payload, now=network.now)
+        sender.send(reader.node_id, payload, now=network.now)
+    events = []
+    while network.now < START + 15:
+        network.run(seconds_between_reads)
+        events += reader.drain()
+    for kind in (BroadcastReceived, MessageReceived):
+        assert [event.payload for event in events if isinstance(event, kind)] == sent
+
+
+def test_reader_that_does_not_drain_slows_the_sender_and_is_told_of_the_gap() -> None:
+    network, (sender, reader) = joined(2)
+    sent = refusals = 0
+    while sent < 400:
+        try:
+            sender.broadcast(bytes(65_536), now=network.now)
+            sent += 1
+        except CapacityError:
+            refusals += 1
+            network.run(0.5)
+    assert refusals
+    assert Writable() in sender.drain()
+    numbers: list[int | None] = []
+    gaps = 0
+    for _ in range(20):
+        for event in reader.drain():
+            if isinstance(event, BroadcastReceived):
+                numbers.append(event.number)
+            elif isinstance(event, BroadcastsLost) and event.first is not None:
+                numbers += range(event.first, event.first + event.count)
+                gaps += 1
+        network.run(0.5)
+    assert gaps
+    assert numbers == list(range(sent))
+
+
+def test_request_is_answered_refused_or_times_out() -> None:
+    network, (ada, ben) = joined(2)
+    ids = [ada.request(ben.node_id, b"ask", timeout=2.0, now=network.now) for _ in range(3)]
+    network.run(0.5)
+    first, second, _ = [event for event in ben.drain() if isinstance(event, RequestReceived)]
+    ben.reply(first.origin, first.request_id, b"yes", now=network.now)
+    ben.refuse(second.origin, second.request_id, "no", now=network.now)
+    network.run(2.0)
+    assert [event for event in ada.drain() if isinstance(event, ReplyReceived | RequestFailed)] == [
+        ReplyReceived(ben.node_id, ids[0], b"yes"),
+        RequestFailed(ben.node_id, ids[1], "refused", "no"),
+        RequestFailed(ben.node_id, ids[2], "timeout"),
+    ]
+
+
+def test_flush_names_the_member_that_has_not_acknowledged() -> None:
+    network, (ada, _, cem) = joined(3)
+    for silent in ((), (cem,)):
+        ada.broadcast(b"hello", now=network.now)
+        flush_id = ada.flush(1.0, now=network.now)
+        network.run(1.5, without=silent)
+        flushes = [event for event in ada.drain() if isinstance(event, Flushed)]
+        assert flushes == [Flushed(flush_id, tuple(node.node_id for node in silent), False)]
+
+
+def test_tags_of_the_constructor_and_of_set_tags_reach_other_members() -> None:
+    ada, ben = made(1), ProductionNode("ben", now=START, unix_time=WALL, tags={"role": "cache"})
+    ada.set_tags({"long": "x" * 1_000}, now=START)
+    ben.join([ada.address], now=START)
+    Network(ada, ben).run(3.0)
+    for node in (ada, ben):
+        assert {member.name: member.tags for member in node.members()} == {
+            "n1": {"long": "x" * 1_000},
+            "ben": {"role": "cache"},
+        }
+
+
 def test_gossip_node_heartbeat_returns_when_the_next_call_is_due() -> None:
     node = made(1)
     due = node.heartbeat(now=START)
@@ -182,6 +268,7 @@ def test_gossip_node_refuses_garbage_packets_and_keeps_its_membership() -> None:
 def test_forked_gossip_node_continues_with_a_new_incarnation() -> None:
     """With the key exchange of its parent it would seal other packets with the same nonces."""
     network, nodes = joined(3)
+    nodes[0].set_tags({"role": "cache"}, now=network.now)
     before = [node.incarnation for node in nodes]
     child = os.fork()
     if child == 0:
@@ -192,7 +279,8 @@ def test_forked_gossip_node_continues_with_a_new_incarnation() -> None:
             later = all(node.incarnation > earlier for node, earlier in zip(nodes, before, strict=True))
             heard = [event for event in nodes[2].drain() if isinstance(event, BroadcastReceived)]
             views = {status for node in nodes for _, status, _ in node.membership.values()}
-            os._exit(7 if later and len(heard) == 1 and views == {"alive"} else 1)
+            tags = [member.tags for member in nodes[2].members() if member.tags]
+            os._exit(7 if later and tags == [{"role": "cache"}] and len(heard) == 1 and views == {"alive"} else 1)
         finally:
             os._exit(2)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7

@@ -5,7 +5,6 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
 use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure};
 use palaver_gossip::{NodeId, Status};
-use pyo3::exceptions::PyAssertionError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple, PyType};
@@ -108,8 +107,9 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "RequestFailed", (id_text(py, &node), id, why, text))
         }
         Event::Writable => new_object(py, "Writable", ()),
-        Event::Flushed { .. } => {
-            Err(PyAssertionError::new_err("the result of a flush is for its caller, and is no event"))
+        Event::Flushed { id, unconfirmed, awaits_join } => {
+            let unconfirmed = PyTuple::new(py, unconfirmed.iter().map(|id| id_text(py, id)))?;
+            new_object(py, "Flushed", (id, unconfirmed, awaits_join))
         }
         Event::PartitionSuspected { unreachable, members } => {
             new_object(py, "PartitionSuspected", (unreachable, members))

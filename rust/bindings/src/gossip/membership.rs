@@ -219,7 +219,7 @@ impl MembershipTable {
 
 /// Result of `MembershipTable.merge_bytes`: the changed members, and the records to forward.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct Merged(gossip::MergeResult);
+pub(crate) struct Merged(pub(crate) gossip::MergeResult);
 
 #[pymethods]
 impl Merged {

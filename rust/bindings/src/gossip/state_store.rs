@@ -15,6 +15,7 @@ use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
 use crate::pickling::{Reduced, by_restore};
+use crate::toolkit::node_table::NodeTable;
 
 /// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
@@ -52,14 +53,18 @@ impl StateStore {
     fn save_membership(
         &self,
         py: Python<'_>,
-        table: NativeObjectArgument<'_, MembershipTable>,
+        table: &Bound<'_, PyAny>,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
-        Ok(py.detach(|| {
-            drop(self.lock_for_writing()?); // first, because a forked child may never get the table's lock
-            let snapshot = table.table.lock_detached().snapshot_bytes();
-            self.lock_for_writing()?.save(&SavedState { snapshot, seq })
-        })?)
+        // The store comes first, because a forked child may never get the table's lock.
+        py.detach(|| self.lock_for_writing().map(drop))?;
+        let snapshot = if let Some(table) = NodeTable::of(table) {
+            table.get().snapshot_bytes(py)?
+        } else {
+            let table: NativeObjectArgument<'_, MembershipTable> = table.extract()?;
+            py.detach(|| table.table.lock_detached().snapshot_bytes())
+        };
+        Ok(py.detach(|| self.lock_for_writing()?.save(&SavedState { snapshot, seq }))?)
     }
 
     fn load_state(&self, py: Python<'_>) -> CoreResult<Option<State>> {

@@ -3,7 +3,7 @@
 use palaver_gossip::{ClusterTag, Error};
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString, PyType};
+use pyo3::types::{PyString, PyType};
 
 use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
 use crate::convert::{self, DictItems, TextArgument};
@@ -13,13 +13,14 @@ use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
 use crate::pickling::{Reduced, by_restore};
+use crate::toolkit::node_table::{ViewArgument, signed_members};
 
 /// Signed snapshot of one node's membership table, in a GossipEnvelope.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
 pub(crate) struct GossipMessage {
-    message: toolkit::GossipMessage,
-    cluster: String,
+    pub(crate) message: toolkit::GossipMessage,
+    pub(crate) cluster: String,
 }
 
 #[pymethods]
@@ -28,16 +29,18 @@ impl GossipMessage {
     #[pyo3(signature = (membership_snapshot, keys, *, cluster = TextArgument(""), epoch = 0, seq = 0), text_signature = "(membership_snapshot, keys, *, cluster='', epoch=0, seq=0)")]
     fn new(
         py: Python<'_>,
-        membership_snapshot: DictItems<'_>,
+        membership_snapshot: ViewArgument<'_>,
         keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<Self> {
-        let entries = convert::kept_entries(py, &membership_snapshot)?;
-        let tag = ClusterTag::of(cluster.0);
+        let entries = convert::kept_entries(py, &membership_snapshot.items)?;
+        // Node records name no cluster, so a message for another cluster must not carry them there.
+        let proof = membership_snapshot.proof.filter(|(name, _)| toolkit::belongs_to(cluster.0, name));
+        let records = proof.map(|(_, records)| records).unwrap_or_default();
         let keys = keys.keys(py);
-        let message = py.detach(|| toolkit::GossipMessage::sign(&keys, &entries, tag, epoch, seq));
+        let message = py.detach(|| toolkit::GossipMessage::sign(&keys, (&entries, &records), cluster.0, epoch, seq));
         Ok(Self { message: message?, cluster: cluster.0.to_owned() })
     }
 
@@ -66,8 +69,13 @@ impl GossipMessage {
     }
 
     #[getter]
-    fn membership_snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        convert::members(py, self.message.snapshot().iter().copied())
+    fn membership_snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let rows = self.message.snapshot().iter().copied();
+        if self.message.has_records() {
+            signed_members(py, rows, &self.cluster, self.message.envelope().payload())
+        } else {
+            convert::members(py, rows).map(Bound::into_any)
+        }
     }
 
     #[getter]
@@ -81,7 +89,8 @@ impl GossipMessage {
     }
 
     fn __reduce__<'py>(&self, py: Python<'py>) -> Reduced<'py> {
-        by_restore::<Self>(py, (self.encode(), &self.cluster, self.membership_snapshot(py)?))
+        let members = convert::members(py, self.message.snapshot().iter().copied())?;
+        by_restore::<Self>(py, (self.encode(), &self.cluster, members))
     }
 
     /// Decode without verifying, because the original may be unverified, too. `members` has the long names, which the packet lacks.

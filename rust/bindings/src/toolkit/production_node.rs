@@ -1,17 +1,24 @@
 //! Python class for a sans-I/O cluster node, whose caller transports the packets.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
 use palaver_gossip::{Error, NodeId, Status, Time};
-use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
+use palaver_toolkit::{self as toolkit, LocalMemberUpdate, Observation};
+use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::PyString;
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, boolean, optional_boolean};
-use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
-use crate::error::CoreResult;
+use crate::convert::{
+    self, DictItems, NumberArgument, StatusArgument, TextArgument, random, seconds, status_text, wall_clock, wrong_type,
+};
+use crate::error::{CoreException, CoreResult};
 use crate::exit;
-use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
+use crate::gossip::cluster_arguments::{
+    Address, PublicKeys, addresses, admission, admission_ticket, configure, tags as tags_of,
+};
 use crate::gossip::cluster_driver::engine_counters;
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
@@ -19,35 +26,74 @@ use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::ListArgument;
 use crate::lock::GilAwareMutex;
-use crate::names::id_text;
+use crate::names::{IdArgument, id_text};
+use crate::toolkit::message::GossipMessage;
+use crate::toolkit::node_table::{NodeTable, node_view};
 
 /// Cluster node without sockets, thread or disk, for embedding and tests.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ProductionNode {
-    id: NodeId,
+    pub(crate) id: NodeId,
+    pub(crate) cluster: String,
     #[pyo3(get)]
     address: String,
+    #[pyo3(get)]
+    pub(crate) metadata: NodeMetadata,
+    /// MetricsTracker that gets the node's observations.
+    tracker: Py<PyAny>,
+    /// Id of the next request or flush. It begins at random, so that a late reply to an earlier process matches no request.
+    next_id: AtomicU64,
     local: GilAwareMutex<toolkit::ProductionNode>,
 }
 
 impl ProductionNode {
     /// Run `action` on the node with the GIL released. In a forked process, restart the engine first.
-    fn with_node<R: Send>(
+    pub(crate) fn with_node<R: Send, E: Send + From<Error> + Into<CoreException>>(
         &self,
         py: Python<'_>,
         now: Option<NumberArgument>,
-        action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> Result<R, Error> + Send,
+        action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> Result<R, E> + Send,
     ) -> CoreResult<R> {
         let (now, process) = (convert::now(py, now)?, std::process::id());
         let is_forked = self.local.lock(py).is_forked(process);
         let new_secrets = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
-        Ok(py.detach(|| {
+        let result: Result<_, E> = py.detach(|| {
             let mut local = self.local.lock_detached();
             if let Some((exchange_secret, seed)) = new_secrets {
                 local.restart_after_fork(process, exchange_secret, u64::from_le_bytes(seed), now)?;
             }
-            action(&mut local, now)
-        })?)
+            Ok((action(&mut local, now)?, local.take_observations()))
+        });
+        let (result, observations) = result.map_err(Into::into)?;
+        observations.into_iter().try_for_each(|(member, observation)| self.track(py, &member, observation))?;
+        Ok(result)
+    }
+
+    /// Pass an observation to the node's MetricsTracker.
+    fn track(&self, py: Python<'_>, member: &NodeId, observation: Observation) -> PyResult<()> {
+        let (method, member) = (|name| self.tracker.bind(py).getattr(name), id_text(py, member));
+        match observation {
+            Observation::Gossip => exit::call(&method(intern!(py, "record_gossip"))?, (member,)),
+            Observation::Heartbeat(at) => exit::call(&method(intern!(py, "record_heartbeat"))?, (member, at.seconds())),
+            Observation::Suspicion => exit::call(&method(intern!(py, "record_suspicion"))?, (member,)),
+            Observation::Removal => exit::call(&method(intern!(py, "forget"))?, (member,)),
+        }
+        .map(drop)
+    }
+
+    /// Run `action` on the node with the GIL released, without changing the node.
+    pub(crate) fn read<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&toolkit::ProductionNode) -> R + Send) -> R {
+        py.detach(|| action(&self.local.lock_detached()))
+    }
+
+    /// Run an `action` that cannot fail, like [`Self::with_node`].
+    fn run<R: Send>(
+        &self,
+        py: Python<'_>,
+        now: Option<NumberArgument>,
+        action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> R + Send,
+    ) -> CoreResult<R> {
+        self.with_node(py, now, |local, now| Ok::<_, Error>(action(local, now)))
     }
 
     fn command(&self, py: Python<'_>, now: Option<NumberArgument>, command: Command) -> CoreResult<()> {
@@ -55,16 +101,19 @@ impl ProductionNode {
     }
 
     fn query<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&Engine) -> R + Send) -> R {
-        py.detach(|| action(self.local.lock_detached().engine()))
+        self.read(py, |local| action(local.engine()))
     }
 }
+
+/// Time for operations without an argument `now`, which the node treats as its latest time.
+const LATEST: Option<NumberArgument> = Some(NumberArgument(0.0));
 
 #[pymethods]
 impl ProductionNode {
     #[new]
     #[pyo3(signature = (name = TextArgument(""), keys = None, *, address = None, metadata = None, cluster = TextArgument("palaver"), authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, seed = None, now = None,
-                        unix_time = None), text_signature = "(name='', keys=None, *, address=None, metadata=None, cluster='palaver', authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, seed=None, now=None, unix_time=None)")]
+                        unix_time = None, tags = None), text_signature = "(name='', keys=None, *, address=None, metadata=None, cluster='palaver', authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, seed=None, now=None, unix_time=None, tags=None)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
@@ -81,6 +130,7 @@ impl ProductionNode {
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
         now: Option<NumberArgument>,
         unix_time: Option<NumberArgument>,
+        tags: Option<DictItems<'_>>,
     ) -> CoreResult<Self> {
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
         configure(&mut config, settings)?;
@@ -96,19 +146,32 @@ impl ProductionNode {
             Some(seed) => toolkit::ProductionNode::test_exchange_secret(&id, seed, unix),
             None => random()?,
         };
+        let next_id = AtomicU64::new(convert::seed_or_random(seed)? >> 1);
         let seed = convert::seed_or_random(seed)?;
+        let metadata = metadata.map(|given| given.clone()).unwrap_or_default();
         let identity = Identity {
             keys,
             name: name.0.to_owned(),
             address,
-            metadata: metadata.map(|given| given.0.clone()).unwrap_or_default(),
+            metadata: metadata.0.clone(),
             incarnation: 0,
             ceiling: None,
             exchange_secret,
             ticket: admission_ticket(ticket)?,
         };
-        let local = toolkit::ProductionNode::new(config, identity, seed, now, unix, std::process::id())?;
-        Ok(Self { id, address: address.to_string(), local: GilAwareMutex::new(local) })
+        let mut local = toolkit::ProductionNode::new(config, identity, seed, now, unix, std::process::id())?;
+        if tags.is_some() {
+            local.set_tags(tags_of(tags)?, now)?;
+        }
+        Ok(Self {
+            id,
+            cluster: cluster.0.to_owned(),
+            address: address.to_string(),
+            metadata,
+            tracker: node_view(py, "MetricsTracker", ())?.unbind(),
+            next_id,
+            local: GilAwareMutex::new(local),
+        })
     }
 
     #[getter]
@@ -133,19 +196,14 @@ impl ProductionNode {
     }
 
     #[getter]
-    fn membership<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
-        let rows = PyDict::new(py);
-        for member in self.query(py, Engine::members) {
-            let last_heartbeat = member.last_heartbeat.seconds();
-            let row = (member.incarnation, status_text(py, member.status), last_heartbeat);
-            rows.set_item(id_text(py, &member.id), row)?;
-        }
-        Ok(rows)
+    fn membership(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
+        node_view(slf.py(), "node_membership", (NodeTable(slf.unbind()),))
     }
 
     #[getter]
-    fn metrics<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
-        Ok(engine_counters(py, &self.query(py, Engine::counters))?)
+    fn metrics<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        let (py, node) = (slf.py(), slf.get());
+        node_view(py, "node_metrics", (slf, engine_counters(py, &node.query(py, Engine::counters))?, &node.tracker))
     }
 
     #[getter]
@@ -155,6 +213,10 @@ impl ProductionNode {
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         Ok(events::members(py, &self.query(py, Engine::members))?)
+    }
+
+    fn member<'py>(&self, py: Python<'py>, node_id: IdArgument) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.query(py, |engine| engine.member(&node_id.0)).map(|member| events::member(py, &member)).transpose()
     }
 
     #[pyo3(signature = (status = None, *, load = None, sessions = None, draining = None, now = None))]
@@ -186,35 +248,53 @@ impl ProductionNode {
     ) -> CoreResult<bool> {
         let now = convert::now(py, now)?;
         for node in [self, &*other] {
-            node.with_node(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this restarts the engine
+            node.run(py, Some(NumberArgument(now.seconds())), |_, _| ())?; // after a fork, this restarts the engine
         }
-        Ok(py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now))?)
+        let has_changed = py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now));
+        for node in [self, &*other] {
+            node.run(py, LATEST, |_, _| ())?; // this passes the observations on
+        }
+        Ok(has_changed?)
+    }
+
+    fn gossip_message(&self, py: Python<'_>) -> CoreResult<GossipMessage> {
+        let message = self.with_node(py, LATEST, |local, _| local.gossip_message())?;
+        Ok(GossipMessage { message, cluster: self.cluster.clone() })
     }
 
     #[pyo3(signature = (*, now = None))]
     fn send_gossip(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Vec<(String, Vec<u8>, bool)>> {
-        let packets = self.with_node(py, now, |local, now| {
+        let packets = self.run(py, now, |local, now| {
             local.run_timers(now);
-            Ok(local.take_packets())
+            local.take_packets()
         })?;
         Ok(packets.into_iter().map(|packet| (packet.to.to_string(), packet.bytes, packet.stream)).collect())
     }
 
-    #[pyo3(signature = (payload, from_address, *, stream = false, now = None))]
+    #[pyo3(signature = (payload, from_address = None, *, stream = false, now = None))]
     fn receive_gossip(
         &self,
         py: Python<'_>,
-        payload: BytesArgument,
-        from_address: Address,
+        payload: &Bound<'_, PyAny>,
+        from_address: Option<Address>,
         #[pyo3(from_py_with = boolean)] stream: bool,
         now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
-        self.with_node(py, now, |local, now| Ok(local.receive(from_address.0, &payload, stream, now)))
+        if let Ok(message) = payload.cast::<GossipMessage>() {
+            let GossipMessage { message, cluster } = message.get();
+            return self.with_node(py, now, |local, now| local.receive_message(message, cluster, now).map(|()| true));
+        }
+        let packet: BytesArgument =
+            payload.extract().map_err(|_| wrong_type("this must be bytes or a GossipMessage", payload))?;
+        let Some(Address(from)) = from_address else {
+            return Err(wrong_type("a packet needs its from_address, a str", py.None().bind(py)).into());
+        };
+        self.run(py, now, |local, now| local.receive(from, &packet, stream, now))
     }
 
     #[pyo3(signature = (*, now = None))]
     fn heartbeat(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
-        self.with_node(py, now, |local, now| Ok(local.run_timers(now).map(Time::seconds)))
+        self.run(py, now, |local, now| local.run_timers(now).map(Time::seconds))
     }
 
     #[pyo3(signature = (payload, *, urgent = false, now = None))]
@@ -228,9 +308,80 @@ impl ProductionNode {
         self.command(py, now, Command::Broadcast { urgent, payload: payload.to_vec() })
     }
 
+    #[pyo3(signature = (node_id, payload, *, now = None))]
+    fn send(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        payload: BytesArgument,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<()> {
+        self.command(py, now, Command::Send { to: node_id.0, payload: payload.to_vec() })
+    }
+
+    #[pyo3(
+        signature = (node_id, payload, *, timeout = NumberArgument(5.0), now = None),
+        text_signature = "($self, node_id, payload, *, timeout=5.0, now=None)"
+    )]
+    fn request(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        payload: BytesArgument,
+        timeout: NumberArgument,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<u64> {
+        let (id, timeout) = (self.next_id.fetch_add(1, Relaxed), seconds(timeout)?.seconds());
+        self.command(py, now, Command::Request { to: node_id.0, id, payload: payload.to_vec(), timeout })?;
+        Ok(id)
+    }
+
+    #[pyo3(signature = (node_id, request_id, payload, *, now = None))]
+    fn reply(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        #[pyo3(from_py_with = integers::request_id)] request_id: u64,
+        payload: BytesArgument,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<()> {
+        let payload = payload.to_vec();
+        self.command(py, now, Command::Reply { to: node_id.0, id: request_id, payload, is_refusal: false })
+    }
+
+    #[pyo3(signature = (node_id, request_id, text, *, now = None))]
+    fn refuse(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        #[pyo3(from_py_with = integers::request_id)] request_id: u64,
+        text: TextArgument<'_>,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<()> {
+        let payload = text.0.into();
+        self.command(py, now, Command::Reply { to: node_id.0, id: request_id, payload, is_refusal: true })
+    }
+
+    #[pyo3(
+        signature = (timeout = NumberArgument(5.0), *, now = None),
+        text_signature = "($self, timeout=5.0, *, now=None)"
+    )]
+    fn flush(&self, py: Python<'_>, timeout: NumberArgument, now: Option<NumberArgument>) -> CoreResult<u64> {
+        let (id, timeout) = (self.next_id.fetch_add(1, Relaxed), seconds(timeout)?.seconds());
+        self.command(py, now, Command::Flush { id, timeout })?;
+        Ok(id)
+    }
+
+    #[pyo3(signature = (tags, *, now = None))]
+    fn set_tags(&self, py: Python<'_>, tags: DictItems<'_>, now: Option<NumberArgument>) -> CoreResult<()> {
+        let tags = tags_of(Some(tags))?;
+        self.with_node(py, now, |local, now| local.set_tags(tags, now))
+    }
+
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
-        let queued = self.local.lock(py).take_events();
-        Ok(events::events(py, queued.into_iter().map(DriverEvent::Engine))?)
+        let queue = self.run(py, LATEST, |local, _| local.take_events())?;
+        let gap = Some(queue.dropped_broadcasts()).filter(|count| *count > 0).map(DriverEvent::BroadcastsLost);
+        Ok(events::events(py, gap.into_iter().chain(queue.into_events().into_iter().map(DriverEvent::Engine)))?)
     }
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {

@@ -2,8 +2,10 @@
 
 use palaver_gossip as gossip;
 use palaver_toolkit as toolkit;
+use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::PyList;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyList, PyType};
 
 use crate::arguments::NativeObjectArgument;
 use crate::convert::{count, seed_or_random, with_rule};
@@ -14,6 +16,7 @@ use crate::integers;
 use crate::listed::numbers;
 use crate::lock::GilAwareMutex;
 use crate::toolkit::node::Node;
+use crate::toolkit::production_node::ProductionNode;
 
 /// Random selection of gossip targets.
 #[pyclass(frozen, module = "palaver.core")]
@@ -36,7 +39,7 @@ impl FanoutStrategy {
         weights: Option<&Bound<'py, PyAny>>,
     ) -> CoreResult<Bound<'py, PyList>> {
         let k = count(k, "targets")?;
-        select(nodes, weights, |nodes, weights| self.0.lock(py).select(nodes.len(), k, weights))
+        select(nodes, weights, |nodes, weights| Ok(self.0.lock(py).select(nodes.len(), k, weights)?))
     }
 
     fn __repr__(&self) -> &'static str {
@@ -65,18 +68,19 @@ impl GossipStrategy {
         py: Python<'py>,
         node_list: &Bound<'py, PyAny>,
     ) -> CoreResult<Option<Bound<'py, PyAny>>> {
-        Ok(self.select(py, node_list, 1, None)?.iter().next())
+        Ok(self.select(py, node_list, 1, None, None)?.iter().next())
     }
 
-    #[pyo3(signature = (node_list, k, *, weights = None))]
+    #[pyo3(signature = (node_list, k, *, weights = None, place = None))]
     fn select_peers<'py>(
         &self,
         py: Python<'py>,
         node_list: &Bound<'py, PyAny>,
         k: &Bound<'py, PyAny>,
         weights: Option<&Bound<'py, PyAny>>,
+        place: Option<NativeObjectArgument<'_, NodeMetadata>>,
     ) -> CoreResult<Bound<'py, PyList>> {
-        self.select(py, node_list, count(k, "peers")?, weights)
+        self.select(py, node_list, count(k, "peers")?, weights, place.map(|given| given.0.clone()))
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
@@ -91,24 +95,39 @@ impl GossipStrategy {
         node_list: &Bound<'py, PyAny>,
         k: usize,
         weights: Option<&Bound<'py, PyAny>>,
+        place: Option<gossip::NodeMetadata>,
     ) -> CoreResult<Bound<'py, PyList>> {
+        let place = place.unwrap_or_else(|| self.0.lock(py).place().clone());
         select(node_list, weights, |nodes, weights| {
-            // The lock must not be held while Python code runs. Accessing a list and comparing locations runs none.
-            let is_at = |index, place: &gossip::NodeMetadata| {
-                nodes
-                    .get_item(index)
-                    .is_ok_and(|node| node.cast::<Node>().is_ok_and(|node| node.get().metadata.0 == *place))
-            };
-            self.0.lock(py).select_peers(nodes.len(), k, weights, is_at)
+            // Before the lock is taken, because reading an attribute can run Python code.
+            let local = (!place.zone().is_empty())
+                .then(|| nodes.iter().map(|node| is_at(&node, &place)).collect::<CoreResult<_>>());
+            let local: Option<Vec<bool>> = local.transpose()?;
+            Ok(self.0.lock(py).select_by_zone(nodes.len(), k, weights, local.as_deref())?)
         })
     }
+}
+
+/// Return whether `node` is a Node, ProductionNode or Member in the region and zone of `place`.
+fn is_at(node: &Bound<'_, PyAny>, place: &gossip::NodeMetadata) -> CoreResult<bool> {
+    static MEMBER: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    let py = node.py();
+    Ok(if let Ok(node) = node.cast::<Node>() {
+        node.get().metadata.0 == *place
+    } else if let Ok(node) = node.cast::<ProductionNode>() {
+        node.get().metadata.0 == *place
+    } else {
+        node.is_instance(MEMBER.import(py, "palaver.core.events", "Member")?)?
+            && node.getattr(intern!(py, "zone"))?.eq(place.zone())?
+            && node.getattr(intern!(py, "region"))?.eq(place.region())?
+    })
 }
 
 /// Return the elements of `nodes` at the indices that `choose` returns. `choose` gets the nodes as a list, and the weights if given.
 fn select<'py>(
     nodes: &Bound<'py, PyAny>,
     weights: Option<&Bound<'py, PyAny>>,
-    choose: impl FnOnce(&Bound<'py, PyList>, Option<&[f64]>) -> Result<Vec<usize>, gossip::Error>,
+    choose: impl FnOnce(&Bound<'py, PyList>, Option<&[f64]>) -> CoreResult<Vec<usize>>,
 ) -> CoreResult<Bound<'py, PyList>> {
     let nodes = to_list(nodes)?;
     let weights = weights.map(|given| numbers(given, nodes.len(), "weight")).transpose()?;

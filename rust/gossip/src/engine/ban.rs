@@ -36,14 +36,19 @@ impl Ban {
 
     /// Parse an encoded ban and check that it is for `cluster`, without verifying the signature.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
+        let ban = Self::decode_for_any_cluster(bytes)?;
+        if ban.body.content()[16..] != *cluster.as_bytes() {
+            return Err(Error::Decode("the ban is for another cluster"));
+        }
+        Ok(ban)
+    }
+
+    /// Parse an encoded ban, without checking its cluster or its signature.
+    pub fn decode_for_any_cluster(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() != MIN_BYTES + CONTENT {
             return Err(Error::Decode("a ban must have 120 bytes"));
         }
-        let body = SignedBody::unchecked(CONTEXT, bytes);
-        if body.content()[16..] != *cluster.as_bytes() {
-            return Err(Error::Decode("the ban is for another cluster"));
-        }
-        Ok(Self { body })
+        Ok(Self { body: SignedBody::unchecked(CONTEXT, bytes) })
     }
 
     /// Return the id of the banned node.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{AdmissionPolicy, Ban};
-use crate::{AdmissionTicket, NodeId, NodeMetadata, Time, Vitals};
+use crate::{AdmissionTicket, NodeId, NodeMetadata, Status, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -121,4 +121,15 @@ pub enum Command {
     /// Declare an unreachable member dead now, without waiting for the timeout or the end of a partition. No effect on a member that still
     /// answers.
     ForceLeave(NodeId),
+    /// Validate, merge and gossip records that the application has received itself. Fails at the first malformed or forged record, and
+    /// keeps the records before it.
+    Merge(Vec<u8>),
+    /// Apply the application's own knowledge of a member. Alive records a heartbeat. Suspect, unreachable and dead become this node's
+    /// verdict until the member answers a probe; about this node itself, they are refuted. Other statuses need signatures, and have no effect.
+    Observe {
+        /// Id of the member.
+        node: NodeId,
+        /// Status at the member's current incarnation.
+        status: Status,
+    },
 }

@@ -309,6 +309,8 @@ impl Engine {
             Command::SetTicket(ticket) => self.change_own_record(|own| own.ticket = Some(ticket))?,
             Command::Ban(ban) => self.handle_ban(ban)?,
             Command::ForceLeave(subject) => self.force_leave(subject),
+            Command::Merge(records) => self.ingest(&records)?,
+            Command::Observe { node, status } => self.observe(&node, status),
         }
         Ok(())
     }

@@ -52,6 +52,7 @@ mod input;
 mod join;
 mod leave;
 mod links;
+mod local_knowledge;
 mod log_rounds;
 mod machine;
 mod member_cursor;

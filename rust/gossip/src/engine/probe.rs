@@ -12,6 +12,8 @@ use crate::{Error, MemberEntry, NodeId, Status, Time, record};
 /// Running probes, and indirect probes on behalf of others.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ProbeTracker {
+    /// Sender of the latest ping or ack.
+    pub(super) heartbeat_sender: Option<NodeId>,
     next_nonce: u32,
     running: HashMap<u32, Probe>,
     indirect_probes: HashMap<u32, IndirectProbe>,
@@ -383,6 +385,7 @@ impl Engine {
             self.table.merge_entry(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
         }
         self.vitals.insert(*sender, ping.vitals);
+        self.probes.heartbeat_sender = Some(*sender);
     }
 
     pub(super) fn handle_ping_request(&mut self, requester: &NodeId, nonce: u32, subject: &NodeId) {

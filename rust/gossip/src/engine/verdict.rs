@@ -26,7 +26,7 @@ pub(super) struct Verdicts {
 
 #[derive(Debug, Clone, Copy)]
 struct Verdict {
-    /// Unreachable or dead.
+    /// Unreachable or dead. The application may also set suspect.
     status: Status,
     since: Time,
 }
@@ -60,7 +60,7 @@ impl Engine {
             self.probe(subject, ProbeKind::Recheck);
             self.schedule_recheck(subject, since, rechecks + 1);
         } else {
-            self.set_verdict(&subject, Status::Unreachable);
+            self.set_verdict(&subject, self.verdicts.status(&subject).max(Status::Unreachable));
             self.check_partition(); // the next scheduled probe may be nine periods away
         }
     }

@@ -4,9 +4,10 @@
 use libfuzzer_sys::fuzz_target;
 use palaver_fuzz::{hasher, table};
 use palaver_gossip::{BroadcastBuffer, Time, record};
-use palaver_toolkit::queue_news;
+use palaver_toolkit::{encode_view, queue_news};
 
 fuzz_target!(|bytes: &[u8]| {
+    let _ = encode_view(&[], bytes);
     let (mut first, mut second) = (table(), table());
     let (root, snapshot) = (first.root(), first.snapshot_bytes());
     let merged = match first.merge_bytes(bytes, Time::ZERO) {

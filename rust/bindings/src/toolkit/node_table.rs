@@ -1,0 +1,184 @@
+//! Python class with the operations of a membership table on a ProductionNode, and the dicts that carry signed records.
+
+use palaver_gossip::{self as gossip, MemberEntry, Status};
+use palaver_toolkit::{self as toolkit, ViewError};
+use pyo3::intern;
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyDict, PyString, PyTuple};
+
+use crate::arguments::{BorrowedBytesArgument, BytesArgument};
+use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
+use crate::error::{ArgumentError, CoreException, CoreResult, SignatureError};
+use crate::exit;
+use crate::gossip::membership::Merged;
+use crate::gossip::node_record::NodeRecord;
+use crate::gossip::signed_vitals::SignedVitals;
+use crate::names::{IdArgument, id_text};
+use crate::toolkit::production_node::ProductionNode;
+
+impl From<ViewError> for CoreException {
+    fn from(error: ViewError) -> Self {
+        match error {
+            ViewError::Engine(error) => error.into(),
+            ViewError::Stranger(_) => SignatureError::new_err(error.to_string()).into(),
+            ViewError::Unproven { .. } | ViewError::OtherCluster(_) => ArgumentError::new_err(error.to_string()).into(),
+        }
+    }
+}
+
+/// Call a function or class of palaver/core/node_views.py.
+pub(crate) fn node_view<'py>(
+    py: Python<'py>,
+    function: &str,
+    arguments: impl IntoPyObject<'py, Target = PyTuple>,
+) -> PyResult<Bound<'py, PyAny>> {
+    static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
+    let module = MODULE.get_or_try_init(py, || py.import("palaver.core.node_views").map(Bound::unbind))?;
+    exit::call(&module.bind(py).getattr(function)?, arguments)
+}
+
+/// Convert rows to a Python dict that also carries their signed records.
+pub(crate) fn signed_members<'py>(
+    py: Python<'py>,
+    rows: impl IntoIterator<Item = MemberEntry>,
+    cluster: &str,
+    records: &[u8],
+) -> PyResult<Bound<'py, PyAny>> {
+    node_view(py, "signed_members", (convert::members(py, rows)?, cluster, records))
+}
+
+/// Dict of members as an argument.
+pub(crate) struct ViewArgument<'py> {
+    pub(crate) items: DictItems<'py>,
+    /// Cluster name and signed records, if the dict comes from a node.
+    pub(crate) proof: Option<(String, Vec<u8>)>,
+}
+
+impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        let (py, items) = (object.py(), object.extract()?);
+        let proof = if object.is_exact_instance_of::<PyDict>() {
+            None
+        } else if let Some(table) = NodeTable::of(&object) {
+            Some(table.get().node().read(py, |node| (node.cluster().to_owned(), node.engine().snapshot())))
+        } else {
+            let proof = object.getattr(intern!(py, "_proof")).ok();
+            let proof = proof.and_then(|proof| proof.extract::<(String, BytesArgument)>().ok());
+            proof.map(|(cluster, records)| (cluster, records.to_vec()))
+        };
+        Ok(Self { items, proof })
+    }
+}
+
+/// Operations of a membership table on a ProductionNode, for its attribute `membership`.
+#[pyclass(frozen, module = "palaver.core")]
+pub(crate) struct NodeTable(pub(crate) Py<ProductionNode>);
+
+impl NodeTable {
+    /// Return the table behind `object` if the object is the `membership` of a node.
+    pub(crate) fn of<'py>(object: &Bound<'py, PyAny>) -> Option<Bound<'py, Self>> {
+        object.cast::<PyDict>().ok()?.getattr(intern!(object.py(), "_table")).ok()?.cast_into().ok()
+    }
+
+    fn node(&self) -> &ProductionNode {
+        self.0.get()
+    }
+}
+
+#[pymethods]
+impl NodeTable {
+    #[getter]
+    fn self_node_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
+        id_text(py, &self.node().id)
+    }
+
+    #[getter]
+    fn members<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let rows = PyDict::new(py);
+        for member in self.node().read(py, |node| node.engine().members()) {
+            let row = (member.incarnation, status_text(py, member.status), member.last_heartbeat.seconds());
+            rows.set_item(id_text(py, &member.id), row)?;
+        }
+        Ok(rows)
+    }
+
+    #[getter]
+    fn root(&self, py: Python<'_>) -> [u8; 16] {
+        self.node().read(py, |node| node.engine().root()).to_le_bytes()
+    }
+
+    #[getter]
+    fn buckets(&self, py: Python<'_>) -> Vec<u8> {
+        gossip::write_buckets(&self.node().read(py, |node| node.engine().table().buckets()))
+    }
+
+    fn snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let (rows, records) = self.node().read(py, |node| (node.proven_rows(), node.engine().snapshot()));
+        signed_members(py, rows, &self.node().cluster, &records)
+    }
+
+    pub(crate) fn snapshot_bytes(&self, py: Python<'_>) -> CoreResult<Vec<u8>> {
+        Ok(self.node().read(py, |node| node.encode_view(None))?)
+    }
+
+    fn difference(&self, py: Python<'_>, buckets: BorrowedBytesArgument<'_>) -> CoreResult<Vec<u8>> {
+        let theirs = gossip::read_buckets(&buckets)?;
+        Ok(self.node().read(py, |node| node.encode_view(Some(&theirs)))?)
+    }
+
+    fn record(&self, py: Python<'_>, node_id: IdArgument) -> Option<NodeRecord> {
+        self.node().read(py, |node| node.engine().table().record(&node_id.0)).map(NodeRecord)
+    }
+
+    fn beat(&self, py: Python<'_>, node_id: IdArgument) -> Option<SignedVitals> {
+        self.node().read(py, |node| node.engine().table().vitals(&node_id.0).cloned()).map(SignedVitals)
+    }
+
+    #[pyo3(signature = (incoming, *, now = None))]
+    fn merge<'py>(
+        &self,
+        py: Python<'py>,
+        incoming: ViewArgument<'py>,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<Bound<'py, PyAny>> {
+        let cluster = &self.node().cluster;
+        let (name, records) = incoming.proof.unwrap_or_else(|| (cluster.clone(), Vec::new()));
+        if !toolkit::belongs_to(&name, cluster) {
+            return Err(ViewError::OtherCluster(name).into());
+        }
+        let view = toolkit::encode_view(&convert::entries(&incoming.items)?.0, &records)?;
+        let (merged, records) = self
+            .node()
+            .with_node(py, now, |node, now| Ok::<_, ViewError>((node.merge(&view, now)?, node.engine().snapshot())))?;
+        Ok(signed_members(py, merged.changed, cluster, &records)?)
+    }
+
+    #[pyo3(signature = (data, *, now = None))]
+    fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
+        self.node().with_node(py, now, |node, now| node.merge(&data, now)).map(Merged)
+    }
+
+    #[pyo3(
+        signature = (node_id, incarnation = None, status = StatusArgument(Status::Alive), last_heartbeat = None, *, now = None),
+        text_signature = "($self, node_id, incarnation=None, status='alive', last_heartbeat=None, *, now=None)"
+    )]
+    fn update(
+        &self,
+        py: Python<'_>,
+        node_id: IdArgument,
+        incarnation: Option<IncarnationArgument>,
+        status: StatusArgument,
+        last_heartbeat: Option<NumberArgument>,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<bool> {
+        if last_heartbeat.map(seconds).transpose()?.is_some() {
+            let message = "a node records a heartbeat at `now`, so omit last_heartbeat; nothing was changed";
+            return Err(ArgumentError::new_err(message).into());
+        }
+        let incarnation = incarnation.map(|given| given.0);
+        self.node().with_node(py, now, |node, now| node.update_member(node_id.0, incarnation, status.0, now))
+    }
+}
