@@ -16,6 +16,10 @@ def lazy_getattr(names: Mapping[str, Sequence[str]]) -> Callable[[str], object]:
     def find(name: str) -> object:
         if name not in modules:
             raise AttributeError(f"there is no {name}")
-        return getattr(importlib.import_module(modules[name]), name)
+        try:
+            return getattr(importlib.import_module(modules[name]), name)
+        except ModuleNotFoundError as error:
+            error.add_note(f"{name} needs the package {error.name}: install palaver-rtc with its dependencies")
+            raise
 
     return find

@@ -1,37 +1,69 @@
-"""Cluster membership: discovery, admission, and the state of other nodes."""
+"""Cluster membership: discovery, admission, and the state of other nodes.
 
-from palaver.core import BroadcastBuffer as BroadcastBuffer
-from palaver.core import FailureDetector as FailureDetector
-from palaver.core import FanoutStrategy as FanoutStrategy
-from palaver.core import GossipBackoff as GossipBackoff
-from palaver.core import GossipEnvelope as GossipEnvelope
-from palaver.core import GossipMessage as GossipMessage
-from palaver.core import GossipStrategy as GossipStrategy
-from palaver.core import KeyManager as KeyManager
-from palaver.core import MembershipTable as MembershipTable
-from palaver.core import MessageCache as MessageCache
-from palaver.core import Node as Node
-from palaver.core import NodeMetadata as NodeMetadata
-from palaver.core import ProductionNode as ProductionNode
-from palaver.core import StateStore as StateStore
-from palaver.core import WriteAheadLog as WriteAheadLog
-from palaver.gossip.authority import Authority as Authority
-from palaver.gossip.bootstrap import BootstrapConfig as BootstrapConfig
-from palaver.gossip.cluster import Cluster as Cluster
-from palaver.gossip.identity import IdentityStore as IdentityStore
-from palaver.gossip.invitation import Invitation as Invitation
-from palaver.gossip.invitation import read_invitation as read_invitation
-from palaver.gossip.journal import EventJournal as EventJournal
-from palaver.gossip.manager import ClusterManager as ClusterManager
-from palaver.gossip.member import ClusterMember as ClusterMember
-from palaver.gossip.member import Vitals as Vitals
-from palaver.gossip.memory_transport import MemoryNetwork as MemoryNetwork
-from palaver.gossip.memory_transport import MemoryTransport as MemoryTransport
-from palaver.gossip.notice import NoticeError as NoticeError
-from palaver.gossip.transport import Transport as Transport
-from palaver.gossip.transport import TransportError as TransportError
-from palaver.gossip.udp_transport import UdpTransport as UdpTransport
-from palaver.links.tcp import ClusterLinks as ClusterLinks
-from palaver.observe import DiagnosticTool as DiagnosticTool
-from palaver.observe import MetricsExporter as MetricsExporter
-from palaver.observe import MetricsTracker as MetricsTracker
+Names that may need third-party packages are imported on first use, so that the others work with the core alone.
+"""
+
+from typing import TYPE_CHECKING
+
+from palaver.core import (
+    BroadcastBuffer,
+    FailureDetector,
+    FanoutStrategy,
+    GossipBackoff,
+    GossipEnvelope,
+    GossipMessage,
+    GossipStrategy,
+    KeyManager,
+    MembershipTable,
+    MessageCache,
+    Node,
+    NodeMetadata,
+    ProductionNode,
+    StateStore,
+    WriteAheadLog,
+)
+from palaver.core.metrics_tracker import MetricsTracker
+from palaver.gossip.cluster import Cluster
+from palaver.lazy_imports import lazy_getattr
+
+if TYPE_CHECKING:
+    from palaver.gossip.authority import Authority
+    from palaver.gossip.bootstrap import BootstrapConfig
+    from palaver.gossip.identity import IdentityStore
+    from palaver.gossip.invitation import Invitation, read_invitation
+    from palaver.gossip.journal import EventJournal
+    from palaver.gossip.manager import ClusterManager
+    from palaver.gossip.member import ClusterMember, Vitals
+    from palaver.gossip.memory_transport import MemoryNetwork, MemoryTransport
+    from palaver.gossip.notice import NoticeError
+    from palaver.gossip.transport import Transport, TransportError
+    from palaver.gossip.udp_transport import UdpTransport
+    from palaver.links.tcp import ClusterLinks
+    from palaver.observe import DiagnosticTool, MetricsExporter
+else:
+    __getattr__ = lazy_getattr(
+        {
+            "palaver.gossip.authority": ["Authority"],
+            "palaver.gossip.bootstrap": ["BootstrapConfig"],
+            "palaver.gossip.identity": ["IdentityStore"],
+            "palaver.gossip.invitation": ["Invitation", "read_invitation"],
+            "palaver.gossip.journal": ["EventJournal"],
+            "palaver.gossip.manager": ["ClusterManager"],
+            "palaver.gossip.member": ["ClusterMember", "Vitals"],
+            "palaver.gossip.memory_transport": ["MemoryNetwork", "MemoryTransport"],
+            "palaver.gossip.notice": ["NoticeError"],
+            "palaver.gossip.transport": ["Transport", "TransportError"],
+            "palaver.gossip.udp_transport": ["UdpTransport"],
+            "palaver.links.tcp": ["ClusterLinks"],
+            "palaver.observe": ["DiagnosticTool", "MetricsExporter"],
+        }
+    )
+
+__all__ = [
+    "Authority", "BootstrapConfig", "BroadcastBuffer", "Cluster", "ClusterLinks", "ClusterManager", "ClusterMember",
+    "DiagnosticTool", "EventJournal", "FailureDetector", "FanoutStrategy", "GossipBackoff", "GossipEnvelope",
+    "GossipMessage", "GossipStrategy", "IdentityStore", "Invitation", "KeyManager", "MembershipTable", "MemoryNetwork",
+    "MemoryTransport", "MessageCache", "MetricsExporter", "MetricsTracker", "Node", "NodeMetadata", "NoticeError",
+    "ProductionNode", "StateStore", "Transport", "TransportError", "UdpTransport", "Vitals", "WriteAheadLog",
+    "read_invitation",
+]  # fmt: skip

@@ -28,6 +28,17 @@ from palaver.core import KeyManager, MembershipTable, NodeRecord, ProductionNode
 table, keys = MembershipTable("me"), KeyManager()
 table.merge_bytes(NodeRecord(keys, 1, 1).encode(), now=1.0)
 print(keys.node_id in table, ProductionNode("a").members()[0].name, find_spec("msgspec"), find_spec("aiohttp"))
+
+from palaver.cluster import Cluster
+cluster, ada, ben = Cluster(), ProductionNode("ada"), ProductionNode("ben")
+cluster.add_node(ada)
+cluster.add_node(ben)
+cluster.gossip_round()
+print(len(ada.membership), list(ada.metrics.gossip_counts) == [ben.node_id])
+try:
+    from palaver.cluster import DiagnosticTool
+except ImportError as error:
+    print(*error.__notes__)
 """
 
 
@@ -39,4 +50,8 @@ def test_gossip_core_imports_and_works_without_third_party_packages(tmp_path: Pa
     said = subprocess.run(
         [tmp_path / "bare" / "bin" / "python", "-I", "-c", BARE], capture_output=True, text=True, check=True
     )
-    assert said.stdout == "True a None None\n"
+    assert said.stdout.splitlines() == [
+        "True a None None",
+        "2 True",
+        "DiagnosticTool needs the package msgspec: install palaver-rtc with its dependencies",
+    ]
