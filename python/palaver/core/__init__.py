@@ -42,7 +42,7 @@ __all__ += [
 
 __all__ += ["PalaverError"]
 
-__all__ += ["Flushed"]
+__all__ += ["Flushed", "StreamInterrupted", "StreamStart", "Subscribed"]
 
 # New code imports the message path from palaver.native.
 __all__ += [

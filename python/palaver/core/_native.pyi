@@ -840,6 +840,10 @@ class ClusterDriver:
 
     ``takes_links`` tells other nodes to expect a TCP link. Pass False if ``take_links`` is never called.
 
+    With ``subscribe``, the node asks each member where its broadcasts begin, and reports ``Subscribed``. From there on, each
+    broadcast arrives or is reported by ``BroadcastsLost`` or ``StreamInterrupted``, even if its sender did not know this node.
+    With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that lags by five seconds.
+
     All methods may be called from any thread and release the interpreter lock while waiting. They raise StoppedError
     before ``start`` and after the end; only ``drain``, ``fd``, ``beat``, ``address``, ``counters``, ``leave`` and ``close`` still
     work after the end. Raise ArgumentError for an invalid setting.
@@ -866,6 +870,8 @@ class ClusterDriver:
         leave_after: float | None = 30.0,
         takes_links: bool = True,
         tags: dict[str, str] | None = None,
+        subscribe: bool = False,
+        wait_for_readers: bool = False,
     ) -> ClusterDriver: ...
     def start(self, bind: str, *, advertise: str | None = None, seeds: Sequence[str] = ()) -> None:
         """Load the state, bind ``IP:PORT`` for UDP and TCP, and contact ``seeds`` (the first 64).
@@ -875,7 +881,8 @@ class ClusterDriver:
 
         A seed is ``IP:PORT`` or ``HOST:PORT``. A name stands for all its addresses of the socket's family. Names are resolved
         in the background: at once, as often as the node retries while no seed has answered, and then every 30 seconds. A name
-        without addresses is no error and leads to ``Alone``. A name whose lookup fails keeps its previous addresses.
+        without addresses is no error and leads to ``Alone``. A name whose lookup fails keeps its previous addresses. A node
+        without seeds founds a cluster. So does one among its own seeds if no other seed answers within about a second.
 
         Raise ArgumentError for invalid addresses, for an address that others can reach without any admission rule, and for a
         second start. Raise OSError if the port is in use (EADDRINUSE), the disk fails, or another process uses ``state_dir``
@@ -901,8 +908,9 @@ class ClusterDriver:
     def drain(self, *, hold: bool = False) -> list[Event]:
         """Return the queued events in order, without waiting.
 
-        With ``hold``, each ``BroadcastReceived``, ``BroadcastsLost`` and ``MessageReceived`` keeps its room in the queue until
-        ``release``. A program with a queue of its own can thus see all other events at once, and still slow senders down.
+        With ``hold``, each ``BroadcastReceived``, ``BroadcastsLost``, ``StreamInterrupted`` and ``MessageReceived`` keeps its
+        room in the queue until ``release``. A program with a queue of its own can thus see all other events at once, and still
+        slow senders down.
         """
     def release(self) -> None:
         """Free the room of the oldest event that ``drain`` has held."""
@@ -939,8 +947,9 @@ class ClusterDriver:
     def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
         """Send at most 64 KiB to every member of the view, without waiting.
 
-        Each member gets the broadcast once and in order, or ``BroadcastsLost`` in its place. Broadcasts from before ``Joined``
-        wait for it. ``urgent`` broadcasts have their own order and room, so that ordinary ones do not delay them.
+        Each member gets the broadcast once and in order, or ``BroadcastsLost`` in its place. Broadcasts wait until the node has
+        joined or founded a cluster; after ``Alone``, only the last 4 MiB do. ``urgent`` broadcasts
+        have their own order and room, so that ordinary ones do not delay them.
 
         Raise CapacityError while 4 MiB wait for their receivers; ``Writable`` follows. Raise ArgumentError for a longer
         payload, and for more than 850 bytes while a member of release 0.2 is in the view.
@@ -955,7 +964,8 @@ class ClusterDriver:
     def request(self, node_id: str | bytes, payload: bytes, *, timeout: float = 5.0) -> int:
         """Send a request of at most 64 KiB to one member, and return its id. Raise what ``send`` raises.
 
-        The member gets ``RequestReceived`` at most once. ``ReplyReceived`` or ``RequestFailed`` follows here.
+        The member gets ``RequestReceived`` at most once, and not if the timeout has passed while the request was waiting to be
+        sent. ``ReplyReceived`` or ``RequestFailed`` follows here, the latter also for a member that is dead or has left.
         """
     def reply(self, node_id: str | bytes, request_id: int, payload: bytes) -> None:
         """Answer a ``RequestReceived`` with at most 64 KiB. Raise what ``send`` raises."""
@@ -965,8 +975,11 @@ class ClusterDriver:
         """Wait at most ``timeout`` seconds until all broadcasts and messages so far are in the queues of their receivers.
 
         Return the ids of the members that have not acknowledged one, sorted. These include members that were lost or skipped
-        since the last flush, and members of release 0.2. Raise TimeoutError if broadcasts still wait for ``Joined``.
+        since the last flush, members of release 0.2, and unreachable members, for which no flush waits. Raise TimeoutError if
+        broadcasts still wait for ``Joined``.
         """
+    def begin_flush(self, timeout: float = 5.0) -> int:
+        """Begin a ``flush`` without waiting, and return its id. ``Flushed`` follows, unless the node stops first."""
     def set_tags(self, tags: dict[str, str]) -> None:
         """Replace this node's tags, which other members see in ``Member.tags`` after a ``ViewChanged``.
 
@@ -1004,11 +1017,13 @@ class ClusterDriver:
         If the member's ``proven_status`` is alive, only this node shows it as dead.
         """
     def leave(self, timeout: float = 5.0) -> bool:
-        """Flush for at most three seconds, and leave the cluster.
+        """Flush, and leave the cluster. Readers learn the numbers of the last broadcasts, and report those that they miss.
 
-        Wait at most ``timeout`` seconds; with 0, return immediately. Return whether the node has stopped, and all remaining
-        members have acknowledged its messages. ``Stopped`` follows in any case, at the latest after the engine's
-        ``leave_timeout``.
+        Wait at most ``timeout`` seconds, of which the flush leaves 40 % and at most two for the announcement. With 0, return
+        immediately, and leave within the engine's ``leave_timeout``. ``reply`` and ``refuse`` work until the flush ends.
+
+        Return whether the node has stopped, and all remaining members have acknowledged its messages. ``Stopped`` follows in
+        any case.
         """
     def close(self) -> None:
         """Stop the node without flushing or leaving, and wait until its files and sockets are closed. Idempotent."""

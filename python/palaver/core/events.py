@@ -55,6 +55,8 @@ class BroadcastReceived:
     number: int | None = field(default=None, compare=False)
     """Position among the origin's broadcasts with the same urgency, from 0 at each start of the origin. None for an origin of
     release 0.2, whose broadcasts have no order."""
+    epoch: int | None = field(default=None, compare=False)
+    """Start of the origin; a later start has a greater epoch. No broadcast of an earlier start follows one of a later start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +69,40 @@ class BroadcastsLost:
     first: int | None = None
     """``BroadcastReceived.number`` of the first lost broadcast."""
     urgent: bool = False
+    epoch: int | None = field(default=None, compare=False)
+    """``BroadcastReceived.epoch`` of the lost broadcasts."""
+
+
+@dataclass(frozen=True, slots=True)
+class StreamStart:
+    """First broadcast that is meant for this member, among those of one start of an origin with the same urgency."""
+
+    origin: str
+    epoch: int
+    urgent: bool
+    first: int
+    """``BroadcastReceived.number`` of the broadcast. Those with lower numbers were sent before the subscription."""
+
+
+@dataclass(frozen=True, slots=True)
+class Subscribed:
+    """The living members send their broadcasts to this member. Reported once, to a member with ``subscribe=True``."""
+
+    starts: tuple[StreamStart, ...]
+    """Streams that had broadcasts before. All others count from 0, also those of later members and later starts."""
+    unconfirmed: tuple[str, ...]
+    """Members that have not answered within two seconds. Broadcasts that they send meanwhile arrive, or are reported as lost."""
+
+
+@dataclass(frozen=True, slots=True)
+class StreamInterrupted:
+    """A member has become unreachable, died, or restarted without leaving, so its last broadcasts may be missing.
+
+    Reported for each of these steps, to a member with ``subscribe=True``. If the same start returns, its stream continues.
+    """
+
+    origin: str
+    epoch: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +128,8 @@ class RequestReceived:
     origin: str
     request_id: int
     payload: bytes
+    deadline: float | None = field(default=None, compare=False)
+    """Time at which the origin stops waiting, on the clock of ``time.monotonic``. None for an origin of release 0.3."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,6 +268,8 @@ Event = (
     | Suspected
     | BroadcastReceived
     | BroadcastsLost
+    | Subscribed
+    | StreamInterrupted
     | MessageReceived
     | MessagesUnconfirmed
     | RequestReceived

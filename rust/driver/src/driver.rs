@@ -243,8 +243,13 @@ impl Driver {
     /// Wait at most `timeout` seconds until all messages so far are acknowledged.
     pub fn flush(&self, timeout: f64) -> Result<FlushResult, NodeStopped> {
         let (sender, receiver) = sync_channel(1);
-        self.call(move |reactor| reactor.flush(timeout, sender))?;
+        self.call(move |reactor| reactor.flush(timeout, Some(sender)))?;
         receiver.recv().map_err(|_| NodeStopped)
+    }
+
+    /// Begin a flush without waiting for it. Return the id that its event [`palaver_gossip::engine::Event::Flushed`] will have.
+    pub fn begin_flush(&self, timeout: f64) -> Result<u64, NodeStopped> {
+        self.call(move |reactor| reactor.flush(timeout, None))
     }
 
     /// Return whether the node has left although a member had not acknowledged a message.
@@ -298,9 +303,9 @@ impl Driver {
         self.call(move |reactor| reactor.streams.takes_links = take)
     }
 
-    /// Start to flush and leave the cluster. [`DriverEvent::Stopped`] follows.
-    pub fn leave(&self) -> Result<(), NodeStopped> {
-        self.call(|reactor| reactor.leave("left"))
+    /// Start to flush and leave the cluster, within `timeout` seconds or the engine's own timeout. [`DriverEvent::Stopped`] follows.
+    pub fn leave(&self, timeout: Option<f64>) -> Result<(), NodeStopped> {
+        self.call(move |reactor| reactor.leave("left", timeout))
     }
 
     /// Wait up to `seconds` for the end of the thread. Return whether it has ended.

@@ -90,7 +90,8 @@ enum QueueEntry {
     Writable,
     Link(DriverEvent),
     Other(DriverEvent),
-    End(DriverEvent),
+    /// Event that the application waits for, and that is never dropped.
+    Awaited(DriverEvent),
 }
 
 impl EventQueue {
@@ -169,6 +170,7 @@ fn place_of(event: &DriverEvent) -> Option<(Lane, usize)> {
     let (lane, size) = match event {
         Event::Broadcast { urgent, payload, .. } => (Lane::of_broadcast(*urgent), payload.len()),
         Event::BroadcastsLost { urgent, .. } => (Lane::of_broadcast(*urgent), 0),
+        Event::StreamInterrupted { .. } => (Lane::Ordinary, 0),
         Event::Message { payload, .. } => (Lane::Direct, payload.len()),
         Event::Request { payload, .. } | Event::Reply { payload, .. } => (Lane::Request, payload.len()),
         Event::RequestFailed { .. } => (Lane::Request, 0),
@@ -212,7 +214,9 @@ impl EventQueueState {
                 }
             }
             link @ DriverEvent::LinkOffered { .. } => self.put_latest(QueueEntry::Link(link), MAX_LINKS),
-            end @ DriverEvent::Stopped { .. } => self.entries.push_back(QueueEntry::End(end)),
+            DriverEvent::Stopped { .. } | DriverEvent::Engine(Event::Subscribed { .. } | Event::Flushed { .. }) => {
+                self.entries.push_back(QueueEntry::Awaited(event));
+            }
             rest => self.put_latest(QueueEntry::Other(rest), MAX_OTHER_EVENTS),
         }
     }
@@ -267,7 +271,7 @@ impl EventQueueState {
                 }
                 QueueEntry::Message(event) => events.push(DriverEvent::Engine(event)),
                 QueueEntry::Writable => events.push(DriverEvent::Engine(Event::Writable)),
-                QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => events.push(event),
+                QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::Awaited(event) => events.push(event),
             }
         }
         events
@@ -289,7 +293,7 @@ mod tests {
     }
 
     fn broadcast(number: u8, urgent: bool) -> DriverEvent {
-        DriverEvent::Engine(Event::Broadcast { origin: id(1), urgent, payload: vec![number], number: None })
+        DriverEvent::Engine(Event::Broadcast { origin: id(1), epoch: 1, urgent, payload: vec![number], number: None })
     }
 
     fn payloads(events: &[DriverEvent]) -> Vec<u8> {
@@ -354,7 +358,7 @@ mod tests {
     fn drained_messages_occupy_event_queue_capacity_until_released_in_order() {
         let queue = EventQueue::new(3).unwrap();
         let message = |size| DriverEvent::Engine(Event::Message { origin: id(1), payload: vec![0; size] });
-        let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new() });
+        let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new(), deadline: None });
         queue.push_all([broadcast(1, true), message(4_096), message(0), request]);
         assert_eq!(queue.room(), [3, 2, 0, 2]);
         assert_eq!(queue.drain(true).0.len(), 4);

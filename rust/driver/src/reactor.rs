@@ -189,12 +189,13 @@ impl Reactor {
         has_broadcasts
     }
 
-    /// Begin a flush of all messages so far, and send its result to `result`.
-    pub(crate) fn flush(&mut self, timeout: f64, result: SyncSender<FlushResult>) {
+    /// Begin a flush of all messages so far, and return its id. The result goes to `result`, or else to the queue of events.
+    pub(crate) fn flush(&mut self, timeout: f64, result: Option<SyncSender<FlushResult>>) -> u64 {
         self.take_broadcasts(usize::MAX);
         self.next_flush += 1;
-        self.flushes.insert(self.next_flush, result);
+        self.flushes.extend(result.map(|result| (self.next_flush, result)));
         let _ = self.command(Command::Flush { id: self.next_flush, timeout }); // cannot fail
+        self.next_flush
     }
 
     /// Return the time until the next timer in seconds.
@@ -283,7 +284,7 @@ impl Reactor {
         let mut events = Vec::with_capacity(output.events.len());
         for event in output.events.drain(..) {
             match event {
-                Event::Flushed { id, unconfirmed, awaits_join } => {
+                Event::Flushed { id, unconfirmed, awaits_join } if self.flushes.contains_key(&id) => {
                     if let Some(result) = self.flushes.remove(&id) {
                         let _ = result.send(FlushResult { unconfirmed, awaits_join }); // the caller waits, so this cannot fail
                     }
@@ -312,14 +313,14 @@ impl Reactor {
     pub(crate) fn join(&mut self, seeds: Vec<Seed>) {
         self.seeds = if seeds.is_empty() { JoinProgress::None } else { JoinProgress::Asking };
         self.seed_list.replace(seeds);
-        let _ = self.command(Command::Join(self.seed_list.addresses(false))); // cannot fail
+        let _ = self.command(Command::Join(self.seed_list.for_engine(false))); // cannot fail
     }
 
     /// Resolve the host names among the seeds when that is due, and pass changed addresses to the engine.
     fn refresh_seeds(&mut self, now: f64) {
         let has_joined = self.seeds == JoinProgress::Joined;
         if self.seed_list.poll(now, has_joined) {
-            let _ = self.command(Command::Join(self.seed_list.addresses(has_joined))); // cannot fail
+            let _ = self.command(Command::Join(self.seed_list.for_engine(has_joined))); // cannot fail
         }
     }
 
@@ -330,11 +331,12 @@ impl Reactor {
         let _ = self.command(Command::SetVitals(Vitals { draining, ..vitals })); // cannot fail
     }
 
-    pub(crate) fn leave(&mut self, reason: &'static str) {
+    /// Begin to leave, within `timeout` seconds or the engine's own timeout.
+    pub(crate) fn leave(&mut self, reason: &'static str, timeout: Option<f64>) {
         self.leave_reason.get_or_insert(reason);
         self.shared.submissions.close();
         self.take_broadcasts(usize::MAX);
-        let _ = self.command(Command::Leave); // cannot fail
+        let _ = self.command(timeout.map_or(Command::Leave, Command::LeaveWithin)); // cannot fail
     }
 
     /// End the node without leaving the cluster.
@@ -347,7 +349,7 @@ impl Reactor {
             None => return,
             Some(WatchdogEvent::Expired(_)) => {
                 if self.leave_reason.is_none() {
-                    self.leave("blocked");
+                    self.leave("blocked", None);
                 }
                 return;
             }

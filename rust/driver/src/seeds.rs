@@ -96,6 +96,8 @@ pub(crate) struct SeedList {
     resolved: HashMap<String, Vec<SocketAddr>>,
     /// Receiver for the result of each running lookup, by name.
     running: HashMap<String, Receiver<io::Result<Vec<SocketAddr>>>>,
+    /// Whether a seed has turned out to be this node, which may then found the cluster.
+    includes_self: bool,
     /// Number of rounds of lookups since the seeds were set.
     rounds: u32,
     last_round: f64,
@@ -104,19 +106,27 @@ pub(crate) struct SeedList {
 impl SeedList {
     pub(crate) fn new(resolver: Resolver, waker: Arc<Waker>, bound: SocketAddr, advertised: SocketAddr) -> Self {
         let (seeds, resolved, running) = Default::default();
-        Self { resolver, waker, bound, advertised, seeds, resolved, running, rounds: 0, last_round: f64::NEG_INFINITY }
+        let (rounds, last_round) = (0, f64::NEG_INFINITY);
+        Self { resolver, waker, bound, advertised, seeds, resolved, running, includes_self: false, rounds, last_round }
     }
 
     /// Replace the seeds. The next `poll` starts to resolve the names.
     pub(crate) fn replace(&mut self, mut seeds: Vec<Seed>) {
+        let is_own = |seed: &Seed| [self.bound, self.advertised].map(Seed::Address).contains(seed);
+        self.includes_self = seeds.iter().any(is_own);
         seeds.retain(|seed| *seed != Seed::Address(self.advertised));
         seeds.truncate(EngineConfig::MAX_SEEDS);
         self.resolved.retain(|name, _| names(&seeds).any(|other| other == name));
         (self.seeds, self.rounds, self.last_round) = (seeds, 0, f64::NEG_INFINITY);
     }
 
-    /// Return the addresses for the engine. The seeds take turns, so that a name with many addresses does not displace the others.
-    pub(crate) fn addresses(&self, has_joined: bool) -> Vec<SocketAddr> {
+    /// Return the addresses for the engine: those of the other seeds, and the node's own if it is a seed.
+    pub(crate) fn for_engine(&self, has_joined: bool) -> Vec<SocketAddr> {
+        self.addresses(has_joined).into_iter().chain(self.includes_self.then_some(self.advertised)).collect()
+    }
+
+    /// Return the addresses of the other seeds. The seeds take turns, so that a name with many addresses does not displace the others.
+    fn addresses(&self, has_joined: bool) -> Vec<SocketAddr> {
         let address_at = |seed: &Seed, index: usize| match seed {
             Seed::Address(address) => (index == 0).then_some(*address),
             Seed::Name(name) => self.resolved.get(name)?.get(index).copied(),
@@ -177,6 +187,10 @@ impl SeedList {
         let mut has_changed = false;
         for (name, mut addresses) in answers {
             if names(&self.seeds).any(|other| *other == name) {
+                let is_own = |address| [self.bound, self.advertised].contains(address);
+                if !self.includes_self && addresses.iter().any(is_own) {
+                    (self.includes_self, has_changed) = (true, true);
+                }
                 addresses.retain(|address| self.is_usable(address));
                 addresses.sort_unstable(); // name servers rotate their answers
                 addresses.dedup();

@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], the node's tags); ascending; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], tags, ends of streams); ascending; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::hash128;
@@ -27,6 +27,30 @@ const TAG_ADMISSION: u8 = 6;
 const TAG_LINKS: u8 = 7;
 const TAG_TAGS: u8 = 8;
 const TAG_TAGS_HASH: u8 = 9;
+const TAG_STREAM_ENDS: u8 = 10;
+
+/// Numbers of a batch and of its first message, for a node's ordinary and for its urgent broadcasts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StreamPositions(pub(crate) [(u64, u64); 2]);
+
+impl StreamPositions {
+    pub(crate) const BYTES: usize = 32;
+    /// Greatest valid number, so that no arithmetic with the numbers overflows.
+    const MAX: u64 = 1 << 62;
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.extend(self.0.iter().flat_map(|&(batch, message)| [batch, message]).flat_map(u64::to_le_bytes));
+    }
+
+    /// Parse the positions. Return None for a wrong length or a number above 2^62.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let number = |index: usize| Some(read_u64(bytes, 8 * index)).filter(|number| *number <= Self::MAX);
+        if bytes.len() != Self::BYTES {
+            return None;
+        }
+        Some(Self([(number(0)?, number(1)?), (number(2)?, number(3)?)]))
+    }
+}
 
 /// Form in which a node record has the tags of its node. See [`crate::engine::Tags`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -110,6 +134,8 @@ pub struct NodeRecord {
     handshake_info: Option<KeyExchangeParams>,
     admission: Option<AdmissionTicket>,
     pub(crate) tags: TagsField,
+    /// Positions after the last broadcasts of a node that has left.
+    pub(crate) stream_ends: Option<StreamPositions>,
 }
 
 /// Sort key of a node's records: the greatest one is current.
@@ -192,6 +218,13 @@ impl NodeRecord {
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
     }
 
+    /// Sign the record again with the ends of its node's streams. A record without room for them stays as it is.
+    pub(crate) fn with_stream_ends(self, keys: &KeyManager, ends: &StreamPositions) -> Self {
+        let mut bytes = [self.body.content(), &[TAG_STREAM_ENDS, StreamPositions::BYTES as u8]].concat();
+        ends.write(&mut bytes);
+        Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes()).unwrap_or(self)
+    }
+
     /// Parse the body of a record. The signature is not checked.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if !(FIXED + SIGNATURE..=Self::MAX_LENGTH).contains(&bytes.len()) {
@@ -212,6 +245,7 @@ impl NodeRecord {
             handshake_info: None,
             admission: None,
             tags: TagsField::None,
+            stream_ends: None,
         };
         record.read_fields(&bytes[FIXED..bytes.len() - SIGNATURE])?;
         Ok(record)
@@ -241,6 +275,9 @@ impl NodeRecord {
                 // Release 0.2 accepts any value here, and all members must accept the same records.
                 TAG_TAGS => self.tags = TagsField::Inline(value.to_vec()),
                 TAG_TAGS_HASH => self.tags = value.try_into().map_or(TagsField::None, TagsField::Hash),
+                TAG_STREAM_ENDS if self.precedence.status() == Status::Left => {
+                    self.stream_ends = StreamPositions::decode(value);
+                }
                 _ => {} // a field of a later version, which is kept in the encoded record
             }
             (last, rest) = (*tag, tail);

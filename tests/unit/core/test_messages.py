@@ -295,7 +295,13 @@ def test_direct_cluster_message_is_refused_above_64_kib_or_to_self_unknown_or_de
         send(departed.driver.node_id, LARGEST + b".")
     assert departed.driver.leave(TIMEOUT_SECONDS)
     origin.await_(lambda: origin.sees(departed, status="left"))
-    for node_id in (KeyManager().node_id, origin.driver.node_id, departed.driver.node_id):
+    invalid = [KeyManager().node_id, origin.driver.node_id]
+    if method == "request":
+        request_id = send(departed.driver.node_id, b"")
+        assert origin.await_event(RequestFailed) == RequestFailed(departed.driver.node_id, request_id, "unreachable")
+    else:
+        invalid.append(departed.driver.node_id)
+    for node_id in invalid:
         with pytest.raises(ArgumentError, match="is this node itself, is unknown, is dead or has left"):
             send(node_id, b"")
 
@@ -334,7 +340,7 @@ def test_request_between_cluster_members_gets_exactly_one_reply_or_refusal(node:
 
 def test_request_between_cluster_members_times_out_and_its_late_reply_is_dropped(node: Make) -> None:
     client, server = cluster_of(node(), node())
-    request_id = client.driver.request(server.driver.node_id, b"", timeout=0.01)
+    request_id = client.driver.request(server.driver.node_id, b"", timeout=0.5)
     assert client.await_event(RequestFailed) == RequestFailed(server.driver.node_id, request_id, "timeout")
     server.driver.reply(client.driver.node_id, server.await_event(RequestReceived).request_id, b"late")
     assert server.driver.flush(TIMEOUT_SECONDS) == []

@@ -79,8 +79,9 @@ impl ClusterDriver {
     #[new]
     #[pyo3(signature = (keys, *, cluster = TextArgument("palaver"), name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, queue = 4096,
-                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None),
-           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None)")]
+                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None,
+                        subscribe = false, wait_for_readers = false),
+           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None, subscribe=False, wait_for_readers=False)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
@@ -99,10 +100,12 @@ impl ClusterDriver {
         leave_after: Option<NumberArgument>,
         #[pyo3(from_py_with = boolean)] takes_links: bool,
         tags: Option<DictItems<'_>>,
+        #[pyo3(from_py_with = boolean)] subscribe: bool,
+        #[pyo3(from_py_with = boolean)] wait_for_readers: bool,
     ) -> CoreResult<Self> {
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
         configure(&mut config, settings)?;
-        config.takes_links = takes_links;
+        (config.takes_links, config.subscribes, config.waits_for_readers) = (takes_links, subscribe, wait_for_readers);
         let loopback = std::net::SocketAddr::from(([127, 0, 0, 1], 0)); // placeholder until `start`
         let settings = Settings {
             config,
@@ -314,6 +317,12 @@ impl ClusterDriver {
         Ok(result.unconfirmed.iter().map(|id| id_text(py, id)).collect())
     }
 
+    #[pyo3(signature = (timeout = NumberArgument(5.0)), text_signature = "($self, timeout=5.0)")]
+    fn begin_flush(&self, py: Python<'_>, timeout: NumberArgument) -> CoreResult<u64> {
+        let timeout = seconds(timeout)?.seconds();
+        self.call(py, |driver| driver.begin_flush(timeout))
+    }
+
     fn set_tags(&self, py: Python<'_>, tags: DictItems<'_>) -> CoreResult<()> {
         self.command(py, Command::SetTags(tags_of(Some(tags))?))
     }
@@ -350,7 +359,8 @@ impl ClusterDriver {
     fn leave(&self, py: Python<'_>, timeout: NumberArgument) -> CoreResult<bool> {
         let timeout = seconds(timeout)?.seconds();
         let driver = self.handle()?;
-        Ok(py.detach(|| (driver.leave().is_err() || driver.wait(timeout)) && !driver.has_left_unflushed()))
+        let limit = (timeout > 0.0).then_some(timeout);
+        Ok(py.detach(|| (driver.leave(limit).is_err() || driver.wait(timeout)) && !driver.has_left_unflushed()))
     }
 
     fn close(&self, py: Python<'_>) {

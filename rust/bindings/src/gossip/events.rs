@@ -3,8 +3,8 @@
 use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
-use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure};
-use palaver_gossip::{NodeId, Status};
+use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure, StreamStart};
+use palaver_gossip::{NodeId, Status, Time};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple, PyType};
@@ -28,6 +28,7 @@ fn new_object<'py>(
 fn broadcast_received<'py>(
     py: Python<'py>,
     origin: &NodeId,
+    epoch: u64,
     urgent: bool,
     payload: &[u8],
     number: Option<u64>,
@@ -41,6 +42,7 @@ fn broadcast_received<'py>(
         (intern!(py, "urgent"), urgent.into_bound_py_any(py)?),
         (intern!(py, "payload"), payload.into_bound_py_any(py)?),
         (intern!(py, "number"), number.into_bound_py_any(py)?),
+        (intern!(py, "epoch"), epoch.into_bound_py_any(py)?),
     ] {
         // SAFETY: the thread is attached, and all three are living objects. The call takes its own reference to the value.
         if unsafe { ffi::PyObject_GenericSetAttr(event.as_ptr(), name.as_ptr(), value.as_ptr()) } < 0 {
@@ -48,6 +50,10 @@ fn broadcast_received<'py>(
         }
     }
     Ok(event)
+}
+
+fn id_tuple<'py>(py: Python<'py>, ids: &[NodeId]) -> PyResult<Bound<'py, PyTuple>> {
+    PyTuple::new(py, ids.iter().map(|id| id_text(py, id)))
 }
 
 fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
@@ -83,18 +89,28 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "ViewChanged", (PyTuple::new(py, changes)?,))
         }
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
-        Event::Broadcast { origin, urgent, payload, number } => {
-            broadcast_received(py, &origin, urgent, &payload, number)
+        Event::Broadcast { origin, epoch, urgent, payload, number } => {
+            broadcast_received(py, &origin, epoch, urgent, &payload, number)
         }
-        Event::BroadcastsLost { origin, urgent, first, count } => {
-            new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent))
+        Event::BroadcastsLost { origin, epoch, urgent, first, count } => {
+            new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent, epoch))
+        }
+        Event::Subscribed { starts, unconfirmed } => {
+            let start = |&StreamStart { origin, epoch, urgent, first }| {
+                new_object(py, "StreamStart", (id_text(py, &origin), epoch, urgent, first))
+            };
+            let starts = starts.iter().map(start).collect::<PyResult<Vec<_>>>()?;
+            new_object(py, "Subscribed", (PyTuple::new(py, starts)?, id_tuple(py, &unconfirmed)?))
+        }
+        Event::StreamInterrupted { origin, epoch } => {
+            new_object(py, "StreamInterrupted", (id_text(py, &origin), epoch))
         }
         Event::Message { origin, payload } => new_object(py, "MessageReceived", (id_text(py, &origin), payload)),
         Event::MessagesUnconfirmed { node, count } => {
             new_object(py, "MessagesUnconfirmed", (id_text(py, &node), count))
         }
-        Event::Request { origin, id, payload } => {
-            new_object(py, "RequestReceived", (id_text(py, &origin), id, payload))
+        Event::Request { origin, id, payload, deadline } => {
+            new_object(py, "RequestReceived", (id_text(py, &origin), id, payload, deadline.map(Time::seconds)))
         }
         Event::Reply { origin, id, payload } => new_object(py, "ReplyReceived", (id_text(py, &origin), id, payload)),
         Event::RequestFailed { node, id, failure } => {
@@ -108,8 +124,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         }
         Event::Writable => new_object(py, "Writable", ()),
         Event::Flushed { id, unconfirmed, awaits_join } => {
-            let unconfirmed = PyTuple::new(py, unconfirmed.iter().map(|id| id_text(py, id)))?;
-            new_object(py, "Flushed", (id, unconfirmed, awaits_join))
+            new_object(py, "Flushed", (id, id_tuple(py, &unconfirmed)?, awaits_join))
         }
         Event::PartitionSuspected { unreachable, members } => {
             new_object(py, "PartitionSuspected", (unreachable, members))
@@ -154,7 +169,7 @@ pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Vec<
 }
 
 pub(crate) fn reachability<'py>(py: Python<'py>, reachability: &Reachability) -> PyResult<Bound<'py, PyAny>> {
-    let ids = |ids: &[NodeId]| PyTuple::new(py, ids.iter().map(|id| id_text(py, id)));
+    let ids = |ids: &[NodeId]| id_tuple(py, ids);
     let seeds = match reachability.seeds {
         JoinProgress::None => "none",
         JoinProgress::Asking => "asking",

@@ -96,6 +96,7 @@ impl Engine {
         if seq < FIRST_COPY || !self.has_logs() {
             self.output.events.push(Event::Broadcast {
                 origin,
+                epoch,
                 urgent,
                 payload: content[HEAD..].to_vec(),
                 number: None,

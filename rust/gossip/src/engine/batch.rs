@@ -42,6 +42,8 @@ pub enum Lane {
 impl Lane {
     /// All lanes, in the order of their numbers.
     pub const ALL: [Self; 4] = [Self::Ordinary, Self::Urgent, Self::Direct, Self::Request];
+    /// Lanes whose messages go to all members.
+    pub const BROADCASTS: [Self; 2] = [Self::Ordinary, Self::Urgent];
 
     /// Return the lane of a broadcast.
     pub fn of_broadcast(is_urgent: bool) -> Self {
@@ -121,6 +123,11 @@ impl Batch {
     /// Return key, content and signature of a signed batch.
     pub(super) fn signed_body(&self) -> SignedBody {
         SignedBody::unchecked(CONTEXT, &self.bytes)
+    }
+
+    /// Return the numbers of the next batch, and of the first message that begins after this batch.
+    pub(super) fn end(&self) -> (u64, u64) {
+        (self.number + 1, self.first_message + self.fragments().count() as u64)
     }
 
     pub(super) fn fragments(&self) -> impl Iterator<Item = Fragment<'_>> {

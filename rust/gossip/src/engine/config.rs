@@ -55,7 +55,7 @@ pub struct EngineConfig {
     pub view_window: f64,
     /// Number of members that must acknowledge this node's leave message before the node stops.
     pub leave_acknowledgements: usize,
-    /// Maximum time that a leaving node waits for other members to acknowledge its leave message.
+    /// Maximum time that a leaving node waits for other members to acknowledge its messages and its departure, unless the command sets one.
     pub leave_timeout: f64,
     /// Time for which a member that has recovered from a failure must answer before the application sees it as alive.
     pub return_hold: f64,
@@ -73,6 +73,11 @@ pub struct EngineConfig {
     pub cache_capacity: usize,
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
+    /// Whether the node asks each member where its broadcasts begin, and reports [`super::Event::Subscribed`] and
+    /// [`super::Event::StreamInterrupted`]. Each start of a member then costs two datagrams.
+    pub subscribes: bool,
+    /// Whether broadcasts wait for every reachable reader, however slow. Otherwise, a reader that lags by five seconds loses broadcasts.
+    pub waits_for_readers: bool,
     /// Protocol switches that only tests and simulations change.
     pub rules: SafetyRuleSwitches,
 }
@@ -123,6 +128,8 @@ impl EngineConfig {
             buffer_capacity: 1 << 14,
             cache_capacity: 1 << 14,
             takes_links: false,
+            subscribes: false,
+            waits_for_readers: false,
             rules: SafetyRuleSwitches::default(),
         }
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::membership::StoredRecord;
-use crate::node_record::TagsField;
+use crate::node_record::{StreamPositions, TagsField};
 use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, VersionedStatus};
 
 /// Verified and parsed record of a member: its address, keys, protocol versions and admission ticket.
@@ -22,6 +22,7 @@ pub(super) struct VerifiedNodeRecord {
     pub(super) zone: u64,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
     pub(super) tags: TagsField,
+    pub(super) stream_ends: Option<StreamPositions>,
     pub(super) stored: Arc<StoredRecord>,
 }
 
@@ -40,6 +41,7 @@ impl VerifiedNodeRecord {
             zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
             tags: record.tags.clone(),
+            stream_ends: record.stream_ends,
             stored: Arc::new(StoredRecord::of(record)),
         }
     }

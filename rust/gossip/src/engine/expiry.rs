@@ -94,6 +94,7 @@ impl Engine {
         self.flaps.forget(id);
         self.broadcasts.replay_guard.forget(id);
         self.update_cursors(id);
+        self.update_subscription(id);
         self.update_tags(id);
         self.incoming.forget(id);
         self.links.forget(id);

@@ -13,13 +13,36 @@ pub(super) struct PendingFlush {
     /// Id from the application, or None for the flush before a departure.
     id: Option<u64>,
     deadline: Time,
+    /// Time until which the flush waits for the first join.
+    join_deadline: Time,
     /// Number of batches that each log had when the flush began.
     ends: Vec<(LogKey, u64)>,
 }
 
 impl Engine {
-    /// Begin a flush that ends after at most `timeout` seconds.
-    pub(super) fn flush(&mut self, id: Option<u64>, timeout: f64) {
+    /// Begin a flush that ends after at most `timeout` seconds, or after `join_timeout` while no seed has answered.
+    pub(super) fn flush(&mut self, id: Option<u64>, timeout: f64, join_timeout: f64) {
+        let (deadline, join_deadline) = (self.clock.after(timeout), self.clock.after(join_timeout));
+        let ends = self.close_batches();
+        self.flushes.push(PendingFlush { id, deadline, join_deadline, ends });
+        self.complete_flushes();
+        if self.flushes.last().is_some_and(|flush| flush.id == id) {
+            self.schedule(timeout, Timer::Flush);
+            if join_timeout < timeout {
+                self.schedule(join_timeout, Timer::Flush);
+            }
+        }
+    }
+
+    /// Let the flush before a departure also wait for the replies that the application has given since.
+    pub(super) fn extend_departure_flush(&mut self) {
+        if let Some(at) = self.flushes.iter().position(|flush| flush.id.is_none()) {
+            self.flushes[at].ends = self.close_batches();
+        }
+    }
+
+    /// Close and send the open batches of all logs. Return the number of batches of each log that has any.
+    fn close_batches(&mut self) -> Vec<(LogKey, u64)> {
         let now = self.clock.now;
         let mut ends = Vec::new();
         for (key, log) in &mut self.outgoing.logs {
@@ -27,11 +50,7 @@ impl Engine {
             ends.extend((log.end() > 0).then_some((*key, log.end())));
         }
         ends.iter().for_each(|(key, _)| self.wake_log(*key, now));
-        self.flushes.push(PendingFlush { id, deadline: self.clock.after(timeout), ends });
-        self.complete_flushes();
-        if self.flushes.last().is_some_and(|flush| flush.id == id) {
-            self.schedule(timeout, Timer::Flush);
-        }
+        ends
     }
 
     /// Iterate over the members that still owe an acknowledgement for a flush.
@@ -42,13 +61,14 @@ impl Engine {
         })
     }
 
-    /// End the flushes that have all their acknowledgements, or whose time is up.
+    /// End the flushes that have the acknowledgements of all reachable members, or whose time is up.
     pub(super) fn complete_flushes(&mut self) {
         for flush in std::mem::take(&mut self.flushes) {
             let awaits_join = self.awaits_join() && flush.ends.iter().any(|(key, _)| key.0.is_broadcast());
-            // A node that leaves does not wait for unreachable members.
-            let is_awaited = |id: NodeId| flush.id.is_some() || self.status(&id) == Some(Status::Alive);
-            if self.clock.after(1e-5) < flush.deadline && (awaits_join || self.debtors(&flush).any(is_awaited)) {
+            let soon = self.clock.after(1e-5);
+            let is_waiting =
+                (awaits_join && soon < flush.join_deadline) || self.debtors(&flush).any(|id| self.is_awaited(&id));
+            if is_waiting && soon < flush.deadline {
                 self.flushes.push(flush);
                 continue;
             }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::contact::VerifiedNodeRecord;
-use crate::node_record::TagsField;
+use crate::node_record::{StreamPositions, TagsField};
 use crate::{AdmissionTicket, Error, KeyExchangeParams, KeyManager, NodeMetadata, NodeRecord, VersionedStatus};
 
 /// Identity and secrets of a node. The caller generates all secrets.
@@ -35,10 +35,11 @@ impl Identity {
         issued_at: u64,
         handshake_info: &KeyExchangeParams,
         tags: &TagsField,
+        stream_ends: Option<StreamPositions>,
     ) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let Self { keys, name, metadata, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
-        let record = NodeRecord::sign_full(
+        let mut record = NodeRecord::sign_full(
             keys,
             precedence,
             issued_at,
@@ -49,6 +50,9 @@ impl Identity {
             ticket,
             tags,
         )?;
+        if let Some(ends) = stream_ends {
+            record = record.with_stream_ends(keys, &ends);
+        }
         Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

@@ -4,17 +4,26 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::EngineConfig;
 use super::batch::{Batch, Lane};
+use super::stream_bounds::StreamState;
 use super::wire::{Acknowledgement, DataHeader, SPAN};
 use crate::Time;
 
 /// Maximum size of a message in a log, in bytes: a payload, and the header of a request.
-const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + super::requests::HEAD;
+const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + super::requests::MAX_HEAD;
 
 /// Next thing that the application gets from a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Delivery {
-    Message { number: u64, payload: Vec<u8> },
-    Gap { first: u64, count: u64 },
+    Message {
+        number: u64,
+        payload: Vec<u8>,
+    },
+    Gap {
+        first: u64,
+        count: u64,
+    },
+    /// The origin has failed, and may have sent more.
+    Interruption,
 }
 
 /// Knowledge of a receiver about the first message that is meant for it.
@@ -24,8 +33,8 @@ enum Start {
     Unknown,
     /// The receiver has begun at this message, the oldest that other members have forwarded.
     Guessed(u64),
-    /// The origin has told the receiver.
-    Known,
+    /// The receiver accounts for all messages from this one on.
+    Known(u64),
 }
 
 #[derive(Debug, Clone)]
@@ -44,7 +53,14 @@ pub(super) struct IncomingLog {
     pub(super) asked_at: Option<Time>,
     pub(super) waiting_bytes: usize,
     pub(super) retained_bytes: usize,
+    pub(super) state: StreamState,
+    /// Whether [`Delivery::Interruption`] follows the batches that can be delivered.
+    pub(super) owes_interruption: bool,
+    /// Latest reading of the origin's wall clock in milliseconds, and when it has arrived.
+    pub(super) origin_clock: Option<(u64, Time)>,
     start: Start,
+    /// Numbers of batches and of messages that the origin is known to have written, whether they have arrived or not.
+    written: (u64, u64),
     next: u64,
     next_message: u64,
     /// Number of the oldest batch that can still arrive.
@@ -71,7 +87,11 @@ impl IncomingLog {
             asked_at: None,
             waiting_bytes: 0,
             retained_bytes: 0,
+            state: StreamState::default(),
+            owes_interruption: false,
+            origin_clock: None,
             start: Start::Unknown,
+            written: (0, 0),
             next: 0,
             next_message: 0,
             available_from: 0,
@@ -91,17 +111,35 @@ impl IncomingLog {
         self.start == Start::Unknown
     }
 
-    /// Apply the header of a data message from the origin. Return a gap if this node has begun later than the origin meant it to.
+    /// Return the number of the first message that the log accounts for, or zero if that is unknown.
+    pub(super) fn first_message(&self) -> u64 {
+        match self.start {
+            Start::Unknown => 0,
+            Start::Guessed(first) | Start::Known(first) => first,
+        }
+    }
+
+    /// Apply the header of a data message from the origin. Return a gap as [`Self::apply_start`] does.
     pub(super) fn apply_header(&mut self, header: &DataHeader, now: Time) -> Option<Delivery> {
-        let ((batch, message), before) = (header.start, std::mem::replace(&mut self.start, Start::Known));
-        if before != Start::Known && batch >= self.next {
+        self.available_from = self.available_from.max(header.cursor);
+        (self.echo, self.heard_at) = (self.echo.max(header.serial), Some(now));
+        self.release(|_, batch| batch.number < header.oldest);
+        self.apply_start(header.start)
+    }
+
+    /// Apply the first batch and message that the origin sends to this node. A log that has begun earlier gives up the batches before them.
+    /// Return a gap if this node has begun later than the origin meant it to.
+    pub(super) fn apply_start(&mut self, (batch, message): (u64, u64)) -> Option<Delivery> {
+        (self.written, self.available_from) = (self.written.max((batch, message)), self.available_from.max(batch));
+        if matches!(self.start, Start::Known(_)) {
+            return None;
+        }
+        let before = std::mem::replace(&mut self.start, Start::Known(message));
+        if batch >= self.next {
             (self.next, self.next_message, self.partial) = (batch, message, Some(Vec::new()));
             self.waiting = self.waiting.split_off(&batch);
             self.waiting_bytes = self.waiting.values().map(Batch::stored_bytes).sum();
         }
-        self.available_from = self.available_from.max(header.cursor);
-        (self.echo, self.heard_at) = (self.echo.max(header.serial), Some(now));
-        self.release(|_, batch| batch.number < header.oldest);
         match before {
             Start::Guessed(first) if message < first => Some(Delivery::Gap { first: message, count: first - message }),
             _ => None,
@@ -127,24 +165,57 @@ impl IncomingLog {
         self.waiting.insert(batch.number, batch);
     }
 
-    /// Return whether batches wait for an earlier one that may still arrive.
-    pub(super) fn has_hole(&self) -> bool {
-        self.waiting.first_key_value().is_some_and(|(first, _)| *first > self.next.max(self.available_from))
+    /// Record that the origin has written the batches and messages before `end`.
+    pub(super) fn record_written(&mut self, end: (u64, u64), now: Time) {
+        if self.is_drained() {
+            self.progress_at = now;
+        }
+        self.written = self.written.max(end);
     }
 
-    /// Give up the batches before the first waiting one.
+    /// Return whether all that is known of the log has been delivered or reported.
+    pub(super) fn is_drained(&self) -> bool {
+        self.waiting.is_empty() && self.next >= self.written.0 && !self.owes_interruption
+    }
+
+    /// Return the number of the first waiting batch, or the known end of the log if none waits.
+    fn end_of_hole(&self) -> u64 {
+        self.waiting.first_key_value().map_or(self.written.0, |(first, _)| *first)
+    }
+
+    /// Return whether the next batch is known to exist, and may still arrive.
+    pub(super) fn has_hole(&self) -> bool {
+        self.end_of_hole() > self.next.max(self.available_from)
+    }
+
+    /// Give up the batches before the first waiting one, or up to the known end.
     pub(super) fn skip_hole(&mut self) {
-        if let Some((first, _)) = self.waiting.first_key_value() {
-            self.available_from = self.available_from.max(*first);
+        self.available_from = self.available_from.max(self.end_of_hole());
+    }
+
+    /// Pass the gap up to the known end to `deliver`.
+    fn deliver_end(&mut self, mut deliver: impl FnMut(Delivery)) {
+        let (batch, message) = self.written;
+        if self.start == Start::Unknown {
+            self.start = Start::Guessed(message);
+        } else if message > self.next_message {
+            deliver(Delivery::Gap { first: self.next_message, count: message - self.next_message });
         }
+        (self.next, self.next_message, self.has_skipped) = (batch, message.max(self.next_message), true);
     }
 
     /// Pass the messages and gaps of the next batch to `deliver`. Return false if that batch has not arrived.
     pub(super) fn deliver_batch(&mut self, now: Time, mut deliver: impl FnMut(Delivery)) -> bool {
-        if self.has_hole() {
+        if self.state.is_held {
             return false;
         }
-        let Some((number, batch)) = self.waiting.pop_first() else { return false };
+        if self.has_hole() || (self.waiting.is_empty() && self.next >= self.written.0) {
+            return std::mem::take(&mut self.owes_interruption).then(|| deliver(Delivery::Interruption)).is_some();
+        }
+        let Some((number, batch)) = self.waiting.pop_first() else {
+            self.deliver_end(deliver);
+            return true;
+        };
         self.has_skipped |= number > self.next;
         let first_whole = batch.first_message + u64::from(batch.is_continuation);
         if self.start == Start::Unknown {

@@ -277,7 +277,12 @@ impl Engine {
         let min_members = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
         self.buffer.set_members(self.size().max(min_members));
         self.record_flap(Evidence::Proven, id, before, status);
+        if status == Status::Left && before.is_some_and(|before| before < Status::Dead) {
+            self.watch_vacant_seed(id);
+        }
         self.update_cursors(id);
+        self.update_streams(id);
+        self.update_subscription(id);
         self.update_tags(id);
     }
 }

@@ -40,13 +40,15 @@ pub enum Input<'a> {
 /// Command of the application.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
-    /// Contact these seeds until one answers, and again whenever the node is alone. An empty list makes the node a cluster of its own.
-    /// Replaces an earlier list; only the first [`super::EngineConfig::MAX_SEEDS`] are used.
+    /// Contact these seeds until one answers, and again whenever the node is alone. A node without seeds founds a cluster, and so does
+    /// one among its own seeds if no other one answers. Replaces an earlier list; only the first [`super::EngineConfig::MAX_SEEDS`] are used.
     Join(Vec<SocketAddr>),
     /// Restore membership records saved before a restart, from [`super::Engine::snapshot`] or the log. Must precede `Join`.
     Restore(Vec<u8>),
     /// Flush, and then leave the cluster. [`super::Event::Stopped`] follows when enough members have acknowledged that.
     Leave,
+    /// Leave as [`Command::Leave`] does, but wait for slow readers for nearly this many seconds.
+    LeaveWithin(f64),
     /// Broadcast a payload of at most [`super::Engine::max_broadcast`] bytes. Each member of the view gets it once and in order, or
     /// [`super::Event::BroadcastsLost`] in its place. Fails without [`super::Engine::room`]; [`super::Event::Writable`] then follows.
     Broadcast {

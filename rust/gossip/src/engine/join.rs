@@ -7,10 +7,11 @@ use super::packets::Transport;
 use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::{Engine, EngineConfig, Event};
-use crate::{Error, NodeId, Status, record};
+use crate::{Error, NodeId, Status, Time, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they occur in any combination")]
 pub(super) struct SeedState {
     configured: Vec<SocketAddr>,
     /// Addresses of members that were saved before the last restart.
@@ -20,6 +21,14 @@ pub(super) struct SeedState {
     /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
     pub(super) is_joining: bool,
+    /// Whether the node has ever received the membership from another node.
+    pub(super) has_met_cluster: bool,
+    /// Whether [`Event::Alone`] has been reported, so that broadcasts no longer wait for the first join.
+    pub(super) is_alone: bool,
+    /// Whether the node founds a cluster if no seed answers: it has no configured seeds, or is among them.
+    may_found: bool,
+    /// Addresses of seeds that have just left, each with the time until which it is greeted.
+    vacant: Vec<(SocketAddr, Time)>,
     /// Time of the next attempt. New seeds replace it, so that two series of attempts never run side by side.
     alarm: Alarm,
 }
@@ -30,18 +39,35 @@ const ALONE_AFTER: u32 = 3;
 /// Maximum delay between join attempts, in seconds. The delay starts at one second.
 const MAX_BACKOFF: f64 = 10.0;
 
+/// Interval and duration of greeting the address of a seed that has left, in seconds. A seed may restart without seeds of its own.
+const VACANT_SEED_SEARCH: (f64, f64) = (0.5, 30.0);
+
+/// Expected number of members that greet the address of a seed that has left.
+const VACANT_SEED_SEEKERS: usize = 8;
+
 impl Engine {
     pub(super) fn join(&mut self, mut seeds: Vec<SocketAddr>) {
+        self.seeds.may_found = seeds.is_empty() || seeds.contains(&self.identity.address);
         seeds.retain(|address| *address != self.identity.address);
         seeds.truncate(EngineConfig::MAX_SEEDS);
         self.seeds.configured = seeds;
         self.seeds.occupants.clear();
         self.seeds.attempts = 0;
         self.seeds.is_joining = !self.seeds.configured.is_empty() || !self.seeds.remembered.is_empty();
-        if !self.seeds.is_joining && !self.outgoing.logs.is_empty() {
-            self.finish_join();
+        if !self.seeds.is_joining {
+            self.found_cluster();
         }
         self.contact_seeds();
+    }
+
+    /// Stop waiting for seeds. A node that restarts cannot tell whether a cluster exists, so it keeps its first broadcasts for a while.
+    fn found_cluster(&mut self) {
+        self.keep_first_broadcasts();
+        // The broadcasts of a node that gets its seeds only after its start still wait for the join.
+        if self.seeds.is_joining || !self.outgoing.logs.is_empty() {
+            self.finish_join();
+        }
+        self.subscribe();
     }
 
     pub(super) fn retry_join(&mut self) {
@@ -55,6 +81,9 @@ impl Engine {
         if !self.seeds.is_joining {
             return;
         }
+        if self.seeds.may_found && self.seeds.attempts > 0 && self.awaits_join() {
+            self.found_cluster();
+        }
         for address in self.seeds.configured.clone() {
             self.send_greeting(address);
         }
@@ -64,6 +93,8 @@ impl Engine {
         self.seeds.attempts += 1;
         if self.seeds.attempts == ALONE_AFTER {
             self.output.events.push(Event::Alone);
+            self.seeds.is_alone = true;
+            self.wake_broadcast_logs(self.clock.now);
         }
         let pause = f64::from(self.seeds.attempts).min(MAX_BACKOFF);
         let jitter = 0.75 + 0.5 * self.rng.unit();
@@ -111,6 +142,34 @@ impl Engine {
         match dead.get(pick) {
             Some(id) => self.ping_with_own_record(id, NO_PROBE, Transport::Udp),
             None => self.send_greeting(seeds[pick - dead.len()]),
+        }
+    }
+
+    /// Begin to greet the address of a member that has left, if that address is a seed.
+    pub(super) fn watch_vacant_seed(&mut self, id: &NodeId) {
+        let Some(address) = self.address(id).filter(|address| self.seeds.configured.contains(address)) else { return };
+        if self.target_rng.below(self.size()) >= VACANT_SEED_SEEKERS {
+            return;
+        }
+        if self.seeds.vacant.is_empty() {
+            self.schedule(VACANT_SEED_SEARCH.0, Timer::VacantSeed);
+        }
+        self.seeds.vacant.retain(|(other, _)| *other != address);
+        self.seeds.vacant.push((address, self.clock.after(VACANT_SEED_SEARCH.1)));
+    }
+
+    /// Greet the addresses of seeds that have left. A node that has answered gets a ping, because a greeting does not make it know this one.
+    pub(super) fn greet_vacant_seeds(&mut self) {
+        for (address, until) in std::mem::take(&mut self.seeds.vacant) {
+            if let Some(id) = self.peers.ids().iter().find(|id| self.address(id) == Some(address)).copied() {
+                self.ping_with_own_record(&id, NO_PROBE, Transport::Udp);
+            } else if self.clock.now < until && !self.leaving.is_leaving() {
+                self.send_greeting(address);
+                self.seeds.vacant.push((address, until));
+            }
+        }
+        if !self.seeds.vacant.is_empty() {
+            self.schedule(VACANT_SEED_SEARCH.0, Timer::VacantSeed);
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{Error, NodeId, Status, Time, record};
 pub(super) struct LeaveProgress {
     /// Time of the command to leave. The node first flushes its messages.
     begun_at: Option<Time>,
-    is_announced: bool,
+    announced_at: Option<Time>,
     is_flushed: bool,
     /// Members that have been sent the leave message, but have not acknowledged it.
     unacknowledged: Vec<NodeId>,
@@ -25,27 +25,29 @@ const RETRY_INTERVAL: f64 = 0.25;
 /// them further.
 const MIN_FINAL_SENDS: u8 = 4;
 
-/// Share of the timeout of a departure that the flush may take.
-const FLUSH_SHARE: f64 = 0.6;
+/// Share of the timeout of a departure that is left for the announcement after the flush. A longer timeout than the configured one only
+/// extends the flush.
+const ANNOUNCEMENT_SHARE: f64 = 0.4;
 
 impl LeaveProgress {
     /// Return whether the node has announced its departure.
     pub(super) fn is_leaving(&self) -> bool {
-        self.is_announced
+        self.announced_at.is_some()
     }
 
-    /// Return whether the node flushes for its departure or has announced it, and takes no more messages.
+    /// Return whether the node flushes for its departure or has announced it, and takes no more messages other than replies.
     pub(super) fn has_begun(&self) -> bool {
         self.begun_at.is_some()
     }
 }
 
 impl Engine {
-    /// Flush, announce the departure to enough members, and stop.
-    pub(super) fn leave(&mut self) {
+    /// Flush for most of `timeout` seconds, announce the departure to enough members, and stop.
+    pub(super) fn leave(&mut self, timeout: f64) {
         if !self.leaving.has_begun() {
             self.leaving.begun_at = Some(self.clock.now);
-            self.flush(None, FLUSH_SHARE * self.config.leave_timeout);
+            let usual = timeout.min(self.config.leave_timeout);
+            self.flush(None, timeout - ANNOUNCEMENT_SHARE * usual, (1.0 - ANNOUNCEMENT_SHARE) * usual);
         }
     }
 
@@ -57,15 +59,20 @@ impl Engine {
             self.leaving.has_stopped = true;
             return;
         }
-        (self.leaving.is_announced, self.leaving.is_flushed) = (true, is_flushed);
+        (self.leaving.announced_at, self.leaving.is_flushed) = (Some(self.clock.now), is_flushed);
         let members: Vec<NodeId> = self.peers.ids().iter().filter(|id| self.is_reachable(id)).copied().collect();
         self.leaving.unacknowledged = self.target_rng.sample(&members, self.config.leave_acknowledgements);
         self.repeat_leave();
     }
 
     pub(super) fn repeat_leave(&mut self) {
-        let Some(since) = self.leaving.begun_at else { return };
-        if self.is_departure_complete() || self.clock.now.since(since) >= self.config.leave_timeout {
+        let (Some(begun_at), Some(announced_at)) = (self.leaving.begun_at, self.leaving.announced_at) else { return };
+        let timeout = self.config.leave_timeout;
+        let deadline = begun_at.after(timeout).max(announced_at.after(ANNOUNCEMENT_SHARE * timeout));
+        // A member that leaves at the same time may stop before it acknowledges.
+        let remaining = self.leaving.unacknowledged.iter().filter(|id| !self.has_status(id, Status::Left));
+        self.leaving.unacknowledged = remaining.copied().collect();
+        if self.is_departure_complete() || self.clock.now >= deadline {
             self.stop();
             return;
         }

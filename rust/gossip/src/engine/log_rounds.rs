@@ -3,9 +3,9 @@
 use super::batch::Lane;
 use super::member_cursor::{MemberCursor, Transmission};
 use super::message_sending::{LOG_BYTES, LogKey};
-use super::outgoing_log::OutgoingLog;
+use super::outgoing_log::{MAX_LAG, OutgoingLog};
 use super::packets::Transport;
-use super::wire::{Acknowledgement, DataHeader, Message, write_batch};
+use super::wire::{Acknowledgement, DataHeader, write_batch};
 use super::{Engine, Event};
 use crate::{NodeId, Status, Time};
 
@@ -98,7 +98,7 @@ impl Engine {
                 write_batch(&mut batches, batch.as_bytes());
             }
             self.counters.batches += numbers.len() as u64;
-            let message = Message::Data { header: DataHeader { serial, ..header }, batches: &batches };
+            let message = self.data_message(id, DataHeader { serial, ..header }, &batches);
             self.send_as(id, &message, if is_stream { Transport::Tcp } else { Transport::Udp }, is_stream);
         }
         again
@@ -109,11 +109,13 @@ impl Engine {
         let now = self.clock.now;
         let mut log = self.outgoing.logs.remove(&key)?;
         if key.0.is_broadcast() {
-            log.update_lagging(now, |id| self.status(id) == Some(Status::Alive));
+            let max_lag = if self.config.waits_for_readers { f64::INFINITY } else { MAX_LAG };
+            log.update_lagging(now, max_lag, |id| self.is_awaited(id));
             self.announce_for_silent_members(&mut log, key.0);
         }
-        if !(key.0.is_broadcast() && self.awaits_join()) {
-            log.trim(LOG_BYTES, |id| self.outgoing.missed.extend([id]));
+        let keeps_all = key.0.is_broadcast() && self.keeps_broadcasts();
+        if !(key.0.is_broadcast() && self.awaits_join() && !self.seeds.is_alone) {
+            log.trim(LOG_BYTES, keeps_all, |id| self.outgoing.missed.extend([id]));
         }
         let has_refused = log.has_refused;
         self.outgoing.logs.insert(key, log);
@@ -122,7 +124,7 @@ impl Engine {
             self.output.events.push(Event::Writable);
             return None;
         }
-        has_refused.then(|| now.after(WATCH_INTERVAL))
+        has_refused.then(|| now.after(WATCH_INTERVAL)).or(self.outgoing.keeps_until.filter(|until| now < *until))
     }
 
     /// Gossip the newest batch if a living member does not answer. That member then fetches what it lacks from the others.

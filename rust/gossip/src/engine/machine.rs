@@ -26,6 +26,7 @@ use super::requests::PendingRequests;
 use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
 use super::signature_checker::SignatureChecker;
+use super::subscription::Subscription;
 use super::suspicion::Suspicions;
 use super::sync::AntiEntropyState;
 use super::tags::TagStore;
@@ -85,6 +86,7 @@ pub struct Engine {
     pub(super) broadcasts: BroadcastTracker,
     pub(super) outgoing: OutgoingMessages,
     pub(super) incoming: IncomingMessages,
+    pub(super) subscription: Subscription,
     pub(super) flushes: Vec<PendingFlush>,
     pub(super) requests: PendingRequests,
     pub(super) tags: TagStore,
@@ -130,7 +132,8 @@ impl Engine {
         let links = RealOrSimulatedLinks::new(&config, &identity, cluster, hasher)?;
         let clock = EngineClock::new(moment.now, moment.unix_millis);
         let alive = VersionedStatus::new(identity.incarnation, Status::Alive)?;
-        let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config), &TagsField::None)?;
+        let contact =
+            identity.sign(alive, moment.unix_millis, &links.handshake_info(&config), &TagsField::None, None)?;
         let mut engine = Self {
             table: MembershipTable::new(id, config.max_members, hasher)?,
             contacts: HashMap::with_hasher(hasher),
@@ -170,6 +173,7 @@ impl Engine {
             broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
             outgoing: OutgoingMessages::default(),
             incoming: IncomingMessages::default(),
+            subscription: Subscription::default(),
             flushes: Vec::new(),
             requests: PendingRequests::default(),
             tags: TagStore::default(),
@@ -276,6 +280,8 @@ impl Engine {
             Timer::Send(key) => self.run_log(key),
             Timer::Acknowledge => self.send_acknowledgements(),
             Timer::Repair => self.repair(),
+            Timer::Subscription => self.continue_subscription(),
+            Timer::VacantSeed => self.greet_vacant_seeds(),
             Timer::Flush => self.complete_flushes(),
             Timer::Requests => self.check_requests(),
             Timer::PublishTags => self.publish_tags(),
@@ -287,7 +293,8 @@ impl Engine {
         match command {
             Command::Join(seeds) => self.join(seeds),
             Command::Restore(records) => self.restore(&records)?,
-            Command::Leave => self.leave(),
+            Command::Leave => self.leave(self.config.leave_timeout),
+            Command::LeaveWithin(timeout) => self.leave(timeout),
             Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
             Command::TakeBroadcasts { urgent, payloads } => {
                 let too_long =
@@ -295,7 +302,7 @@ impl Engine {
                 payloads.iter().try_for_each(too_long)?;
                 payloads.iter().for_each(|payload| self.take_broadcast(urgent, payload));
             }
-            Command::Flush { id, timeout } => self.flush(Some(id), timeout),
+            Command::Flush { id, timeout } => self.flush(Some(id), timeout, timeout),
             Command::Send { to, payload } => self.send_message(to, &payload)?,
             Command::Request { to, id, payload, timeout } => self.send_request(to, id, &payload, timeout)?,
             Command::Reply { to, id, payload, is_refusal } => self.send_reply(to, id, &payload, is_refusal)?,
@@ -342,7 +349,8 @@ impl Engine {
         let precedence = VersionedStatus::new(incarnation, status)?;
         let issued_at = self.clock.unix_millis.max(self.own.contact.issued_at + 1);
         let handshake_info = self.links.handshake_info(&self.config);
-        let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published)?;
+        let ends = if status == Status::Left { self.stream_ends() } else { None };
+        let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published, ends)?;
         let refutes = precedence.incarnation() > self.incarnation();
         let before = std::mem::replace(&mut self.own.contact, Arc::clone(&contact));
         self.store_own_record();

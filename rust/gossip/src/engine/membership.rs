@@ -131,6 +131,17 @@ impl Engine {
         self.has_status(id, Status::Alive) && !self.suspicions.is_own(id)
     }
 
+    /// Return whether a sender waits for a member: one that is shown as alive, or answers again although flap damping still hides that.
+    pub(super) fn is_awaited(&self, id: &NodeId) -> bool {
+        self.status(id) == Some(Status::Alive) || self.is_reachable(id)
+    }
+
+    /// Return whether a member supports a version of the protocol, and this node does, too.
+    pub(super) fn supports(&self, id: &NodeId, version: u8) -> bool {
+        self.config.rules.versions.1 >= version
+            && self.contacts.get(id).is_some_and(|contact| contact.versions.1 >= version)
+    }
+
     /// Return one member.
     pub fn member(&self, id: &NodeId) -> Option<Member> {
         let entry = self.table.get(id)?;
@@ -180,6 +191,11 @@ impl Engine {
     pub(super) fn report_view(&mut self) {
         let mut changed: Vec<_> = self.status_before.drain().collect();
         changed.sort_unstable_by_key(|(id, _)| *id);
+        for (id, _) in &changed {
+            // This node's own verdicts change no record.
+            self.update_streams(id);
+            self.update_subscription(id);
+        }
         let changes: Vec<MemberChange> = changed
             .into_iter()
             .filter_map(|(node, before)| {

@@ -29,19 +29,20 @@ const REPAIR_INTERVALS: (f64, f64) = (0.1, 0.5);
 const ORIGIN_SILENCE: (f64, f64) = (0.5, 5.0);
 /// Maximum time between two requests for the same batches, in seconds.
 const MAX_REPAIR_PAUSE: f64 = 0.5;
-/// Time after which batches that nobody has sent are reported as a gap, in seconds.
-const MAX_REPAIR: f64 = 10.0;
+/// Time after which batches that nobody has sent are reported as a gap, in seconds: while the origin may return, and after it has left or
+/// restarted.
+const MAX_REPAIR: (f64, f64) = (10.0, 2.0);
 /// Time for which a member that has never heard from an origin looks for earlier batches than a gossiped one, in seconds.
 const START_SEARCH: f64 = 1.0;
 /// Maximum number of batches in the answer to a request for repair.
 const BATCHES_PER_REPAIR: usize = 32;
 
 /// Origin of a log, the epoch of its process, and the lane.
-type StreamKey = (NodeId, u64, Lane);
+pub(super) type StreamKey = (NodeId, u64, Lane);
 
 #[derive(Debug, Clone)]
 pub(super) struct IncomingMessages {
-    logs: BTreeMap<StreamKey, IncomingLog>,
+    pub(super) logs: BTreeMap<StreamKey, IncomingLog>,
     /// Room in the application's queue for each lane, in units of [`message_weight`].
     room: [usize; 4],
     waiting_bytes: usize,
@@ -67,7 +68,7 @@ impl Default for IncomingMessages {
 
 impl IncomingMessages {
     /// Change a log with `change`, and keep the total sizes up to date.
-    fn change<R>(&mut self, key: &StreamKey, change: impl FnOnce(&mut IncomingLog) -> R) -> Option<R> {
+    pub(super) fn change<R>(&mut self, key: &StreamKey, change: impl FnOnce(&mut IncomingLog) -> R) -> Option<R> {
         let log = self.logs.get_mut(key)?;
         let before = (log.waiting_bytes, log.retained_bytes);
         let result = change(log);
@@ -82,17 +83,20 @@ impl IncomingMessages {
         Some(result)
     }
 
-    fn remove(&mut self, key: &StreamKey) {
+    pub(super) fn remove(&mut self, key: &StreamKey) {
         if let Some(log) = self.logs.remove(key) {
             self.waiting_bytes -= log.waiting_bytes;
             self.retained_bytes -= log.retained_bytes;
         }
     }
 
+    pub(super) fn keys_of_origin(&self, origin: &NodeId) -> impl Iterator<Item = StreamKey> {
+        self.logs.range((*origin, 0, Lane::Ordinary)..=(*origin, u64::MAX, Lane::Request)).map(|(key, _)| *key)
+    }
+
     /// Remove the logs of a member that was forgotten.
     pub(super) fn forget(&mut self, origin: &NodeId) {
-        let range = (*origin, 0, Lane::Ordinary)..=(*origin, u64::MAX, Lane::Request);
-        let keys: Vec<StreamKey> = self.logs.range(range).map(|(key, _)| *key).collect();
+        let keys: Vec<StreamKey> = self.keys_of_origin(origin).collect();
         keys.iter().for_each(|key| self.remove(key));
     }
 }
@@ -103,18 +107,6 @@ pub fn message_weight(size: usize) -> usize {
 }
 
 impl Engine {
-    /// Create the log of an origin if it is missing. Return false for an earlier process of the origin, whose log may have been removed
-    /// and must not deliver its messages again.
-    fn open_incoming(&mut self, key: StreamKey) -> bool {
-        if !self.incoming.logs.contains_key(&key) {
-            if self.contacts.get(&key.0).is_none_or(|contact| contact.epoch != key.1) {
-                return false;
-            }
-            self.incoming.logs.insert(key, IncomingLog::new(self.clock.now));
-        }
-        true
-    }
-
     /// Handle batches from their origin, whose process has the epoch `epoch`.
     pub(super) fn handle_data(
         &mut self,
@@ -153,17 +145,27 @@ impl Engine {
     /// Store a batch unless it is known or memory is short, and deliver what has become deliverable.
     fn take_batch(&mut self, key: &StreamKey, batch: Batch) {
         let Some(log) = self.incoming.logs.get(key) else { return };
-        let can_deliver = log.is_next(batch.number) && self.incoming.room[key.2 as usize] > 0;
-        if log.lacks(batch.number) && (can_deliver || self.incoming.waiting_bytes < MAX_WAITING_BYTES) {
-            let now = self.clock.now;
-            self.incoming.change(key, |log| log.insert(batch, now));
-            self.deliver(key);
-            self.wake_repair(REPAIR_INTERVALS.0);
+        if !log.lacks(batch.number) {
+            return;
         }
+        let can_deliver = log.is_next(batch.number) && !log.state.is_held && self.incoming.room[key.2 as usize] > 0;
+        let (now, has_memory) = (self.clock.now, can_deliver || self.incoming.waiting_bytes < MAX_WAITING_BYTES);
+        self.incoming.change(key, |log| {
+            if log.state.is_closed {
+                log.record_written(batch.end(), now);
+                log.skip_hole();
+            } else if has_memory {
+                log.insert(batch, now);
+            } else {
+                log.record_written(batch.end(), now);
+            }
+        });
+        self.deliver(key);
+        self.wake_repair(REPAIR_INTERVALS.0);
     }
 
     /// Pass the messages of a log to the application while it has room. Return whether a batch was delivered.
-    fn deliver(&mut self, key: &StreamKey) -> bool {
+    pub(super) fn deliver(&mut self, key: &StreamKey) -> bool {
         let (now, mut deliveries, mut has_delivered) = (self.clock.now, Vec::new(), false);
         while self.incoming.room[key.2 as usize] > 0
             && self.incoming.change(key, |log| log.deliver_batch(now, |delivery| deliveries.push(delivery)))
@@ -175,21 +177,25 @@ impl Engine {
         has_delivered
     }
 
-    fn report_delivery(&mut self, &(origin, _, lane): &StreamKey, delivery: Delivery) {
+    pub(super) fn report_delivery(&mut self, key: &StreamKey, delivery: Delivery) {
+        let (origin, epoch, lane) = *key;
         let size = if let Delivery::Message { payload, .. } = &delivery { payload.len() } else { 0 };
         let room = &mut self.incoming.room[lane as usize];
         *room = room.saturating_sub(message_weight(size));
         let urgent = lane == Lane::Urgent;
         let event = match delivery {
             Delivery::Message { payload, .. } if lane == Lane::Request => {
-                return self.handle_request_or_reply(origin, &payload);
+                return self.handle_request_or_reply(key, &payload);
             }
             Delivery::Message { payload, .. } if lane == Lane::Direct => Event::Message { origin, payload },
-            Delivery::Message { number, payload } => Event::Broadcast { origin, urgent, payload, number: Some(number) },
+            Delivery::Message { number, payload } => {
+                Event::Broadcast { origin, epoch, urgent, payload, number: Some(number) }
+            }
             Delivery::Gap { first, count } if lane.is_broadcast() => {
-                Event::BroadcastsLost { origin, urgent, first, count }
+                Event::BroadcastsLost { origin, epoch, urgent, first, count }
             }
             Delivery::Gap { .. } => return, // the sender has been told
+            Delivery::Interruption => Event::StreamInterrupted { origin, epoch },
         };
         self.output.events.push(event);
     }
@@ -205,7 +211,7 @@ impl Engine {
         // The log that has waited longest comes first, so that a busy origin cannot take all room every time.
         keys.sort_by_key(|(_, log)| log.progress_at);
         let now = self.clock.now;
-        let is_active = |log: &IncomingLog| log.waiting_bytes > 0 || log.heard_at.is_some_and(|at| now.since(at) < 2.0);
+        let is_active = |log: &IncomingLog| !log.is_drained() || log.heard_at.is_some_and(|at| now.since(at) < 2.0);
         for key in keys.into_iter().filter(|(_, log)| is_active(log)).map(|(key, _)| *key).collect::<Vec<_>>() {
             if self.deliver(&key) || self.incoming.room[key.2 as usize] > 0 {
                 self.owe_acknowledgement(key, true);
@@ -218,7 +224,7 @@ impl Engine {
         self.incoming.room
     }
 
-    fn owe_acknowledgement(&mut self, key: StreamKey, is_urgent: bool) {
+    pub(super) fn owe_acknowledgement(&mut self, key: StreamKey, is_urgent: bool) {
         let Some(log) = self.incoming.logs.get_mut(&key) else { return };
         log.unacknowledged += 1;
         if is_urgent || log.unacknowledged >= BATCHES_PER_ACK {
@@ -235,7 +241,7 @@ impl Engine {
     fn acknowledge(&mut self, key: &StreamKey) {
         let is_full = self.incoming.room[key.2 as usize] == 0;
         if let Some(log) = self.incoming.logs.get_mut(key).filter(|log| log.unacknowledged > 0) {
-            let ack = log.acknowledgement(key.2, key.1, is_full);
+            let ack = log.acknowledgement(key.2, key.1, is_full || log.state.is_held);
             self.send(&key.0, &Message::DataAck(ack));
         }
     }
@@ -266,7 +272,10 @@ impl Engine {
         if !self.signatures.verify(&batch.signed_body()) {
             return Err(Error::Signature);
         }
-        if !self.open_incoming(key) {
+        // A node that subscribes does not guess where a stream begins.
+        let awaits_start =
+            self.config.subscribes && !self.subscription.is_complete() && !self.incoming.logs.contains_key(&key);
+        if awaits_start || !self.open_incoming(key) {
             return Ok(());
         }
         if is_gossip {
@@ -313,7 +322,7 @@ impl Engine {
         true
     }
 
-    fn wake_repair(&mut self, seconds: f64) {
+    pub(super) fn wake_repair(&mut self, seconds: f64) {
         let at = self.clock.after(seconds);
         if self.incoming.repair_alarm.advance_to(at) {
             self.timers.set(at, Timer::Repair);
@@ -328,23 +337,33 @@ impl Engine {
         let now = self.clock.now;
         for key in self.incoming.logs.keys().copied().collect::<Vec<_>>() {
             self.incoming.change(&key, |log| log.release(|at, _| now.since(at) >= RETENTION));
-            let has_restarted = self.contacts.get(&key.0).is_none_or(|contact| contact.epoch != key.1);
+            self.close_if_drained(&key);
             let log = &self.incoming.logs[&key];
-            if log.waiting_bytes + log.retained_bytes == 0 {
-                if has_restarted {
+            let (state, has_restarted) = (log.state, log.state.superseded_at.is_some());
+            if log.is_drained() && log.retained_bytes == 0 {
+                // A closed log stays as long as other members may announce a batch that it must report as lost.
+                if state.is_closed && state.superseded_at.is_some_and(|at| now.since(at) >= RETENTION) {
                     self.incoming.remove(&key);
+                    continue;
+                } else if !has_restarted {
+                    continue;
                 }
-                continue;
             }
             let is_lost = has_restarted || !self.is_reachable(&key.0);
             let silence = if is_lost { ORIGIN_SILENCE.0 } else { ORIGIN_SILENCE.1 };
             let needs_repair = log.has_hole() && log.heard_at.is_none_or(|at| now.since(at) >= silence);
-            self.wake_repair(if log.has_hole() { REPAIR_INTERVALS.0 } else { REPAIR_INTERVALS.1 });
+            // Gossip of the newest batch queues behind the record of the restart, and may come after the stream is closed.
+            let seeks_tail =
+                key.2.is_broadcast() && has_restarted && !state.is_closed && !state.has_ended && log.is_drained();
+            let is_urgent = log.has_hole() || (has_restarted && !state.is_closed);
+            self.wake_repair(if is_urgent { REPAIR_INTERVALS.0 } else { REPAIR_INTERVALS.1 });
             if key.2.is_broadcast() && is_lost {
                 self.announce_newest(&key);
             }
             if needs_repair {
                 self.repair_hole(&key, has_restarted || !self.is_current_member(&key.0));
+            } else if seeks_tail {
+                self.ask_for_repair(&key);
             }
         }
     }
@@ -370,7 +389,13 @@ impl Engine {
         }
         let has_asked = key.2.is_broadcast() && self.ask_for_repair(key);
         let log = &self.incoming.logs[key];
-        let patience = if log.is_start_unknown() { START_SEARCH } else { MAX_REPAIR };
+        let patience = if log.is_start_unknown() {
+            START_SEARCH
+        } else if log.state.has_ended || log.state.superseded_at.is_some() {
+            MAX_REPAIR.1
+        } else {
+            MAX_REPAIR.0
+        };
         // A node that reaches nobody waits, because the origin can fill the hole after the outage.
         if self.clock.now.since(log.progress_at) >= patience && (has_asked || is_origin_gone) {
             self.incoming.change(key, IncomingLog::skip_hole);

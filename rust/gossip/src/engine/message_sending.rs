@@ -13,6 +13,7 @@ use super::member_cursor::MemberCursor;
 use super::outgoing_log::OutgoingLog;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
+use crate::node_record::StreamPositions;
 use crate::{Error, MessageId, NodeId, Priority, Time, record};
 
 /// Capacity of each log of broadcasts, and of all logs for single members together, in bytes.
@@ -22,7 +23,12 @@ const MEMBER_LOG_BYTES: usize = 1 << 20;
 /// Round-trip time that is assumed for a member without a measurement, in seconds.
 const DEFAULT_ROUND_TRIP: f64 = 0.02;
 /// Lowest version of the protocol with logs.
-const LOG_VERSION: u8 = 2;
+pub(super) const LOG_VERSION: u8 = 2;
+/// Lowest version of the protocol with the beginnings and ends of streams, and the deadlines of requests.
+pub(super) const STREAM_VERSION: u8 = 3;
+/// Time for which the founder of a cluster keeps its broadcasts for members that have started before it, in seconds: after the founding,
+/// and at most after the first member has appeared.
+const FOUNDER_RETENTION: (f64, f64) = (30.0, 3.0);
 
 /// Lane of a log, and its receiver unless the log has broadcasts.
 pub(super) type LogKey = (Lane, Option<NodeId>);
@@ -43,8 +49,10 @@ pub(super) struct OutgoingMessages {
     pub(super) missed: BTreeSet<NodeId>,
     /// Members of the view whose version has no logs.
     pub(super) earlier_members: BTreeSet<NodeId>,
-    /// Whether a join has ever been completed.
+    /// Whether the node has ever joined or founded a cluster.
     pub(super) has_joined: bool,
+    /// Time until which a founder keeps its broadcasts for members that have started before it.
+    pub(super) keeps_until: Option<Time>,
     /// Broadcasts from before the join that earlier members could receive, with their urgency.
     before_join: Vec<(bool, Vec<u8>)>,
 }
@@ -58,6 +66,26 @@ impl Engine {
     /// Return whether the members that the first join will reveal must still get all broadcasts.
     pub(super) fn awaits_join(&self) -> bool {
         self.seeds.is_joining && !self.outgoing.has_joined
+    }
+
+    /// Return whether unknown members may have started before this node, so that logs keep all broadcasts that they have room for.
+    pub(super) fn keeps_broadcasts(&self) -> bool {
+        (self.seeds.is_joining && !self.seeds.has_met_cluster)
+            || self.outgoing.keeps_until.is_some_and(|until| self.clock.now < until)
+    }
+
+    /// Begin to keep the broadcasts of a founder.
+    pub(super) fn keep_first_broadcasts(&mut self) {
+        if !self.seeds.has_met_cluster {
+            self.outgoing.keeps_until.get_or_insert(self.clock.after(FOUNDER_RETENTION.0));
+        }
+    }
+
+    /// Return the positions after this node's last broadcasts, for the record of its departure. The flush has closed all batches.
+    pub(super) fn stream_ends(&self) -> Option<StreamPositions> {
+        let end_of = |lane| self.outgoing.logs.get(&(lane, None)).map_or((0, 0), |log| (log.end(), log.next_message()));
+        (self.has_logs() && self.config.rules.versions.1 >= STREAM_VERSION)
+            .then(|| StreamPositions(Lane::BROADCASTS.map(end_of)))
     }
 
     fn needs_gossiped_copies(&self) -> bool {
@@ -115,17 +143,18 @@ impl Engine {
                 self.gossip_broadcast(urgent, &payload);
             }
         }
-        for lane in [Lane::Ordinary, Lane::Urgent] {
-            self.wake_log((lane, None), self.clock.now);
+        self.wake_broadcast_logs(self.clock.now);
+    }
+
+    pub(super) fn wake_broadcast_logs(&mut self, at: Time) {
+        for lane in Lane::BROADCASTS {
+            self.wake_log((lane, None), at);
         }
     }
 
     /// Check that a message can be sent to one member. Fails for an unknown member, one of an earlier release, or a full log.
     pub(super) fn check_receiver(&mut self, lane: Lane, to: &NodeId, size: usize) -> Result<(), Error> {
         Error::check_size("message", size, EngineConfig::MAX_MESSAGE)?;
-        if self.leaving.has_begun() {
-            return Err(Error::Stopped);
-        }
         if *to == self.id || !self.is_current_member(to) {
             return Err(Error::NoMember);
         }
@@ -157,7 +186,7 @@ impl Engine {
     }
 
     /// Return a log, and create it with its cursors if it is new.
-    fn open_log(&mut self, key: LogKey) -> &mut OutgoingLog {
+    pub(super) fn open_log(&mut self, key: LogKey) -> &mut OutgoingLog {
         if let Entry::Vacant(vacant) = self.outgoing.logs.entry(key) {
             vacant.insert(OutgoingLog::new(self.identity.incarnation, key.0));
             for id in key.1.map_or_else(|| self.peers.ids().to_vec(), |id| vec![id]) {
@@ -193,6 +222,9 @@ impl Engine {
         } else {
             self.outgoing.earlier_members.remove(id);
         }
+        if let Some(until) = self.outgoing.keeps_until.as_mut().filter(|_| !self.peers.ids().is_empty()) {
+            *until = (*until).min(self.clock.after(FOUNDER_RETENTION.1));
+        }
         if self.outgoing.logs.is_empty() {
             return;
         }
@@ -209,6 +241,8 @@ impl Engine {
         let contact = self.contacts.get(id).filter(|contact| contact.versions.1 >= LOG_VERSION);
         let round_trip = contact.and_then(|contact| self.round_trips.smoothed(contact.zone));
         let epoch = contact.map(|contact| contact.epoch);
+        // An epoch grows with the wall clock. A skewed clock costs a member some broadcasts from before its start, or a gap.
+        let is_older = self.keeps_broadcasts() && epoch.is_some_and(|epoch| epoch < self.identity.incarnation);
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
         let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead));
         if current == epoch.map(|epoch| (epoch, !is_member)) || (current.is_none() && !is_member) {
@@ -224,10 +258,13 @@ impl Engine {
             }
         }
         if let Some(epoch) = epoch.filter(|_| is_member && !log.cursors.contains_key(id)) {
-            let gets_everything = awaits_join && key.0.is_broadcast() && log.oldest() == 0;
+            let gets_everything = key.0.is_broadcast() && (awaits_join || is_older);
             let start = if gets_everything { (0, 0) } else { (log.end(), log.next_message()) };
-            log.cursors.insert(*id, MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), now));
-            unconfirmed *= u64::from(!gets_everything);
+            let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), now);
+            if gets_everything {
+                unconfirmed = u64::from(cursor.advance(log.oldest()));
+            }
+            log.cursors.insert(*id, cursor);
         }
         if unconfirmed > 0 {
             self.outgoing.missed.insert(*id);

@@ -11,7 +11,7 @@ use super::timers::Alarm;
 use crate::{NodeId, Time};
 
 /// Time after which the origin of broadcasts stops waiting for a member, in seconds: without any progress, or behind the fastest member.
-const MAX_LAG: f64 = 5.0;
+pub(super) const MAX_LAG: f64 = 5.0;
 
 #[derive(Debug, Clone)]
 struct LoggedBatch {
@@ -137,15 +137,15 @@ impl OutgoingLog {
         self.leader = self.leader.max(next);
     }
 
-    /// Decide for which members the origin of broadcasts waits. `is_alive` is the status of a member as the application sees it.
-    pub(super) fn update_lagging(&mut self, now: Time, is_alive: impl Fn(&NodeId) -> bool) {
+    /// Decide for which members the origin of broadcasts waits: those for which `is_alive` holds, and that lag by less than `max_lag` seconds.
+    pub(super) fn update_lagging(&mut self, now: Time, max_lag: f64, is_alive: impl Fn(&NodeId) -> bool) {
         let (end, oldest, batches) = (self.end(), self.oldest(), &self.batches);
         let mut slowest = None::<u64>;
         for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| !cursor.is_dead && !cursor.is_lagging) {
             if cursor.next < end {
                 let overtaken = batches[cursor.next.saturating_sub(oldest) as usize].first_acknowledged;
                 let since = overtaken.map_or(cursor.waiting_since, |at| at.min(cursor.waiting_since));
-                cursor.is_lagging = now.since(since) >= MAX_LAG || !is_alive(id);
+                cursor.is_lagging = now.since(since) >= max_lag || !is_alive(id);
             }
             if !cursor.is_lagging {
                 slowest = Some(slowest.map_or(cursor.next, |slowest| slowest.min(cursor.next)));
@@ -154,17 +154,18 @@ impl OutgoingLog {
         // If the origin waits for nobody, it could outrun a member for ever, so any progress counts as catching up.
         for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.is_lagging) {
             let is_moving = now.since(cursor.waiting_since) < 1.0;
-            cursor.is_lagging = !(is_moving && slowest.is_none_or(|slowest| cursor.next >= slowest) && is_alive(id));
+            let has_caught_up = is_moving && slowest.is_none_or(|slowest| cursor.next >= slowest);
+            cursor.is_lagging = !((has_caught_up || max_lag.is_infinite()) && is_alive(id));
         }
     }
 
     /// Drop the batches that all living members have acknowledged, and those of lagging members beyond `capacity` bytes.
     ///
-    /// Call `missed` for each living member that lacks a dropped batch.
-    pub(super) fn trim(&mut self, capacity: usize, mut missed: impl FnMut(NodeId)) {
+    /// With `keeps_all`, drop only batches beyond `capacity`. Call `missed` for each living member that lacks a dropped batch.
+    pub(super) fn trim(&mut self, capacity: usize, keeps_all: bool, mut missed: impl FnMut(NodeId)) {
         let end = self.end();
         let living = || self.cursors.values().filter(|cursor| !cursor.is_dead);
-        let wanted_from = living().map(|cursor| cursor.next).min().unwrap_or(end);
+        let wanted_from = if keeps_all { 0 } else { living().map(|cursor| cursor.next).min().unwrap_or(end) };
         self.needed_from = living().filter(|cursor| !cursor.is_lagging).map(|cursor| cursor.next).min().unwrap_or(end);
         while self.batches.len() > 1
             && (self.oldest() < wanted_from || (self.oldest() < self.needed_from && self.bytes_from(0) > capacity))

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::RequestFailure;
-use crate::{NodeId, NodeRecord, Status};
+use crate::{NodeId, NodeRecord, Status, Time};
 
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -63,6 +63,8 @@ pub enum Event {
     Broadcast {
         /// Id of the member that created the broadcast.
         origin: NodeId,
+        /// Epoch of the origin's start. No numbered broadcast of an earlier start follows one of a later start.
+        epoch: u64,
         /// Whether the sender has marked the broadcast as urgent.
         urgent: bool,
         /// Payload.
@@ -74,12 +76,29 @@ pub enum Event {
     BroadcastsLost {
         /// Id of the member that created the broadcasts.
         origin: NodeId,
+        /// Epoch of the origin's start.
+        epoch: u64,
         /// Whether the broadcasts were urgent.
         urgent: bool,
         /// Number of the first one.
         first: u64,
         /// Number of lost broadcasts.
         count: u64,
+    },
+    /// The living members send their broadcasts to this node. Reported once, if the node [subscribes](super::EngineConfig::subscribes).
+    Subscribed {
+        /// Beginnings of the streams that had broadcasts before. All other streams count from zero, also those of later members.
+        starts: Vec<StreamStart>,
+        /// Members that have not answered in time, in ascending order.
+        unconfirmed: Vec<NodeId>,
+    },
+    /// A member has become unreachable, died, or restarted without leaving, so that its last broadcasts may be missing. Reported for each of
+    /// these steps, if the node subscribes.
+    StreamInterrupted {
+        /// Id of the member.
+        origin: NodeId,
+        /// Epoch of the start that has failed.
+        epoch: u64,
     },
     /// Message from another member to this node alone.
     Message {
@@ -103,6 +122,8 @@ pub enum Event {
         id: u64,
         /// Payload.
         payload: Vec<u8>,
+        /// Time at which the sender stops waiting, by the caller's clock. None for a sender of release 0.3.
+        deadline: Option<Time>,
     },
     /// Reply to a request of this node.
     Reply {
@@ -168,6 +189,19 @@ pub enum Event {
         /// Whether all receivers that are still members have acknowledged this node's messages.
         is_flushed: bool,
     },
+}
+
+/// First broadcast that is meant for this node, in one lane of one start of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StreamStart {
+    /// Id of the member.
+    pub origin: NodeId,
+    /// Epoch of the member's start.
+    pub epoch: u64,
+    /// Whether the lane is that of urgent broadcasts.
+    pub urgent: bool,
+    /// Number of the broadcast.
+    pub first: u64,
 }
 
 /// Change of one member's status or record, for the application.

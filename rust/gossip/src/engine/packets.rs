@@ -321,7 +321,10 @@ impl Engine {
         let needs_evidence = !matches!(message, Message::Ping(_) | Message::Ack(_));
         match message {
             Message::Ping(ping) => self.handle_ping(&sender, &ping, transport)?,
-            Message::Ack(ack) => self.handle_ack(&sender, &ack, transport)?,
+            Message::Ack(ack) => {
+                self.handle_ack(&sender, &ack, transport)?;
+                self.record_ack_for_subscription(&sender, opened.header.epoch);
+            }
             Message::PingRequest { nonce, subject } => self.handle_ping_request(&sender, nonce, &subject),
             Message::Nack { nonce } => self.probes.record_nack(nonce, &sender),
             Message::Gossip { records } | Message::SyncPush { records } => self.ingest(records)?,
@@ -334,6 +337,14 @@ impl Engine {
             Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,
             Message::TagsRequest { subject, hash } => self.handle_tags_request(&sender, subject, &hash),
             Message::Tags { subject, tags } => self.handle_tags(&subject, tags),
+            Message::StartsRequest => self.handle_starts_request(&sender, opened.header.epoch),
+            Message::Starts { starts, records } => {
+                self.handle_starts(&sender, opened.header.epoch, &starts, records)?
+            }
+            Message::TimedData { sent_at, header, batches } => {
+                self.record_origin_clock((sender, opened.header.epoch, header.lane), sent_at);
+                self.handle_data(&sender, opened.header.epoch, &header, batches)?;
+            }
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
             Message::SyncReply { more, buckets, records } => {
                 self.handle_sync_reply(&sender, more, &buckets, records)?;

@@ -293,7 +293,7 @@ impl Engine {
 
     /// Send a ping with piggybacked gossip, and with the failure reports about the target, so that the target can refute them.
     pub(super) fn ping(&mut self, target: &NodeId, nonce: u32) {
-        let records = self.piggybacked_records(target);
+        let records = self.piggybacked_records(target, PING);
         let message = Message::Ping(self.ping_payload(nonce, &records));
         self.send(target, &message);
     }
@@ -310,11 +310,11 @@ impl Engine {
         Ping { nonce, root: self.table.cached_root(), vitals: self.own.vitals, records }
     }
 
-    /// Return the records for a ping or ack: the failure reports about `target`, then as much gossip as fits.
-    fn piggybacked_records(&mut self, target: &NodeId) -> Vec<u8> {
+    /// Return the records that follow `used` bytes of a message: the failure reports about `target`, then as much gossip as fits.
+    pub(super) fn piggybacked_records(&mut self, target: &NodeId, used: usize) -> Vec<u8> {
         let mut records = Vec::new();
         self.write_evidence(target, &mut records);
-        let room = self.record_space(PING).saturating_sub(records.len());
+        let room = self.record_space(used).saturating_sub(records.len());
         self.buffer.next_batch(room, |change| records.extend_from_slice(change));
         records
     }
@@ -342,7 +342,7 @@ impl Engine {
         if self.leaving.has_stopped {
             return Ok(());
         }
-        let records = self.piggybacked_records(sender);
+        let records = self.piggybacked_records(sender, PING);
         let ack = Message::Ack(self.ping_payload(ping.nonce, &records));
         self.send_as(sender, &ack, transport, false);
         self.compare_roots(sender, ping.root);

@@ -147,7 +147,9 @@ impl Engine {
         }
         if std::mem::take(&mut self.seeds.is_joining) {
             self.output.events.push(Event::Joined);
+            self.seeds.has_met_cluster = true;
             self.finish_join();
+            self.subscribe();
         }
         Ok(())
     }

@@ -49,6 +49,10 @@ pub(super) enum Timer {
     Acknowledge,
     /// Look for holes in incoming logs, and for lost origins.
     Repair,
+    /// Ask members where their streams begin.
+    Subscription,
+    /// Greet the addresses of seeds that have just left.
+    VacantSeed,
     /// Timeout of a flush.
     Flush,
     /// Look for requests that have failed.
@@ -154,6 +158,12 @@ impl EngineClock {
         let later = self.pauses.iter().find(|(at, _)| *at > past.seconds());
         let paused = later.map_or(self.paused, |(_, before)| *before);
         past.after(paused)
+    }
+
+    /// Return the duration of a stall that has ended within the last `seconds`, or zero.
+    pub(super) fn recent_stall(&self, seconds: f64) -> f64 {
+        let recent = self.pauses.back().filter(|(at, _)| self.now.seconds() - at < seconds);
+        recent.map_or(0.0, |(_, before)| self.paused - before)
     }
 
     /// Convert a future engine time to the caller's clock.

@@ -19,10 +19,14 @@
 //! | 30 | forwarded | a signed batch of another origin |
 //! | 31 | tags request | member (16), hash of its tags (32) |
 //! | 32 | tags | member (16), its tags |
+//! | 33 | starts request | – |
+//! | 34 | starts | first batch and first message for the receiver (8 each), of ordinary and of urgent broadcasts; records |
+//! | 35 | timed data | sending time in milliseconds of Unix time (8); as data |
 //!
 //! Numbers are little-endian. [`crate::record`] describes the records. Unknown types are ignored.
 
 use super::batch::{Lane, MAX_NUMBER};
+use crate::node_record::StreamPositions;
 use crate::record::read_u64;
 use crate::{Error, NodeId, Vitals, read_buckets, write_buckets};
 
@@ -48,6 +52,9 @@ pub(super) enum Message<'a> {
     Forwarded { batch: &'a [u8] },
     TagsRequest { subject: NodeId, hash: [u8; 32] },
     Tags { subject: NodeId, tags: &'a [u8] },
+    StartsRequest,
+    Starts { starts: StreamPositions, records: &'a [u8] },
+    TimedData { sent_at: u64, header: DataHeader, batches: &'a [u8] },
 }
 
 /// Maximum number of batches from a member's cursor on that may have been sent, and that an acknowledgement describes.
@@ -165,6 +172,9 @@ impl<'a> Message<'a> {
             Self::Forwarded { .. } => 30,
             Self::TagsRequest { .. } => 31,
             Self::Tags { .. } => 32,
+            Self::StartsRequest => 33,
+            Self::Starts { .. } => 34,
+            Self::TimedData { .. } => 35,
         }
     }
 
@@ -186,7 +196,14 @@ impl<'a> Message<'a> {
             | Self::Accuse { records }
             | Self::Leave { records }
             | Self::SyncPush { records } => out.extend_from_slice(records),
-            Self::LeaveAck => {}
+            Self::LeaveAck | Self::StartsRequest => {}
+            Self::Starts { starts, records } => {
+                starts.write(&mut out);
+                out.extend_from_slice(records);
+            }
+            Self::TimedData { sent_at, header, batches } => {
+                out = [&sent_at.to_le_bytes()[..], &Self::Data { header: *header, batches }.encode()].concat();
+            }
             Self::Data { header, batches } => {
                 let DataHeader { lane, serial, start, cursor, oldest } = *header;
                 write_numbers(&mut out, lane, &[serial, start.0, start.1, cursor, oldest]);
@@ -266,6 +283,18 @@ impl<'a> Message<'a> {
                     Self::TagsRequest { subject, hash }
                 }
             }
+            33 => Self::StartsRequest,
+            34 => {
+                let split = payload.split_at_checked(StreamPositions::BYTES);
+                let parsed = split.and_then(|(starts, records)| Some((StreamPositions::decode(starts)?, records)));
+                let (starts, records) = parsed.ok_or(Error::Decode("starts must be four numbers of at most 2^62"))?;
+                Self::Starts { starts, records }
+            }
+            35 => {
+                let (time, data) = payload.split_first_chunk().ok_or(Error::Decode("timed data must have a time"))?;
+                let Some(Self::Data { header, batches }) = Self::decode(27, data)? else { return Ok(None) };
+                Self::TimedData { sent_at: u64::from_le_bytes(*time), header, batches }
+            }
             _ => return Ok(None),
         }))
     }
@@ -316,6 +345,13 @@ mod tests {
             Message::Forwarded { batch: b"b" },
             Message::TagsRequest { subject, hash: [1; 32] },
             Message::Tags { subject, tags: b"t" },
+            Message::StartsRequest,
+            Message::Starts { starts: StreamPositions([(1, 2), (3, 4)]), records: b"r" },
+            Message::TimedData {
+                sent_at: 6,
+                header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 },
+                batches: b"b",
+            },
         ];
         for message in messages {
             let bytes = message.encode();

@@ -9,7 +9,8 @@ use palaver_gossip::engine::{
 use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, PairwiseLinks, Time};
 
 const EPOCH: u64 = 5;
-/// First of the six types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags.
+/// First of the nine types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags, request for
+/// starts, starts, timed data.
 const DATA: u8 = 27;
 
 fn keys(node: u8) -> KeyManager {
@@ -24,7 +25,7 @@ fn clock(seconds: f64) -> ClockReading {
 fn engine(node: u8) -> Engine {
     let mut config = EngineConfig::new("fuzz", AdmissionPolicy::open());
     (config.max_members, config.max_links, config.buffer_capacity, config.cache_capacity) = (20, 20, 100, 100);
-    config.rules.check_signatures = false;
+    (config.rules.check_signatures, config.subscribes) = (false, true);
     let identity = Identity {
         keys: keys(node),
         name: String::new(),
@@ -50,9 +51,11 @@ struct Pair {
 impl Pair {
     fn new() -> Self {
         let mut node = engine(9);
-        for command in
-            [Command::Restore(engine(8).snapshot()), Command::Broadcast { urgent: false, payload: vec![0; 9_000] }]
-        {
+        for command in [
+            Command::Join(Vec::new()),
+            Command::Restore(engine(8).snapshot()),
+            Command::Broadcast { urgent: false, payload: vec![0; 9_000] },
+        ] {
             node.handle(Input::Command(command), clock(0.0), &mut Output::default()).expect("a valid command");
         }
         let links = |node| {
@@ -78,6 +81,8 @@ impl Pair {
             1 => [&[lane][..], &epoch, &words(&numbers[..2]), &[numbers[2]], &[numbers[3]; 32]].concat(),
             2 => [&[lane][..], &epoch, &words(&numbers[..1]), &self.member_id].concat(),
             3 => batch,
+            7 => [&words(&numbers[..4]), payload].concat(),
+            8 => [words(&numbers[..1]), self.message(DATA, lane, numbers, payload)].concat(),
             _ => [&self.member_id[..], payload].concat(),
         }
     }
@@ -105,7 +110,7 @@ pub(crate) fn check(input: &[u8]) -> usize {
         let Some((&[choice, lane, ref numbers @ .., length], tail)) = rest.split_first_chunk::<11>() else { break };
         let (payload, tail) = tail.split_at(tail.len().min(usize::from(length)));
         rest = tail;
-        let kind = DATA + choice % 6;
+        let kind = DATA + choice % 9;
         let message = if choice > 127 { payload.to_vec() } else { pair.message(kind, lane % 4, *numbers, payload) };
         let bytes = &pair.member.seal(&pair.node.id(), kind, &message).expect("an established link");
         let datagram = Input::Datagram { from: ([127, 0, 0, 8], 7946).into(), bytes };

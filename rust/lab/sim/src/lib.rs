@@ -15,6 +15,7 @@ mod rng;
 mod run;
 mod scenario;
 mod sim_node;
+pub mod stream_promises;
 mod timeline;
 mod world;
 

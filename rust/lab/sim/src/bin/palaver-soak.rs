@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use palaver_sim::promises::check;
+use palaver_sim::{promises, stream_promises};
 
 fn main() -> ExitCode {
     let mut numbers = std::env::args().skip(1).map(|text| text.parse::<u64>());
@@ -14,7 +14,8 @@ fn main() -> ExitCode {
     let watched = std::io::stderr().is_terminal();
     let mut broken = 0_u64;
     for done in 0..count {
-        if let Err(what) = check(first.saturating_add(done), |_| {}) {
+        let seed = first.saturating_add(done);
+        if let Err(what) = promises::check(seed, |_| {}).and_then(|()| stream_promises::check(seed)) {
             broken += 1;
             println!("{what}");
         }

@@ -8,7 +8,7 @@ mod seeded;
 use std::collections::BTreeMap;
 
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Event, RequestFailure, Tags};
-use palaver_sim::{Coverage, LinkQuality, NodeEvent, World, configuration};
+use palaver_sim::{Coverage, LinkQuality, NodeEvent, START, World, configuration};
 
 /// Cluster in which node 0 broadcasts, with everything that its nodes have reported.
 struct Cluster {
@@ -291,6 +291,164 @@ fn a_request_to_a_cluster_member_ends_with_a_reply_or_a_failure_reason() {
         assert_eq!(cluster.count(0, |event| *event == outcome), 1, "{outcome:?}");
     }
     assert!((1..6).all(|node| cluster.count(node, |event| matches!(event, Event::Request { .. })) == 1));
+}
+
+#[test]
+fn a_request_that_has_expired_during_an_outage_is_dropped_whatever_the_receivers_clock_shows() {
+    for clock_error in [-600.0, 0.0, 600.0] {
+        let mut cluster = Cluster::new(4, 0.0, 1);
+        cluster.world.nodes[1].clock_error = clock_error;
+        cluster.world.group(1..2, 1);
+        let (to, sent_at) = (cluster.world.nodes[1].id, START + cluster.world.now());
+        for (id, timeout) in [(1, 0.5), (2, 10.0)] {
+            cluster.command(0, Command::Request { to, id, payload: vec![9], timeout });
+        }
+        cluster.run(1.0);
+        cluster.world.group(1..2, 0);
+        cluster.run(3.0);
+        let is_second = |event: &Event| matches!(event, Event::Request { id: 2, deadline: Some(at), .. } if (at.seconds() - sent_at - 10.0).abs() < 0.05);
+        assert_eq!(
+            (cluster.count(1, |event| matches!(event, Event::Request { .. })), cluster.count(1, is_second)),
+            (1, 1)
+        );
+    }
+}
+
+#[test]
+fn a_request_that_has_expired_in_the_socket_of_a_stalled_process_is_dropped() {
+    let mut cluster = Cluster::new(4, 0.0, 1);
+    cluster.world.block(1, 2.5);
+    for (id, timeout) in [(1, 0.5), (2, 10.0)] {
+        cluster.command(0, Command::Request { to: cluster.world.nodes[1].id, id, payload: vec![9], timeout });
+    }
+    cluster.run(4.0);
+    let received =
+        [1, 2].map(|wanted| cluster.count(1, |event| matches!(event, Event::Request { id, .. } if *id == wanted)));
+    assert_eq!(received, [0, 1]);
+}
+
+#[test]
+fn a_leaving_member_waits_for_a_slow_reader_as_long_as_it_may_and_the_reader_learns_what_it_misses() {
+    for (timeout, is_complete) in [(60.0, true), (5.0, false)] {
+        let mut cluster = Cluster::new(2, 0.0, 1);
+        cluster.command(1, Command::SetQueueRoom([0; 4]));
+        cluster.broadcast(1_000, 900);
+        cluster.command(0, Command::LeaveWithin(timeout));
+        cluster.run(20.0);
+        cluster.command(1, Command::SetQueueRoom([usize::MAX; 4]));
+        cluster.run(5.0);
+        let coverage = &cluster.seen.coverage[1];
+        assert_eq!((coverage.numbers.clone(), coverage.lost == 0), (Some(0..1_000), is_complete));
+        let stopped = Event::Stopped { acknowledged: 1, banned: false, is_flushed: is_complete };
+        assert_eq!(cluster.count(0, |event| *event == stopped), 1);
+    }
+}
+
+#[test]
+fn a_sender_that_waits_for_readers_loses_nothing_to_a_stalled_one_and_gives_up_a_crashed_one() {
+    let mut cluster = Cluster::stopped(5, 0.0, 1);
+    cluster.world.config.waits_for_readers = true;
+    cluster.world.start_all().unwrap();
+    cluster.command(2, Command::SetQueueRoom([0; 4]));
+    cluster.world.crash(4);
+    for second in 0..30 {
+        if second == 20 {
+            cluster.command(2, Command::SetQueueRoom([usize::MAX; 4]));
+        }
+        cluster.broadcast(10, 60_000);
+        cluster.run(1.0);
+    }
+    assert!(cluster.sent > 120, "{}", cluster.sent);
+    cluster.assert_complete(1..4);
+}
+
+#[test]
+fn a_member_whose_seeds_are_silent_keeps_sending_and_its_first_reader_learns_of_the_dropped_broadcasts() {
+    for seeds in [vec![1], vec![0, 1]] {
+        let mut cluster = Cluster::stopped(2, 0.0, 1);
+        cluster.world.join(1, []).unwrap();
+        cluster.world.group(1..2, 1);
+        cluster.run(2.0);
+        cluster.world.join(0, seeds).unwrap();
+        cluster.run(5.0);
+        for _ in 0..10 {
+            cluster.broadcast(10, 60_000);
+            cluster.run(0.1);
+        }
+        cluster.world.group(1..2, 0);
+        cluster.run(15.0);
+        let coverage = &cluster.seen.coverage[1];
+        assert!(coverage.numbers == Some(0..100) && (1..50).contains(&coverage.lost), "{coverage:?}");
+    }
+}
+
+#[test]
+fn the_first_broadcasts_of_a_seed_that_restarts_without_seeds_reach_all_members() {
+    for seed in 0..5 {
+        let mut cluster = Cluster::stopped(4, 0.0, seed);
+        (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
+        cluster.run(15.0);
+        cluster.command(0, Command::Leave);
+        cluster.run(2.0);
+        cluster.world.lose_disk(0);
+        cluster.world.join(0, []).unwrap();
+        cluster.broadcast(3, 100);
+        cluster.run(2.5);
+        cluster.assert_complete(1..4);
+    }
+}
+
+#[test]
+fn a_reader_that_is_behind_gets_the_rest_of_a_crashed_start_from_others_before_the_next_start() {
+    let mut cluster = Cluster::new(4, 0.0, 1);
+    cluster.command(1, Command::SetQueueRoom([0; 4]));
+    cluster.broadcast(1_000, 900);
+    cluster.run(1.0);
+    cluster.world.crash(0);
+    cluster.world.join(0, [2]).unwrap();
+    cluster.command(0, Command::Broadcast { urgent: false, payload: vec![1] });
+    let mut numbers = Vec::new();
+    for _ in 0..100 {
+        let mut record = |seen: &NodeEvent<'_>| {
+            if let (1, Event::Broadcast { number: Some(number), .. }) = (seen.node, seen.event) {
+                numbers.push(*number);
+            }
+        };
+        cluster.world.command(1, Command::SetQueueRoom([50; 4]), &mut record);
+        cluster.world.run(cluster.world.now() + 0.1, &mut record);
+    }
+    assert_eq!(numbers, Vec::from_iter((0..1_000).chain([0])));
+}
+
+#[test]
+fn a_flush_names_an_unreachable_member_without_waiting_for_it() {
+    let mut cluster = Cluster::new(4, 0.0, 1);
+    cluster.world.crash(3);
+    cluster.run(6.0);
+    cluster.broadcast(1, 100);
+    cluster.command(0, Command::Flush { id: 1, timeout: 60.0 });
+    cluster.run(0.2);
+    let flushed = Event::Flushed { id: 1, unconfirmed: vec![cluster.world.nodes[3].id], awaits_join: false };
+    assert_eq!(cluster.count(0, |event| *event == flushed), 1);
+}
+
+#[test]
+fn a_member_of_release_0_3_confirms_a_subscription_and_exchanges_broadcasts_and_requests() {
+    let mut cluster = Cluster::stopped(3, 0.0, 1);
+    cluster.world.config.rules.versions = (1, 2);
+    (0..2).for_each(|node| cluster.world.join(node, [1]).unwrap());
+    cluster.run(5.0);
+    (cluster.world.config.rules.versions, cluster.world.config.subscribes) = (EngineConfig::VERSIONS, true);
+    cluster.world.join(2, [1]).unwrap();
+    while cluster.count(2, |event| *event == Event::Subscribed { starts: vec![], unconfirmed: vec![] }) == 0 {
+        assert!(cluster.world.now() < 6.0);
+        cluster.run(0.0001);
+    }
+    cluster.broadcast(10, 100);
+    cluster.command(2, Command::Request { to: cluster.world.nodes[0].id, id: 1, payload: vec![9], timeout: 5.0 });
+    cluster.run(1.0);
+    cluster.assert_complete(1..3);
+    assert_eq!(cluster.count(0, |event| matches!(event, Event::Request { deadline: None, .. })), 1);
 }
 
 #[test]

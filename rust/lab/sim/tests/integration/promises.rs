@@ -1,11 +1,17 @@
 //! Tests of the cluster's guarantees in fifty random histories. `make soak-cluster` runs ten thousand.
 
 use palaver_sim::promises::{check, check_under};
-use palaver_sim::{Fault, Scenario};
+use palaver_sim::{Fault, Scenario, stream_promises};
 
 #[test]
 fn membership_invariants_hold_in_fifty_random_cluster_simulations() {
     let broken: Vec<String> = (0..50).filter_map(|seed| check(seed, |_| {}).err()).collect();
+    assert!(broken.is_empty(), "{} broken, first: {}", broken.len(), broken.join("\n"));
+}
+
+#[test]
+fn readers_account_for_every_broadcast_through_joins_leaves_restarts_and_outages() {
+    let broken: Vec<String> = (0..12).filter_map(|seed| stream_promises::check(seed).err()).collect();
     assert!(broken.is_empty(), "{} broken, first: {}", broken.len(), broken.join("\n"));
 }
 
