@@ -1,16 +1,28 @@
-"""The programs and examples of docs/core.md run as printed."""
+"""The programs and examples of docs/core.md run as printed. tests/integration/test_core_services.py has the two services."""
 
 from __future__ import annotations
 
+import asyncio
+import secrets
 import signal
 from contextlib import AsyncExitStack
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from harness.manual import code_blocks, run_example, wait_for_line
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.core import AsyncCluster
 
 PAGE = "docs/core.md"
 (MEMBER,) = code_blocks(PAGE, "python", "A cluster")
-EXAMPLES = [each for each in code_blocks(PAGE, "python") if each != MEMBER]
+(ASK_OWNER,) = code_blocks(PAGE, "python", "The owner of a key")
+SERVICES = [
+    *code_blocks(PAGE, "python", "Cache invalidation among workers"),
+    *code_blocks(PAGE, "python", "A replicated map"),
+]
+EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, ASK_OWNER, *SERVICES)]
 
 
 async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
@@ -35,7 +47,45 @@ async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_type
         assert await wait_for_line("goodbye", members["ada"]) == "cem: goodbye\n"
 
 
-def test_code_examples_of_the_gossip_guide_run_in_order_without_error() -> None:
+def test_code_examples_of_the_gossip_guide_run_in_order_without_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CLUSTER_SECRET", secrets.token_hex(32))
     assert len(EXAMPLES) >= 2
     code = "\n".join(EXAMPLES).replace("0.0.0.0:7946", "127.0.0.1:0").replace('["ben.example:7946"]', "[]")
     exec(code, {})
+
+
+async def test_ask_owner_agrees_on_owners_and_fails_no_request_while_members_are_replaced() -> None:
+    example: dict[str, Any] = {}
+    exec(ASK_OWNER, example)
+    keys, members, replies = [f"key {number}" for number in range(64)], list[AsyncCluster](), list[bytes]()
+
+    async def start() -> None:
+        async def answer(_: str, __: bytes) -> bytes:
+            await member.flush()  # keeps the request open for a while
+            return member.node_id.encode()
+
+        member = AsyncCluster(seeds=[each.address for each in members], on_request=answer, join_timeout=None)
+        members.append(await stack.enter_async_context(member))
+        await wait_until(lambda: all(len(each.peers()) == len(members) - 1 for each in members))
+
+    async def owners(asker: AsyncCluster) -> list[bytes]:
+        return await asyncio.gather(*(example["ask_owner"](asker, key, b"") for key in keys))
+
+    async def ask_while(task: asyncio.Task[None]) -> None:
+        while not task.done():
+            replies.extend(await owners(members[0]))
+
+    async def replace_members() -> None:
+        for _ in range(4):
+            assert await members.pop(1).leave(TIMEOUT_SECONDS)
+            await start()
+
+    async with AsyncExitStack() as stack:
+        for _ in range(3):
+            await start()
+        async with asyncio.TaskGroup() as tasks:
+            await ask_while(tasks.create_task(replace_members()))
+        assert len(set(replies)) > 3
+        views = [await owners(member) for member in members]
+        assert views[0] == views[1] == views[2]
+        assert set(views[0]) == {member.node_id.encode() for member in members}

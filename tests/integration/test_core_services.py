@@ -1,0 +1,237 @@
+"""The two services of docs/core.md run as printed, and keep a correct state while their processes restart under load.
+
+Restarts alternate between a graceful end and SIGKILL. Each key is written once per restart, so that no later write hides a lost one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import secrets
+import signal
+import socket
+import sqlite3
+import sys
+from asyncio.subprocess import PIPE, STDOUT, Process
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from itertools import count
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from harness.manual import code_blocks
+from harness.suites import for_release
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+
+SECTIONS = {"pages.py": "Cache invalidation among workers", "shared_map.py": "A replicated map"}
+WORKERS = 4
+WRITE_INTERVAL = 0.01
+"""Pause between the writes of one writer, in seconds."""
+
+pytestmark = [pytest.mark.parametrize("restarts", [2, *for_release(50)]), pytest.mark.timeout(1800)]
+
+
+def write_program(name: str, folder: Path) -> None:
+    """Write a program of the guide with free ports. No other test gets these ports, because the loopback address is its own."""
+    host = ".".join(map(str, (127, *(1 + secrets.randbelow(254) for _ in range(3)))))
+    sockets = [socket.create_server((host, 0)) for _ in range(8)]
+    addresses = [f"{host}:{each.getsockname()[1]}" for each in sockets]
+    for each in sockets:
+        each.close()
+    (program,) = code_blocks("docs/core.md", "python", SECTIONS[name])
+    program, replaced = re.subn(r"^ADDRESSES = .*", f"ADDRESSES = {addresses}", program, flags=re.MULTILINE)
+    assert replaced == 1
+    (folder / name).write_text(program, "utf-8")
+
+
+@asynccontextmanager
+async def run_python(*arguments: str, folder: Path, secret: str) -> AsyncIterator[Process]:
+    """Run Python in a process group of its own, which is killed at the end. Standard error goes to the standard output."""
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-u", *arguments),
+        stdin=PIPE,
+        stdout=PIPE,
+        stderr=STDOUT,
+        cwd=folder,
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "CLUSTER_SECRET": secret},
+        start_new_session=True,
+        limit=1 << 24,
+    )
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            os.killpg(process.pid, signal.SIGKILL)
+            await process.communicate()
+
+
+async def read_line(process: Process) -> str:
+    assert process.stdout is not None
+    line = await asyncio.wait_for(process.stdout.readline(), TIMEOUT_SECONDS)
+    assert line, "the program has ended"
+    return line.decode()
+
+
+def type_line(process: Process, line: str) -> None:
+    assert process.stdin is not None
+    process.stdin.write(f"{line}\n".encode())
+
+
+class PageService:
+    """Client of the uvicorn workers that run pages.py."""
+
+    def __init__(self, url: str, database: Path) -> None:
+        self._url = url
+        self._database = database
+        self.workers: set[int] = set()
+        """Process ids of all workers that have answered so far."""
+        self.paths: list[str] = []
+        """Paths that the load has written since the last check."""
+        self._numbers = count()
+
+    async def call(self, session: aiohttp.ClientSession, method: str, path: str) -> tuple[int, bytes]:
+        """Return the process id of the worker that has answered, and its text."""
+        async with session.request(method, self._url + path, raise_for_status=True) as response:
+            self.workers.add(worker := int(response.headers["worker"]))
+            return worker, await response.read()
+
+    async def write_next_path(self) -> None:
+        """Let some workers cache a new path, then change its text. New connections spread over the workers."""
+        self.paths.append(path := f"/{next(self._numbers)}")
+        with suppress(aiohttp.ClientConnectionError, aiohttp.ClientPayloadError):  # the worker has ended
+            async with aiohttp.ClientSession() as session:
+                results = await asyncio.gather(
+                    *(self.call(session, "GET", path) for _ in range(WORKERS)), return_exceptions=True
+                )
+                assert not any(isinstance(result, aiohttp.ClientResponseError) for result in results)
+                await self.call(session, "PUT", f"{path}?written")
+
+    async def wait_for_texts(self, workers: set[int], expected: dict[str, bytes]) -> None:
+        """Wait until each of the workers has served each expected text."""
+        unconfirmed = defaultdict(dict, {worker: dict(expected) for worker in workers})
+
+        async def read_at_one_worker() -> None:
+            async with aiohttp.ClientSession() as session:  # keeps its connection, and so its worker
+                worker, _ = await self.call(session, "GET", "/")
+                for path in list(unconfirmed[worker]):
+                    worker, text = await self.call(session, "GET", path)
+                    if text == expected[path]:
+                        unconfirmed[worker].pop(path, None)
+
+        async def is_confirmed() -> bool:
+            await asyncio.gather(*(read_at_one_worker() for _ in range(WORKERS)))
+            return not any(unconfirmed.values())
+
+        await wait_until(is_confirmed, lambda: f"workers have not served these texts: {dict(unconfirmed)}")
+
+    def query(self, statement: str) -> list[tuple[str, bytes]]:
+        with closing(sqlite3.connect(self._database, TIMEOUT_SECONDS, isolation_level=None)) as database:
+            return database.execute(statement).fetchall()
+
+    async def check_written_paths(self, workers: set[int]) -> None:
+        stored = dict(self.query("SELECT path, text FROM pages"))
+        assert any(path in stored for path in self.paths)
+        await self.wait_for_texts(workers, {path: stored.get(path, b"") for path in self.paths})
+        self.paths.clear()
+
+
+async def test_no_uvicorn_worker_keeps_a_stale_page_while_workers_restart(tmp_path: Path, restarts: int) -> None:
+    write_program("pages.py", tmp_path)
+    command = f"-m uvicorn pages:app --workers {WORKERS} --lifespan on --port 0 --no-access-log".split()
+    async with run_python(*command, folder=tmp_path, secret=secrets.token_hex(32)) as server:
+        output, ended = "", set[int]()
+        while output.count("Application startup complete") < WORKERS:
+            output += await read_line(server)
+        service = PageService(re.findall(r"running on (\S+)", output)[0], tmp_path / "pages.db")
+        assert server.stdout is not None
+        remaining_output = asyncio.create_task(server.stdout.read())
+
+        async def write_until_all_workers_answer(paths: int) -> None:
+            async def write() -> bool:
+                await service.write_next_path()
+                return len(service.paths) >= paths and len(service.workers - ended) == WORKERS
+
+            await asyncio.gather(*(wait_until(write, pause=WRITE_INTERVAL) for _ in range(2)))
+
+        for restart in range(restarts):
+            await write_until_all_workers_answer(10)
+            writing = asyncio.create_task(write_until_all_workers_answer(len(service.paths) + 10))
+            ended.add(oldest := min(service.workers - ended))
+            os.kill(oldest, signal.SIGTERM if restart % 2 else signal.SIGKILL)
+            await writing
+            await write_until_all_workers_answer(len(service.paths) + 10)
+            await service.check_written_paths(service.workers - ended)
+
+        # The checks could not fail if the workers cached nothing.
+        async def serves_from_its_cache() -> bool:
+            async with aiohttp.ClientSession() as session:
+                await service.call(session, "PUT", "/unannounced?old")
+                service.query("DELETE FROM pages WHERE path = '/unannounced'")
+                return (await service.call(session, "GET", "/unannounced"))[1] == b"old"
+
+        await wait_until(serves_from_its_cache)
+        server.terminate()
+        output += (await asyncio.wait_for(remaining_output, TIMEOUT_SECONDS)).decode()
+        await server.wait()
+        assert "Traceback" not in output
+
+
+async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_path: Path, restarts: int) -> None:
+    write_program("shared_map.py", tmp_path)
+    secret, members, expected = secrets.token_hex(32), list[Process](), dict[str, str]()
+
+    async def start() -> None:
+        member = await stack.enter_async_context(run_python("shared_map.py", folder=tmp_path, secret=secret))
+        assert await read_line(member) == "ready\n"
+        members.append(member)
+
+    async def read_map(member: Process) -> dict[str, str]:
+        type_line(member, "")
+        return dict(json.loads(await read_line(member)))
+
+    async def are_copies_correct() -> bool:
+        first, *others = await asyncio.gather(*map(read_map, members))
+        return expected.items() <= first.items() and all(other == first for other in others)
+
+    async def restart_oldest(value: str, *, is_crash: bool) -> None:
+        keys, writers = map(str, count()), dict[str, Process]()
+
+        def write() -> None:
+            for member in members:
+                type_line(member, f"{(key := next(keys))}={value}")
+                expected[key], writers[key] = value, member
+
+        async def write_until(total: int) -> None:
+            await wait_until(lambda: write() or len(writers) >= total, pause=WRITE_INTERVAL)
+
+        await write_until(30)
+        oldest = members.pop(0)
+        if is_crash:
+            oldest.kill()
+            for key in [key for key, writer in writers.items() if writer is oldest]:
+                del expected[key]  # the write may be lost, but then at all members
+        else:
+            assert oldest.stdin is not None
+            oldest.stdin.close()
+        starting = asyncio.create_task(start())
+        await wait_until(lambda: write() or starting.done(), pause=WRITE_INTERVAL)
+        await starting
+        assert (await read_map(members[-1])).keys() >= first_keys
+        await write_until(len(writers) + 30)
+        assert await oldest.wait() == (-signal.SIGKILL if is_crash else 0)
+
+    async with AsyncExitStack() as stack:
+        await asyncio.gather(*(start() for _ in range(WORKERS)))
+        expected |= {f"first {number}": "value" for number in range(250)}
+        first_keys = set(expected)
+        for key, value in expected.items():
+            type_line(members[0], f"{key}={value}")
+        await wait_until(are_copies_correct)
+        for restart in range(restarts):
+            await restart_oldest(f"restart {restart}", is_crash=restart % 2 == 0)
+            await wait_until(are_copies_correct, f"correct copies after restart {restart}")
