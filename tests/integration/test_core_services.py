@@ -1,6 +1,6 @@
 """The two services of docs/core.md run as printed, and keep a correct state while their processes restart under load.
 
-Restarts alternate between a graceful end and SIGKILL. Each key is written once per restart, so that no later write hides a lost one.
+Restarts alternate between a graceful end and SIGKILL. A key is written once per restart, so no later write hides a lost one.
 """
 
 from __future__ import annotations

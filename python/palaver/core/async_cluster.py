@@ -10,6 +10,7 @@ import logging
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self, TypeVar
@@ -21,6 +22,7 @@ from palaver.core.events import (
     BroadcastReceived,
     BroadcastsLost,
     Event,
+    Flushed,
     IdentityConflict,
     Joined,
     Member,
@@ -29,6 +31,8 @@ from palaver.core.events import (
     RequestFailed,
     RequestReceived,
     Stopped,
+    StreamInterrupted,
+    Subscribed,
     Writable,
 )
 from palaver.errors import SettingsError
@@ -61,7 +65,7 @@ MAX_OTHER_EVENTS: Final = 4096
 """Maximum number of unread events other than messages. The oldest are dropped first."""
 SENDS_PER_TURN: Final = 256
 """Number of messages after which a task that sends without a pause lets other tasks run."""
-_MESSAGES: Final = (BroadcastReceived, BroadcastsLost, MessageReceived)
+_MESSAGES: Final = (BroadcastReceived, BroadcastsLost, MessageReceived, StreamInterrupted)
 """Events that keep their room in the driver's queue until the program has read them."""
 _ADMISSION_OPTIONS: Final = ("authorities", "allowed_keys", "administrators", "ticket")
 _UNAVAILABLE: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
@@ -109,15 +113,15 @@ class AsyncCluster:
                 raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
             options |= admission_by_secret(secret, options.get("cluster", DEFAULT_CLUSTER), keys)
         options.setdefault("takes_links", False)
-        self.driver = ClusterDriver(keys, name=name, tags=dict(tags or {}), **options)
+        self.driver = ClusterDriver(keys, name=name, tags=dict(tags or {}), subscribe=True, **options)
         """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
         self.has_joined = False
-        """Whether a seed has answered."""
+        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
         self._node_id = self.driver.node_id
         self._advertise = advertise
         self._seeds = seeds
         self._admits_any_program = all(options.get(each) is None for each in ("cluster", "authorities", "allowed_keys"))
-        self._join_timeout = join_timeout if seeds else 0.0
+        self._join_timeout = join_timeout
         self._on_request = on_request
         self._events: deque[Event] = deque()
         self._other_events = 0
@@ -125,23 +129,25 @@ class AsyncCluster:
         self._has_news = asyncio.Event()
         self._is_writable = asyncio.Event()
         self._has_started = False
+        self._is_subscribed = False
         self._has_conflict = False
         self._is_leaving = False
         self._stop_reason: str | None = None
         self._sends = 0
         self._own_request_ids = itertools.count(-1, -1)  # the driver's ids are not negative
         self._replies: dict[int, asyncio.Future[bytes]] = {}
+        self._flushes: dict[int, asyncio.Future[Flushed]] = {}
         self._handlers: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Self:
-        """Start the member, and wait for the join. Raise what `ClusterDriver.start` raises."""
+        """Start the member, and wait until it has joined and all members send to it. Raise what `ClusterDriver.start` raises."""
         await self._start()
         self._has_started = True
         asyncio.get_running_loop().add_reader(self.driver.fd, self._drain)
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._join_timeout):
-                    while not (self.has_joined or self._stop_reason):
+                    while not (self._is_subscribed or self._stop_reason):
                         await self._wait_for_news()
         except BaseException:
             self._close()
@@ -181,14 +187,19 @@ class AsyncCluster:
         """
         self._check_started()
         self._is_leaving = True
-        clock, timeout = asyncio.get_running_loop().time, _finite(timeout)
-        deadline = clock() + timeout
+        loop, timeout = asyncio.get_running_loop(), _finite(timeout)
+        deadline = loop.time() + timeout
+        executor = ThreadPoolExecutor(
+            1, "palaver-leave"
+        )  # the default executor also serves the program's host name lookups
         try:
             has_answered = await self._wait_for_handlers(timeout)
-            remaining = max(deadline - clock(), min(timeout, DEPARTURE_SECONDS))
-            return await asyncio.to_thread(self.driver.leave, remaining) and has_answered and not self._has_conflict
+            remaining = max(deadline - loop.time(), min(timeout, DEPARTURE_SECONDS))
+            has_delivered = await loop.run_in_executor(executor, self.driver.leave, remaining)
+            return has_answered and has_delivered and not self._has_conflict
         finally:
             self._close()
+            executor.shutdown(wait=False)
             await self._wait_for_handlers(timeout)
 
     async def _wait_for_handlers(self, seconds: float) -> bool:
@@ -301,9 +312,20 @@ class AsyncCluster:
         return dict(zip(ids, await asyncio.gather(*map(ask, ids)), strict=True))
 
     async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
-        """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time."""
+        """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time.
+
+        Unreachable members are not waited for. Raise TimeoutError if broadcasts still wait for the join.
+        """
         self._check_running()
-        return await asyncio.to_thread(self.driver.flush, _finite(timeout))
+        id = self.driver.begin_flush(_finite(timeout))
+        self._flushes[id] = asyncio.get_running_loop().create_future()
+        try:
+            flushed = await self._flushes[id]
+        finally:
+            del self._flushes[id]
+        if flushed.awaits_join:
+            raise TimeoutError("no seed has answered yet, so the broadcasts still wait")
+        return list(flushed.unconfirmed)
 
     async def _with_room(self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
         self._sends += 1
@@ -333,7 +355,7 @@ class AsyncCluster:
         return self
 
     async def __anext__(self) -> Event:
-        """Return the next event. The last one is `Stopped`. Requests, replies and `Writable` are handled by this class."""
+        """Return the next event. The last one is `Stopped`. This class handles requests, replies, flushes and `Writable`."""
         while not self._events:
             if self._stop_reason:
                 raise StopAsyncIteration
@@ -354,12 +376,12 @@ class AsyncCluster:
         await self._has_news.wait()
 
     def _drain(self) -> None:
+        self._has_news.set()  # first, so that a waiting reader gets earlier broadcasts before new request handlers run
         for event in self.driver.drain(hold=True):
             if isinstance(event, _MESSAGES):
                 self._events.append(event)
             else:
                 self._handle(event)
-        self._has_news.set()
         if self._has_conflict and not self._stop_reason:
             # The other members ignore this process. A departure would also remove the process that they accept.
             log.error("the cluster member %s stops, because another process uses its key", self._node_id)
@@ -378,6 +400,13 @@ class AsyncCluster:
                 return
             case Joined():
                 self.has_joined = True
+            case Flushed():
+                if (flush := self._flushes.get(event.flush_id)) and not flush.done():
+                    flush.set_result(event)
+                return
+            case Subscribed():
+                self._is_subscribed = True
+                self.has_joined |= bool(self._seeds)
             case IdentityConflict():
                 self._has_conflict = True
             case Stopped():
@@ -395,9 +424,10 @@ class AsyncCluster:
         self._is_writable.set()
         for task in self._handlers:
             task.cancel()
-        for reply in self._replies.values():
-            if not reply.done():
-                reply.set_exception(self._stopped_error())
+        futures: list[asyncio.Future[Any]] = [*self._replies.values(), *self._flushes.values()]
+        for future in futures:
+            if not future.done():
+                future.set_exception(self._stopped_error())
 
     def _resolve(self, event: ReplyReceived | RequestFailed) -> None:
         reply = self._replies.get(event.request_id)
@@ -430,11 +460,14 @@ class AsyncCluster:
         return None
 
     async def _run_handler(self, handler: RequestHandler, request: RequestReceived) -> None:
-        reply = None
+        reply, expiry = None, asyncio.timeout_at(request.deadline)
         try:
-            reply = await handler(request.origin, request.payload)
-            await self._with_room(self._reply, request, _as_bytes(reply))
+            async with expiry:
+                reply = await handler(request.origin, request.payload)
+                await self._with_room(self._reply, request, _as_bytes(reply))
         except Exception as error:
+            if expiry.expired() and isinstance(error, TimeoutError):
+                return  # the member that has asked no longer waits
             is_handler_fault = reply is None
             # Both errors mean that this member or the one that has asked is gone.
             with suppress(ArgumentError, StoppedError):

@@ -7,6 +7,7 @@ import secrets
 import socket
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, TypeVar
@@ -27,6 +28,8 @@ from palaver.core import (
     RequestError,
     Stopped,
     StoppedError,
+    StreamInterrupted,
+    Subscribed,
     async_cluster,
 )
 
@@ -230,16 +233,33 @@ async def test_async_cluster_request_fails_for_a_member_without_a_handler_or_an_
         await client.request(KeyManager().node_id, b"")
 
 
-async def test_stalled_async_cluster_handler_times_out_and_counts_against_the_concurrency_limit(
+async def test_stalled_async_cluster_handler_counts_against_the_concurrency_limit(
     join: Join, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(async_cluster, "MAX_HANDLERS", 1)
-    server = await join(on_request=StalledHandler())
+    handler = StalledHandler()
+    server = await join(on_request=handler)
     client = await join(server)
-    with pytest.raises(TimeoutError):
-        await client.request(server.node_id, b"", timeout=0.01)
+    request = asyncio.create_task(client.request(server.node_id, b"", timeout=None))
+    await handler.was_called.wait()
     with pytest.raises(RequestError, match="too many requests"):
         await client.request(server.node_id, b"", timeout=TIMEOUT_SECONDS)
+    request.cancel()
+    await server.leave(0.1)
+
+
+async def test_handler_of_an_expired_request_is_cancelled_without_an_error_log(
+    join: Join, caplog: pytest.LogCaptureFixture
+) -> None:
+    handler = StalledHandler()
+    server = await join(on_request=handler)
+    client = await join(server)
+    while not handler.was_called.is_set():  # a request can also expire before its handler starts
+        with pytest.raises(TimeoutError):
+            await client.request(server.node_id, b"", timeout=0.05)
+    await handler.was_cancelled.wait()
+    assert await server.leave(None)
+    assert "on_request has failed" not in caplog.text
 
 
 @pytest.mark.parametrize(("leaver", "error"), [("server", RequestError), ("client", StoppedError)])
@@ -498,3 +518,74 @@ async def test_state_directory_keeps_the_key_of_a_member(join: Join, tmp_path: P
     (directory / "identity").write_text("damaged")
     with pytest.raises(OSError, match="is not a node's key"):
         AsyncCluster(state_dir=directory)
+
+
+async def test_flush_and_leave_work_without_the_default_executor(join: Join) -> None:
+    reader = await join(queue=1)
+    sender = await join(reader)
+    executor = ThreadPoolExecutor()
+    executor.shutdown()  # refuses all work
+    asyncio.get_running_loop().set_default_executor(executor)
+    for _ in range(3):
+        await sender.broadcast(LARGEST)
+    flushes = asyncio.gather(*(sender.flush(None) for _ in range(100)))
+    assert await sender.flush(0.01) == [reader.node_id]
+    await read(reader, BroadcastReceived, 3)
+    assert await flushes == [[]] * 100
+    assert await sender.leave(None)
+
+
+async def test_flush_fails_before_the_join_and_when_the_member_stops(silent_seed: str) -> None:
+    async with AsyncCluster(seeds=[silent_seed], join_timeout=0) as sender:
+        await sender.broadcast(b"to nobody")
+        flush = asyncio.create_task(sender.flush(None))
+        with pytest.raises(TimeoutError, match="no seed has answered"):
+            await sender.flush(0.01)
+        sender.driver.close()
+        with pytest.raises(StoppedError, match="closed"):
+            await flush
+
+
+async def test_member_gets_all_broadcasts_from_the_moment_that_it_has_entered(join: Join) -> None:
+    seed = await join()
+    writer = await join(seed)
+    await writer.broadcast(b"before")
+    async with AsyncCluster(seeds=[seed.address], join_timeout=None) as newcomer:
+        await writer.broadcast(b"after")
+        (subscribed,) = await read(newcomer, Subscribed)
+        assert [start.first for start in subscribed.starts if start.origin == writer.node_id and not start.urgent] == [
+            1
+        ]
+        (broadcast,) = await read(newcomer, BroadcastReceived)
+        assert (broadcast.payload, broadcast.number) == (b"after", 1)
+
+
+async def test_reader_is_told_that_a_sender_has_restarted_without_leaving(join: Join) -> None:
+    reader, keys = await join(queue=1), KeyManager()
+    sender = await join(reader, keys=keys)
+    await sender.broadcast(b"first start")
+    (first,) = await read(reader, BroadcastReceived)
+    sender.driver.close()
+    sender = await join(keys=keys, bind=sender.address)
+    sender.driver.join([reader.address])
+    assert await read(reader, StreamInterrupted) == [StreamInterrupted(keys.node_id, first.epoch)]
+    await sender.broadcast(b"second start")
+    (second,) = await read(reader, BroadcastReceived)
+    assert (second.payload, second.number) == (b"second start", 0)
+
+
+async def test_member_that_is_its_only_seed_founds_the_cluster() -> None:
+    address = f"127.0.0.1:{free_port()}"
+    async with AsyncCluster(address, seeds=[address], cluster="test", join_timeout=None) as founder:
+        assert founder.has_joined
+        for _ in range(100):
+            await founder.broadcast(LARGEST)
+        assert await founder.flush(None) == []
+
+
+async def test_request_to_a_member_that_has_left_fails_as_unreachable(join: Join) -> None:
+    client = await join()
+    server = await join(client, on_request=echo)
+    await server.leave()
+    with pytest.raises(RequestError, match="unreachable"):
+        await client.request(server.node_id, b"", timeout=None)
