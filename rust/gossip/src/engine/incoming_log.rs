@@ -135,7 +135,7 @@ impl IncomingLog {
             return None;
         }
         let before = std::mem::replace(&mut self.start, Start::Known(message));
-        if batch >= self.next {
+        if before == Start::Unknown {
             (self.next, self.next_message, self.partial) = (batch, message, Some(Vec::new()));
             self.waiting = self.waiting.split_off(&batch);
             self.waiting_bytes = self.waiting.values().map(Batch::stored_bytes).sum();

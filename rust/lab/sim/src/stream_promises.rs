@@ -4,19 +4,21 @@
 //! |---|---|
 //! | beginning | gets each stream from the number that `Subscribed` has named, or from zero |
 //! | order | gets each number once and in order, as a broadcast or in a gap, and no broadcast of a start after one of a later start |
-//! | end | reaches the last number of each start that runs or has left, and is told of the interruption of each other start that it has known |
+//! | end | reaches the last number of each start that runs or has left, and is told of the interruption of each other start that it has seen alive |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use palaver_gossip::NodeId;
 use palaver_gossip::engine::{Command, Event};
+use palaver_gossip::{NodeId, Status};
 
 use crate::{Coverage, LinkQuality, NodeEvent, Rng, World, configuration};
 
 const NODES: usize = 6;
 /// Duration of the faults, and of the calm after them, in seconds.
 const DURATIONS: (f64, f64) = (40.0, 150.0);
+/// Time until which a history continues while the views differ, in seconds.
+const MAX_DURATION: f64 = 900.0;
 
 /// Member and epoch of one start.
 type StartId = (NodeId, u64);
@@ -149,6 +151,10 @@ impl History {
         self.world.crash(0);
         self.start(0)?;
         self.advance(DURATIONS.1 * 2.0 / 3.0);
+        // Each heal interval tries one of the dead members and seeds, so two clusters can take minutes to merge.
+        while self.world.views() > 1 && self.world.now() < MAX_DURATION {
+            self.advance(DURATIONS.1 / 3.0);
+        }
         self.ledger.violation.take().map_or(Ok(()), Err)?;
         self.ledger.processes.iter().try_for_each(|reader| self.check_reader(reader))
     }
@@ -232,7 +238,7 @@ impl History {
         }
     }
 
-    /// Run for some seconds, end the faults whose time is up, and record which starts each process knows.
+    /// Run for some seconds, end the faults whose time is up, and record which starts each process knows as other than dead.
     fn advance(&mut self, seconds: f64) {
         let until = self.world.now() + seconds;
         self.world.run(until, &mut |event| self.ledger.record(event));
@@ -247,7 +253,8 @@ impl History {
             }
             let Some(engine) = self.world.nodes[node].running_engine() else { continue };
             let start_of = |(id, _)| Some((id, self.ledger.epoch_of(id, engine.incarnation_of(&id)?)?));
-            let known: Vec<StartId> = engine.statuses().filter_map(start_of).collect();
+            let known: Vec<StartId> =
+                engine.proven_statuses().filter(|(_, status)| *status != Status::Dead).filter_map(start_of).collect();
             let reader = &mut self.ledger.processes[self.ledger.latest[&node]];
             if reader.starts.is_some() {
                 reader.known.extend(known);
@@ -275,7 +282,7 @@ impl History {
             let has_begun_rightly = covered.start == first && first <= before && covered.end <= sent;
             // A later start's record replaces that of a departure, and a departure during an outage may reach nobody.
             let is_seen_leaving = self.world.nodes[reader.node].engine.as_ref().is_some_and(|engine| {
-                engine.status(&sender.id.0) == Some(palaver_gossip::Status::Left)
+                engine.status(&sender.id.0) == Some(Status::Left)
                     && self.ledger.epoch_of(sender.id.0, engine.incarnation_of(&sender.id.0).unwrap_or(0))
                         == Some(sender.id.1)
             });

@@ -16,6 +16,11 @@ fn readers_account_for_every_broadcast_through_joins_leaves_restarts_and_outages
 }
 
 #[test]
+fn a_reader_that_has_begun_with_forwarded_broadcasts_is_told_of_the_gap_up_to_its_own_start() {
+    assert_eq!(check(230, |_| {}), Ok(()));
+}
+
+#[test]
 fn membership_invariants_hold_under_all_injected_message_faults() {
     let faults = Scenario::from_toml(include_str!("../../scenarios/chaos.toml")).unwrap().faults;
     assert!(matches!(
