@@ -147,5 +147,5 @@ def test_flushes_that_were_begun_without_waiting_each_end_with_an_event(node: Ma
     origin.driver.broadcast(b"news")
     ids = [origin.driver.begin_flush(TIMEOUT_SECONDS) for _ in range(300)]
     reader.await_event(BroadcastReceived)
-    assert origin.driver.flush(TIMEOUT_SECONDS) == []
+    origin.await_(lambda: len(origin.events(Flushed)) == len(ids))
     assert origin.events(Flushed) == [Flushed(id, (), False) for id in ids]
