@@ -252,6 +252,14 @@ class AsyncCluster:
 
     async def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
         """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
+        if (self._sends + 1) % SENDS_PER_TURN:
+            try:  # `_with_room` costs more than a small broadcast
+                self.driver.broadcast(_as_bytes(payload), urgent=urgent)
+            except (CapacityError, StoppedError):
+                pass
+            else:
+                self._sends += 1
+                return
         await self._with_room(self.driver.broadcast, _as_bytes(payload), urgent=urgent)
 
     async def send(self, node_id: str, payload: Payload) -> None:

@@ -75,6 +75,8 @@ struct EventQueueState {
     /// Weight of the messages of each lane that are queued or held.
     weights: [usize; 4],
     max_weight: usize,
+    /// Whether each lane has been full since it was last half empty, so that the engine may hold messages back.
+    was_full: [bool; 4],
     /// Lane and weight of the drained messages that the application has not released yet, oldest first.
     held: VecDeque<(Lane, usize)>,
     has_writable: bool,
@@ -138,7 +140,7 @@ impl EventQueue {
 
     /// Remove all events. With `hold`, broadcasts, gaps and direct messages keep their room until [`Self::release`].
     ///
-    /// Also return whether a full lane has room again, so that the node's thread must be woken.
+    /// Also return whether a full lane has become half empty, so that the node's thread must be woken.
     pub(crate) fn drain(&self, hold: bool) -> (Vec<DriverEvent>, bool) {
         let mut queued = self.lock();
         let _ = rustix::io::read(&self.signal, &mut [0; 8]); // fails if the queue is empty
@@ -153,7 +155,7 @@ impl EventQueue {
         (events, has_new_room)
     }
 
-    /// Free the room of the oldest held message. Return whether a full lane has room again.
+    /// Free the room of the oldest held message. Return whether a full lane has become half empty.
     pub(crate) fn release(&self) -> bool {
         let mut queued = self.lock();
         queued.held.pop_front().is_some_and(|(lane, weight)| queued.free(lane, weight))
@@ -180,11 +182,12 @@ fn place_of(event: &DriverEvent) -> Option<(Lane, usize)> {
 }
 
 impl EventQueueState {
-    /// Free room in a lane. Return whether the lane was full and is not any more.
+    /// Free room in a lane. Return whether the lane was full and is now half empty.
+    ///
+    /// Waking the node's thread for each free place would cost more than the message. A slow reader's progress is seen at the next timer.
     fn free(&mut self, lane: Lane, weight: usize) -> bool {
-        let before = self.weights[lane as usize];
         self.weights[lane as usize] -= weight;
-        before >= self.max_weight && before - weight < self.max_weight
+        self.weights[lane as usize] <= self.max_weight / 2 && take(&mut self.was_full[lane as usize])
     }
 
     fn put(&mut self, event: DriverEvent) {
@@ -243,6 +246,7 @@ impl EventQueueState {
             _ => {}
         }
         self.weights[lane as usize] += weight;
+        self.was_full[lane as usize] |= self.weights[lane as usize] >= self.max_weight;
         self.entries.push_back(QueueEntry::Message(event));
     }
 

@@ -1,7 +1,8 @@
 //! Event loop of the node's thread. It passes input and timers to the engine, and carries out the engine's output.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::sync::{Arc, PoisonError};
@@ -26,8 +27,16 @@ const UDP: Token = Token(0);
 const LISTENER: Token = Token(1);
 pub(crate) const WAKER: Token = Token(2);
 const FIRST_STREAM: usize = 16;
-/// Maximum number of datagrams read before timers and requests get their turn.
-const MAX_DATAGRAMS: usize = 256;
+/// Maximum number of datagrams handled before timers and requests get their turn: of the application's messages, and of other kinds.
+const MAX_DATAGRAMS: (usize, usize) = (64, 256);
+/// Maximum number of datagrams with the application's messages that are set aside, so that probes behind them are answered first.
+const MAX_POSTPONED: usize = 4_096;
+/// Maximum size of a datagram that is set aside, in bytes. Larger ones are handled at once.
+const MAX_POSTPONED_BYTES: usize = 1_500;
+/// Interval at which the broadcasts of a busy application are fetched, in seconds. A log collects messages for as long.
+const FETCH_INTERVAL: f64 = 0.001;
+/// Maximum number of turns at reading TCP connections, of one message each, before datagrams and timers get their turn.
+const MAX_STREAM_READS: usize = 16;
 /// Maximum number of the application's broadcasts that are taken before datagrams and timers get their turn.
 const MAX_BROADCASTS: usize = 2_048;
 /// Maximum size of a UDP payload in bytes, so that none is truncated.
@@ -47,6 +56,8 @@ pub(crate) struct Reactor {
     shared: Arc<SharedDriverState>,
     jobs: Receiver<Job>,
     output: Output,
+    /// Received datagrams with the application's messages, and their senders.
+    postponed: VecDeque<(SocketAddr, Vec<u8>)>,
     counters: DriverCounters,
     watchdog: LoopWatchdog,
     vitals: Vitals,
@@ -84,6 +95,7 @@ impl Reactor {
             shared,
             jobs,
             output: Output::default(),
+            postponed: VecDeque::new(),
             counters: DriverCounters::default(),
             watchdog,
             vitals: Vitals::default(),
@@ -124,7 +136,8 @@ impl Reactor {
                 return Ok(ended);
             }
             let has_broadcasts = self.exchange_room();
-            let wait = if has_datagrams || has_broadcasts { 0.0 } else { self.next_timeout() };
+            let is_busy = has_datagrams || has_broadcasts || self.streams.is_readable();
+            let wait = if is_busy { 0.0 } else { self.next_timeout() };
             if let Err(error) = self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait)))
                 && error.kind() != io::ErrorKind::Interrupted
             {
@@ -135,9 +148,10 @@ impl Reactor {
                     UDP => has_datagrams = true,
                     LISTENER => has_connections = true,
                     WAKER => {}
-                    token => self.stream_ready(token),
+                    token => self.streams.handle_event(token, monotonic(), &mut self.counters),
                 }
             }
+            self.receive_streams();
             if has_datagrams {
                 has_datagrams = self.receive(&mut scratch);
             }
@@ -202,20 +216,31 @@ impl Reactor {
     fn next_timeout(&self) -> f64 {
         let longest = if self.watchdog.is_armed() { CHECK_INTERVAL } else { TICK };
         let due = self.engine.deadline().map_or(f64::INFINITY, |due| due.seconds() - monotonic());
-        due.clamp(0.0, longest)
+        due.clamp(0.0, if self.shared.submissions.is_watched() { FETCH_INTERVAL } else { longest })
     }
 
-    /// Read datagrams. Return whether more may be waiting.
+    /// Read datagrams, and handle those with the application's messages last. Return whether more may be waiting.
     fn receive(&mut self, scratch: &mut [u8]) -> bool {
-        for _ in 0..MAX_DATAGRAMS {
+        let (mut handled, mut has_more) = (0, true);
+        while has_more && handled < MAX_DATAGRAMS.1 && self.postponed.len() < MAX_POSTPONED {
             match self.sockets.udp.recv_from(scratch) {
                 Ok((length, from)) => {
                     self.counters.received_bytes += length as u64;
-                    let _ = self.handle(Input::Datagram { from, bytes: &scratch[..length] });
+                    let bytes = &scratch[..length];
+                    if length <= MAX_POSTPONED_BYTES && self.engine.carries_messages(bytes) {
+                        self.postponed.push_back((from, bytes.to_vec()));
+                    } else {
+                        let _ = self.handle(Input::Datagram { from, bytes });
+                        handled += 1;
+                    }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return false, // nothing to read, or an ICMP error about an earlier datagram
+                Err(_) => has_more = false, // nothing to read, or an ICMP error about an earlier datagram
             }
+        }
+        for _ in 0..MAX_DATAGRAMS.0 {
+            let Some((from, bytes)) = self.postponed.pop_front() else { return has_more };
+            let _ = self.handle(Input::Datagram { from, bytes: &bytes });
         }
         true
     }
@@ -226,14 +251,19 @@ impl Reactor {
         }
     }
 
-    fn stream_ready(&mut self, token: Token) {
-        match self.streams.handle_event(token, self.poll.registry(), &mut self.counters) {
-            None => {}
-            Some((from, ReceivedStream::Message(bytes))) => {
-                let _ = self.handle(Input::Stream { from, bytes: &bytes });
+    fn receive_streams(&mut self) {
+        for _ in 0..MAX_STREAM_READS {
+            if !self.streams.is_readable() {
+                break;
             }
-            Some((from, ReceivedStream::Link(socket))) => {
-                self.shared.events.push(DriverEvent::LinkOffered { socket: LinkSocket(socket), from });
+            match self.streams.receive(self.poll.registry(), monotonic(), &mut self.counters) {
+                None => {}
+                Some((from, ReceivedStream::Message(bytes))) => {
+                    let _ = self.handle(Input::Stream { from, bytes: &bytes });
+                }
+                Some((from, ReceivedStream::Link(socket))) => {
+                    self.shared.events.push(DriverEvent::LinkOffered { socket: LinkSocket(socket), from });
+                }
             }
         }
     }
@@ -278,7 +308,7 @@ impl Reactor {
         if !output.streams.is_empty() {
             let (registry, now) = (self.poll.registry(), monotonic());
             for message in output.streams.drain(..) {
-                self.streams.send(message.to, &message.bytes, registry, now, &mut self.counters);
+                self.streams.send(message, registry, now, &mut self.counters);
             }
         }
         let mut events = Vec::with_capacity(output.events.len());

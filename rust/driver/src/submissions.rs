@@ -11,6 +11,8 @@ use palaver_gossip::engine::{Engine, Room};
 
 /// Room that a lane must have again before a refused application is told so, in bytes.
 const WRITABLE_BYTES: usize = 512 << 10;
+/// Amount of queued broadcasts that wakes the thread even if it would soon fetch them anyway, in bytes.
+const WAKING_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
 struct LaneQueue {
@@ -20,6 +22,8 @@ struct LaneQueue {
     /// Room of the engine, without the queued payloads.
     room: Room,
     has_refused: bool,
+    /// Whether the latest [`Submissions::take`] has found broadcasts. The thread then looks again soon, and need not be woken for each.
+    is_watched: bool,
 }
 
 #[derive(Debug)]
@@ -40,8 +44,13 @@ fn cost(size: usize) -> usize {
 
 impl Submissions {
     pub(crate) fn new(engine: &Engine) -> Self {
-        let lane =
-            |urgent| LaneQueue { payloads: VecDeque::new(), cost: 0, room: engine.room(urgent), has_refused: false };
+        let lane = |urgent| LaneQueue {
+            payloads: VecDeque::new(),
+            cost: 0,
+            room: engine.room(urgent),
+            has_refused: false,
+            is_watched: false,
+        };
         let state =
             SubmissionState { lanes: [lane(false), lane(true)], max_size: engine.max_broadcast(), is_closed: false };
         Self(Mutex::new(state))
@@ -63,9 +72,10 @@ impl Submissions {
             lane.has_refused = true;
             return Err(Error::Backlog);
         }
+        let was_small = lane.cost < WAKING_BYTES;
         lane.cost += cost(payload.len());
         lane.payloads.push_back(payload.to_vec());
-        Ok(lane.payloads.len() == 1)
+        Ok((lane.payloads.len() == 1 && !lane.is_watched) || (was_small && lane.cost >= WAKING_BYTES))
     }
 
     /// Remove at most `count` broadcasts of a lane. They keep their room until the next [`Self::publish`].
@@ -75,6 +85,7 @@ impl Submissions {
         let taken: Vec<_> = lane.payloads.drain(..count.min(lane.payloads.len())).collect();
         let taken_cost: usize = taken.iter().map(|payload| cost(payload.len())).sum();
         lane.cost -= taken_cost;
+        lane.is_watched = !taken.is_empty();
         lane.room.bytes = lane.room.bytes.saturating_sub(taken_cost);
         lane.room.messages = lane.room.messages.saturating_sub(taken.len());
         taken
@@ -92,6 +103,11 @@ impl Submissions {
             }
         }
         (is_writable, state.lanes.iter().any(|lane| !lane.payloads.is_empty()))
+    }
+
+    /// Return whether the thread must call [`Self::take`] again soon, because further broadcasts do not wake the thread.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.lock().lanes.iter().any(|lane| lane.is_watched)
     }
 
     /// Refuse all further broadcasts.

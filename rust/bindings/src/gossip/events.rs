@@ -49,6 +49,8 @@ fn broadcast_received<'py>(
             return Err(PyErr::fetch(py));
         }
     }
+    // SAFETY: the event is a living object of a class with garbage collection. Its values refer to nothing, so it is in no cycle.
+    unsafe { ffi::PyObject_GC_UnTrack(event.as_ptr().cast()) };
     Ok(event)
 }
 

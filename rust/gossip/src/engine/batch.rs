@@ -10,8 +10,13 @@
 //! | 26–… | fragments: length (2; bit 15 = the message continues in the next batch), bytes |
 //!
 //! A batch of broadcasts is wrapped in a [`SignedBody`], so that other members can forward it. Only forwarded batches are verified, because
-//! the encrypted link already authenticates a batch that comes from its origin.
+//! the encrypted link already authenticates a batch that comes from its origin. Most batches of a [`super::burst`] have no signature of
+//! their own.
 
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::wire::split_batches;
 use crate::record::read_u64;
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{BroadcastBuffer, Error, KeyManager};
@@ -60,6 +65,17 @@ impl Lane {
     }
 }
 
+/// Evidence with which another member can check the origin of a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// The batch is for one member, or has not been signed yet.
+    None,
+    /// Key and signature surround the batch.
+    Signature,
+    /// The signature of the batch's burst covers the batch.
+    Burst,
+}
+
 /// Encoded batch with its parsed header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Batch {
@@ -69,8 +85,12 @@ pub(super) struct Batch {
     pub(super) first_message: u64,
     /// Whether the first fragment continues a message of the previous batch.
     pub(super) is_continuation: bool,
-    is_signed: bool,
-    bytes: Box<[u8]>,
+    pub(super) proof: Proof,
+    /// Buffer that the batch is a part of: its burst, or only the batch itself.
+    buffer: Arc<[u8]>,
+    range: Range<usize>,
+    /// Whether the size of the buffer counts as the memory of this batch. Of the stored batches of one burst, only the last is charged.
+    is_charged: bool,
 }
 
 /// Part of a message within one batch.
@@ -82,13 +102,25 @@ pub(super) struct Fragment<'a> {
 impl Batch {
     /// Parse a batch and check its structure. A signature is not checked.
     pub(super) fn decode(bytes: &[u8], is_signed: bool) -> Result<Self, Error> {
+        let proof = if is_signed { Proof::Signature } else { Proof::None };
+        Self::decode_part(bytes.into(), 0..bytes.len(), proof)
+    }
+
+    /// Parse the batches of a data message in `lane`.
+    pub(super) fn decode_all(bytes: &[u8], lane: Lane) -> Result<Vec<Self>, Error> {
+        split_batches(bytes).map(|bytes| Self::decode(bytes?, lane.is_broadcast())).collect()
+    }
+
+    /// Parse the batch in `range` of a buffer, and check its structure. A signature is not checked.
+    pub(super) fn decode_part(buffer: Arc<[u8]>, range: Range<usize>, proof: Proof) -> Result<Self, Error> {
+        let (bytes, is_signed) = (&buffer[range.clone()], proof == Proof::Signature);
         let wrapping = if is_signed { MIN_BYTES } else { 0 };
         if !(wrapping + HEAD + LENGTH..=wrapping + MAX_CONTENT).contains(&bytes.len()) {
             return Err(Error::Decode("a batch must have a header and a fragment, and fit into a datagram"));
         }
         let content = content_of(bytes, is_signed);
         let (lane, number, first_message) = (Lane::decode(content[8])?, read_u64(content, 9), read_u64(content, 17));
-        if lane.is_broadcast() != is_signed || number.max(first_message) > MAX_NUMBER {
+        if lane.is_broadcast() == (proof == Proof::None) || number.max(first_message) > MAX_NUMBER {
             return Err(Error::Decode("a batch has the wrong lane, or a number above 2^62"));
         }
         let mut rest = &content[HEAD..];
@@ -100,29 +132,46 @@ impl Batch {
             rest = after;
         }
         let (epoch, is_continuation) = (read_u64(content, 0), content[25] & 1 != 0);
-        Ok(Self { epoch, lane, number, first_message, is_continuation, is_signed, bytes: bytes.into() })
+        Ok(Self { epoch, lane, number, first_message, is_continuation, proof, buffer, range, is_charged: true })
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.buffer[self.range.clone()]
+    }
+
+    /// Return the batch without key and signature.
+    pub(super) fn content(&self) -> &[u8] {
+        content_of(self.as_bytes(), self.proof == Proof::Signature)
+    }
+
+    /// Return the encoded burst, if only the signature of the burst covers this batch.
+    pub(super) fn burst(&self) -> Option<&Arc<[u8]>> {
+        (self.proof == Proof::Burst).then_some(&self.buffer)
     }
 
     /// Return the memory that the batch takes, in bytes.
     pub(super) fn stored_bytes(&self) -> usize {
-        self.bytes.len() + STORAGE_OVERHEAD
+        STORAGE_OVERHEAD + if self.is_charged { self.buffer.len() } else { 0 }
+    }
+
+    /// Count the memory of a burst only for the last of its batches in `batches`, which a log drops last.
+    pub(super) fn charge_shared_buffers(batches: &mut [Self]) {
+        for index in 1..batches.len() {
+            batches[index - 1].is_charged = !Arc::ptr_eq(&batches[index - 1].buffer, &batches[index].buffer);
+        }
     }
 
     /// Sign a batch of broadcasts, unless it is signed already. A batch is signed when it is first sent, which spreads the work of a burst.
     pub(super) fn sign(&mut self, keys: &KeyManager) {
-        if self.lane.is_broadcast() && !self.is_signed {
-            self.bytes = SignedBody::sign(CONTEXT, keys, &self.bytes).as_bytes().into();
-            self.is_signed = true;
+        if self.lane.is_broadcast() && self.proof == Proof::None {
+            self.buffer = SignedBody::sign(CONTEXT, keys, self.as_bytes()).as_bytes().into();
+            (self.range, self.proof) = (0..self.buffer.len(), Proof::Signature);
         }
     }
 
-    /// Return key, content and signature of a signed batch.
+    /// Return key, content and signature of a batch with [`Proof::Signature`].
     pub(super) fn signed_body(&self) -> SignedBody {
-        SignedBody::unchecked(CONTEXT, &self.bytes)
+        SignedBody::unchecked(CONTEXT, self.as_bytes())
     }
 
     /// Return the numbers of the next batch, and of the first message that begins after this batch.
@@ -131,7 +180,7 @@ impl Batch {
     }
 
     pub(super) fn fragments(&self) -> impl Iterator<Item = Fragment<'_>> {
-        let mut rest = &content_of(&self.bytes, self.is_signed)[HEAD..];
+        let mut rest = &self.content()[HEAD..];
         std::iter::from_fn(move || {
             let (fragment, after) = split_fragment(rest)?;
             rest = after;
@@ -216,8 +265,10 @@ impl BatchWriter {
             number: self.next_batch,
             first_message: read_u64(&self.open, 17),
             is_continuation,
-            is_signed: false,
-            bytes: self.open.as_slice().into(),
+            proof: Proof::None,
+            buffer: self.open.as_slice().into(),
+            range: 0..self.open.len(),
+            is_charged: true,
         };
         self.open.clear();
         self.next_batch += 1;

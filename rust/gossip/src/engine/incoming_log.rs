@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::EngineConfig;
 use super::batch::{Batch, Lane};
 use super::stream_bounds::StreamState;
 use super::wire::{Acknowledgement, DataHeader, SPAN};
+use super::{EngineConfig, burst};
 use crate::Time;
 
 /// Maximum size of a message in a log, in bytes: a payload, and the header of a request.
@@ -70,6 +70,7 @@ pub(super) struct IncomingLog {
     /// Received fragments of message `next_message`. None while the rest of a lost message is discarded.
     partial: Option<Vec<u8>>,
     echo: u64,
+    bulk_echo: u64,
     /// Batches that wait for an earlier one, or for room in the application's queue.
     waiting: BTreeMap<u64, Batch>,
     /// Delivered batches with their times, which other members may still need.
@@ -98,6 +99,7 @@ impl IncomingLog {
             has_skipped: false,
             partial: Some(Vec::new()),
             echo: 0,
+            bulk_echo: 0,
             waiting: BTreeMap::new(),
             retained: VecDeque::new(),
         }
@@ -120,9 +122,14 @@ impl IncomingLog {
     }
 
     /// Apply the header of a data message from the origin. Return a gap as [`Self::apply_start`] does.
-    pub(super) fn apply_header(&mut self, header: &DataHeader, now: Time) -> Option<Delivery> {
+    pub(super) fn apply_header(&mut self, header: &DataHeader, is_bulk: bool, now: Time) -> Option<Delivery> {
         self.available_from = self.available_from.max(header.cursor);
-        (self.echo, self.heard_at) = (self.echo.max(header.serial), Some(now));
+        self.heard_at = Some(now);
+        if is_bulk {
+            self.bulk_echo = header.serial;
+        } else {
+            self.echo = self.echo.max(header.serial);
+        }
         self.release(|_, batch| batch.number < header.oldest);
         self.apply_start(header.start)
     }
@@ -156,13 +163,18 @@ impl IncomingLog {
         number == self.next.max(self.available_from)
     }
 
-    /// Store a batch that the log lacks, until it can be delivered.
-    pub(super) fn insert(&mut self, batch: Batch, now: Time) {
+    /// Store batches that the log lacks, until they can be delivered.
+    pub(super) fn insert(&mut self, mut batches: Vec<Batch>, now: Time) {
         if self.waiting.is_empty() {
             self.progress_at = now;
         }
-        self.waiting_bytes += batch.stored_bytes();
-        self.waiting.insert(batch.number, batch);
+        Batch::charge_shared_buffers(&mut batches);
+        for batch in batches {
+            self.waiting_bytes += batch.stored_bytes();
+            if let Some(repeated) = self.waiting.insert(batch.number, batch) {
+                self.waiting_bytes -= repeated.stored_bytes();
+            }
+        }
     }
 
     /// Record that the origin has written the batches and messages before `end`.
@@ -246,6 +258,11 @@ impl IncomingLog {
             (self.next_message, self.partial) = (self.next_message + 1, None);
         }
         if let Some(partial) = &mut self.partial {
+            if partial.is_empty() && !is_last {
+                let rest = self.waiting.values().take_while(|batch| batch.first_message == self.next_message);
+                let rest = rest.take(burst::MAX_BATCHES as usize).filter_map(|batch| batch.fragments().next());
+                partial.reserve_exact(bytes.len() + rest.map(|fragment| fragment.bytes.len()).sum::<usize>());
+            }
             partial.extend_from_slice(bytes);
         }
         if is_last && let Some(payload) = self.partial.replace(Vec::new()) {
@@ -281,6 +298,6 @@ impl IncomingLog {
             let bit = (number - self.next) as usize;
             received[bit / 8] |= 1 << (bit % 8);
         }
-        Acknowledgement { lane, epoch, next: self.next, echo: self.echo, is_full, received }
+        Acknowledgement { lane, epoch, next: self.next, echo: self.echo, bulk_echo: self.bulk_echo, is_full, received }
     }
 }

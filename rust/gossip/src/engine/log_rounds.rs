@@ -1,12 +1,14 @@
 //! Sending rounds of the message logs: which batches go to which member, and when a log drops them.
 
 use super::batch::Lane;
-use super::member_cursor::{MemberCursor, Transmission};
+use super::bulk_window::MIN_WINDOW;
+use super::contact::VerifiedNodeRecord;
+use super::member_cursor::{BulkStep, MemberCursor, Transmission};
 use super::message_sending::{LOG_BYTES, LogKey};
 use super::outgoing_log::{MAX_LAG, OutgoingLog};
 use super::packets::Transport;
-use super::wire::{Acknowledgement, DataHeader, write_batch};
-use super::{Engine, Event};
+use super::wire::{Acknowledgement, DataHeader, Message, write_batch};
+use super::{Counters, Engine, Event};
 use crate::{NodeId, Status, Time};
 
 /// Time for which a busy origin collects messages, in seconds: for each receiver, and at least.
@@ -19,10 +21,21 @@ const ROUND_PAUSE: f64 = 10e-6;
 pub(super) const ROUND_INTERVAL: f64 = 0.001;
 /// Interval of rounds while a member is behind or the application waits for room, in seconds.
 const WATCH_INTERVAL: f64 = 0.1;
+/// Amount of bulk data that takes about as long to send as one datagram, in bytes.
+const BULK_BYTES_PER_DATAGRAM: u64 = 8 << 10;
+/// Maximum number of batches in flight over TCP to all receivers of a log, because each receiver's copy may wait in memory.
+const BULK_BATCHES_IN_FLIGHT: u64 = 16_384;
+/// Lowest version of the protocol with bulk messages and bursts.
+const BULK_VERSION: u8 = 3;
 /// Time of silence after which the newest batch is gossiped for a living member, which may be reachable through others, in seconds.
 const ANNOUNCE_AFTER: f64 = 1.0;
 
 impl Engine {
+    /// Return whether both this node and a member know bulk messages and bursts.
+    pub(super) fn shares_bulk_with(&self, contact: &VerifiedNodeRecord) -> bool {
+        contact.versions.1.min(self.config.rules.versions.1) >= BULK_VERSION
+    }
+
     pub(super) fn handle_acknowledgement(&mut self, sender: &NodeId, sender_epoch: u64, ack: &Acknowledgement) {
         let (key, now) = ((ack.lane, (!ack.lane.is_broadcast()).then_some(*sender)), self.clock.now);
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
@@ -48,7 +61,7 @@ impl Engine {
         let mut again = None;
         if close_at <= now.after(ROUND_PAUSE) {
             log.close_batch(now);
-        } else if log.has_open_batch() {
+        } else if log.is_collecting() {
             again = Some(close_at);
         }
         let again = [again, self.send_round(key), self.maintain_log(key)];
@@ -61,15 +74,16 @@ impl Engine {
     /// Send what is due to each member that is behind, up to [`DATAGRAMS_PER_ROUND`]. Return the time of the next round.
     fn send_round(&mut self, key: LogKey) -> Option<Time> {
         let log = self.outgoing.logs.get_mut(&key)?;
-        let (end, resume_at) = (log.end(), log.resume_at.take());
+        let (end, resume_at) = (log.released, log.resume_at.take());
         let behind = log.cursors.iter().filter(|(_, cursor)| cursor.next < end && !cursor.is_dead);
         let mut behind: Vec<NodeId> = behind.map(|(id, _)| *id).collect();
         let first = resume_at.map_or(0, |at| behind.partition_point(|id| *id < at));
         behind.rotate_left(first);
-        let (sent_before, now) = (self.counters.sent, self.clock.now);
+        let work = |counters: &Counters| counters.sent + counters.stream_bytes / BULK_BYTES_PER_DATAGRAM;
+        let (work_before, now) = (work(&self.counters), self.clock.now);
         let mut again = (!behind.is_empty()).then(|| now.after(WATCH_INTERVAL));
         for id in behind {
-            if self.counters.sent - sent_before >= DATAGRAMS_PER_ROUND {
+            if work(&self.counters) - work_before >= DATAGRAMS_PER_ROUND {
                 self.outgoing.logs.get_mut(&key)?.resume_at = Some(id);
                 return Some(now);
             }
@@ -80,8 +94,9 @@ impl Engine {
 
     /// Send the batches that are due to one member. Return the time of the member's next timeout.
     fn send_due(&mut self, key: LogKey, id: &NodeId) -> Option<Time> {
+        self.send_bulk(key, id);
         let log = self.outgoing.logs.get_mut(&key)?;
-        let (end, oldest, mut due) = (log.end(), log.oldest(), Vec::new());
+        let (end, oldest, mut due) = (log.released, log.oldest(), Vec::new());
         let cursor = log.cursors.get_mut(id)?;
         let again = cursor.poll(end, self.clock.now, &mut due);
         let header = DataHeader { lane: key.0, serial: 0, start: cursor.start, cursor: cursor.next, oldest };
@@ -101,7 +116,39 @@ impl Engine {
             let message = self.data_message(id, DataHeader { serial, ..header }, &batches);
             self.send_as(id, &message, if is_stream { Transport::Tcp } else { Transport::Udp }, is_stream);
         }
+        self.send_bulk(key, id); // a repeated datagram may have been the last attempt
         again
+    }
+
+    /// Send the bulk messages that are due to one member.
+    fn send_bulk(&mut self, key: LogKey, id: &NodeId) -> Option<()> {
+        let mut batches = Vec::new();
+        loop {
+            let log = self.outgoing.logs.get_mut(&key)?;
+            let (end, oldest) = (log.released, log.oldest());
+            let limit = (BULK_BATCHES_IN_FLIGHT / log.cursors.len().max(1) as u64).max(MIN_WINDOW);
+            let cursor = log.cursors.get_mut(id)?;
+            let step = cursor.poll_bulk(end, limit, self.clock.now)?;
+            let mut header = DataHeader { lane: key.0, serial: 0, start: cursor.start, cursor: cursor.next, oldest };
+            let mut is_burst = false;
+            batches.clear();
+            match step {
+                BulkStep::Test(serial) => header.serial = serial,
+                BulkStep::Send(first) => {
+                    // A member of release 0.3 may ask any other member for these batches, and needs a signature for each.
+                    is_burst =
+                        key.0.is_broadcast() && log.cursors.values().all(|other| other.takes_bulk || other.is_dead);
+                    let end = log.write_bulk(first, &self.identity.keys, is_burst, &mut batches)?;
+                    header.serial = log.cursors.get_mut(id)?.record_bulk(first, end);
+                    self.counters.batches += end - first;
+                }
+            }
+            let is_test = batches.is_empty();
+            if !is_test || self.is_reachable(id) {
+                let message = Message::Bulk { sent_at: self.clock.unix_millis, header, is_burst, batches: &batches };
+                self.send_as(id, &message, Transport::Bulk, is_test);
+            }
+        }
     }
 
     /// Drop the batches that are no longer needed, and tell a waiting application about room. Return when to look again.

@@ -3,9 +3,12 @@
 //! Every data message has a serial number, and an acknowledgement echoes the highest one received. A batch counts as lost once a later
 //! message has been acknowledged and a little more than a round trip has passed, as in RACK (RFC 8985). Without any acknowledgement, the
 //! timeout sends one batch again, whose acknowledgement then reveals the other losses.
+//!
+//! A busy log uses TCP instead, once a test has shown that the member can be reached that way: see [`BulkWindow`].
 
 use std::collections::VecDeque;
 
+use super::bulk_window::BulkWindow;
 use super::wire::{Acknowledgement, SPAN};
 use crate::Time;
 
@@ -17,6 +20,24 @@ pub(super) const ACK_DELAY: f64 = 0.01;
 const MAX_TIMEOUT: f64 = 1.0;
 /// Number of datagrams after which a batch is also sent over TCP, for paths that drop large datagrams.
 const MAX_DATAGRAMS: u8 = 4;
+/// Number of unsent batches from which one bulk message costs less than datagrams.
+const MIN_BULK_BATCHES: u64 = 3;
+/// Number of unsent batches that show that datagrams cannot keep up: normally, and on a path with [`HEAVY_LOSS`].
+const BACKLOG_BATCHES: (u64, u64) = (WINDOW.1 as u64, SPAN as u64);
+/// Share of repeated datagrams from which TCP is slower than datagrams.
+const HEAVY_LOSS: f64 = 0.04;
+/// Number of datagrams over which the share of repeated ones is averaged.
+const LOSS_MEMORY: f64 = 128.0;
+/// Number of batches within a second for which a TCP connection is worth opening without a backlog.
+const BUSY_BATCHES: u64 = 256;
+/// Number of batches in flight over TCP that keeps a nearby member busy. More would only fill buffers and leave the CPU's cache.
+const NEARBY_BULK_BATCHES: u64 = 768;
+/// Rate for which the window over TCP leaves room at any distance: about 100 MB/s.
+const BULK_BATCHES_PER_SECOND: f64 = 100_000.0;
+/// Time after a lost datagram for which only a backlog uses TCP, in seconds. TCP may take 0.2 s to repair a loss, ten times as long.
+const LOSSY_FOR: f64 = 1.0;
+/// Time for which even single batches avoid datagrams after the path has dropped those of two batches in a row, in seconds.
+const AVOID_DATAGRAMS_FOR: f64 = 10.0;
 
 #[derive(Debug, Clone, Copy)]
 struct SentBatch {
@@ -33,6 +54,15 @@ pub(super) struct Transmission {
     /// Numbers of the batches. None only asks for an acknowledgement, and several need TCP.
     pub(super) batches: Vec<u64>,
     pub(super) is_stream: bool,
+}
+
+/// Use of the TCP connection that is due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BulkStep {
+    /// Send an empty bulk message with this serial number.
+    Test(u64),
+    /// Send the batches from this number on, and report them to [`MemberCursor::record_bulk`].
+    Send(u64),
 }
 
 /// Position of one process of a member in a log, and the state of the transmissions to that process.
@@ -52,8 +82,17 @@ pub(super) struct MemberCursor {
     pub(super) is_lagging: bool,
     /// Whether the member is dead. Its cursor stays, so that the member learns what it has missed if it returns.
     pub(super) is_dead: bool,
-    /// Batches from `next` on that have been sent.
+    /// Whether the member's release knows bulk messages.
+    pub(super) takes_bulk: bool,
+    /// Batches from `next` on that have been sent as datagrams.
     sent: VecDeque<SentBatch>,
+    bulk: BulkWindow,
+    /// Start of the current second, and the number of new batches that have been sent as datagrams since.
+    recent: (Time, u64),
+    /// Number of times at which datagrams were repeated since one was last acknowledged, and the latest of those times.
+    failures: (u8, Option<Time>),
+    /// Share of the recent datagrams that were repetitions.
+    loss: f64,
     serial: u64,
     echo: u64,
     /// Whether the member's application has no room, so that more batches would be useless.
@@ -69,7 +108,7 @@ pub(super) struct MemberCursor {
 
 impl MemberCursor {
     /// Create a cursor at `start`. `round_trip` is a first estimate in seconds.
-    pub(super) fn new(epoch: u64, start: (u64, u64), round_trip: f64, now: Time) -> Self {
+    pub(super) fn new(epoch: u64, start: (u64, u64), round_trip: f64, takes_bulk: bool, now: Time) -> Self {
         Self {
             epoch,
             start,
@@ -78,7 +117,12 @@ impl MemberCursor {
             heard_at: now,
             is_lagging: false,
             is_dead: false,
+            takes_bulk,
             sent: VecDeque::new(),
+            bulk: BulkWindow::default(),
+            recent: (now, 0),
+            failures: (0, None),
+            loss: 0.0,
             serial: 0,
             echo: 0,
             is_full: false,
@@ -115,6 +159,9 @@ impl MemberCursor {
             }
         }
         self.window = (self.window + f64::from(news) / 4.0).min(WINDOW.1);
+        if news > 0 {
+            self.failures.0 = 0;
+        }
         if news > 0 || self.is_full != ack.is_full || !ack.is_full {
             self.timeouts = 0;
         }
@@ -123,7 +170,50 @@ impl MemberCursor {
         if has_moved {
             self.waiting_since = now;
         }
+        self.bulk.acknowledge(ack, self.next, self.round_trip, now);
         has_moved
+    }
+
+    /// Return the next use of TCP for a log that ends before batch `end`, with at most `limit` batches in flight. Call before `poll`.
+    pub(super) fn poll_bulk(&mut self, end: u64, limit: u64, now: Time) -> Option<BulkStep> {
+        if self.next >= end || self.is_dead || self.is_full || !self.takes_bulk {
+            return None;
+        }
+        if !self.bulk.is_busy() {
+            let unsent = (end - self.next).saturating_sub(self.sent.len() as u64);
+            let is_lossy = self.has_failed_within(LOSSY_FOR, now);
+            let backlog = if is_lossy && self.loss >= HEAVY_LOSS { BACKLOG_BATCHES.1 } else { BACKLOG_BATCHES.0 };
+            let needs_tcp = unsent >= backlog || self.are_datagrams_dropped(now);
+            if !needs_tcp && (unsent < MIN_BULK_BATCHES || is_lossy) {
+                return None;
+            }
+            if !self.bulk.is_trusted(now) {
+                let recent = if now.since(self.recent.0) < 1.0 { self.recent.1 } else { 0 };
+                let is_worthwhile = needs_tcp || recent >= BUSY_BATCHES;
+                return is_worthwhile.then(|| self.bulk.begin_test(now)).flatten().map(BulkStep::Test);
+            }
+            self.sent.clear();
+            self.last_activity = now;
+        }
+        let limit = limit.min(NEARBY_BULK_BATCHES + (self.round_trip * BULK_BATCHES_PER_SECOND) as u64);
+        self.bulk.next_batch(self.next, limit).filter(|first| *first < end).map(BulkStep::Send)
+    }
+
+    /// Record a bulk message with the batches from `first` to before `end`, and return its serial number.
+    pub(super) fn record_bulk(&mut self, first: u64, end: u64) -> u64 {
+        self.bulk.record_sent(first, end)
+    }
+
+    fn has_failed_within(&self, seconds: f64, now: Time) -> bool {
+        self.failures.1.is_some_and(|at| now.since(at) < seconds)
+    }
+
+    /// Return whether the path seems to drop every datagram of the size of a batch.
+    fn are_datagrams_dropped(&self, now: Time) -> bool {
+        let failures = self.failures.0;
+        let is_stuck = || self.sent.iter().any(|batch| !batch.is_received && batch.sends >= MAX_DATAGRAMS);
+        (failures >= MAX_DATAGRAMS - 1 && is_stuck())
+            || (failures >= 2 * (MAX_DATAGRAMS - 1) && self.has_failed_within(AVOID_DATAGRAMS_FOR, now))
     }
 
     /// Append the transmissions that are due to `due`, for a log that ends before batch `end`. Return when to call again, if ever.
@@ -132,7 +222,7 @@ impl MemberCursor {
             return None;
         }
         let mut again = None;
-        if !self.is_full {
+        if !self.is_full && !self.bulk.is_busy() {
             again = self.resend_overtaken(now, due);
             self.send_new(end, now, due);
         }
@@ -182,8 +272,12 @@ impl MemberCursor {
         }
         let (serial, sends) = (self.next_serial(), self.sent[index].sends.saturating_add(1));
         self.sent[index] = SentBatch { serial, at: now, sends, is_received: false };
+        self.loss += (1.0 - self.loss) / LOSS_MEMORY;
+        self.failures = (self.failures.0.saturating_add(u8::from(self.failures.1 != Some(now))), Some(now));
         due.push(Transmission { serial, batches: vec![self.next + index as u64], is_stream: false });
-        if sends >= MAX_DATAGRAMS && self.last_stream.is_none_or(|last| now.since(last) >= 2.0 * self.timeout()) {
+        // The lasting connection gets the first chance, because a connection for each attempt would burden an overloaded member.
+        let max_datagrams = if self.takes_bulk { 2 * MAX_DATAGRAMS } else { MAX_DATAGRAMS };
+        if sends >= max_datagrams && self.last_stream.is_none_or(|last| now.since(last) >= 2.0 * self.timeout()) {
             self.last_stream = Some(now);
             let missing = (self.next..).zip(&self.sent).filter(|(_, batch)| !batch.is_received);
             due.push(Transmission { serial, batches: missing.map(|(number, _)| number).collect(), is_stream: true });
@@ -201,6 +295,8 @@ impl MemberCursor {
             due.push(Transmission { serial, batches: vec![self.next + self.sent.len() as u64], is_stream: false });
             self.sent.push_back(SentBatch { serial, at: now, sends: 1, is_received: false });
             outstanding += 1;
+            self.loss -= self.loss / LOSS_MEMORY;
+            self.recent = if now.since(self.recent.0) < 1.0 { (self.recent.0, self.recent.1 + 1) } else { (now, 1) };
         }
     }
 }

@@ -4,13 +4,15 @@
 //! finds a hole before that batch asks other members for the missing batches, and reports a gap if nobody has them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::batch::{Batch, Lane};
+use super::batch::{Batch, Lane, Proof};
 use super::incoming_log::{Delivery, IncomingLog};
 use super::member_cursor::ACK_DELAY;
+use super::packets::Transport;
 use super::timers::{Alarm, Timer};
-use super::wire::{DataHeader, Message, RepairRequest, SPAN, split_batches};
-use super::{Engine, Event};
+use super::wire::{DataHeader, Message, RepairRequest, SPAN};
+use super::{Engine, Event, burst};
 use crate::signed_body::SignedBody;
 use crate::{Error, NodeId, Status};
 
@@ -113,51 +115,53 @@ impl Engine {
         origin: &NodeId,
         epoch: u64,
         header: &DataHeader,
-        batches: &[u8],
+        mut batches: Vec<Batch>,
+        is_bulk: bool,
     ) -> Result<(), Error> {
         let (key, now) = ((*origin, epoch, header.lane), self.clock.now);
-        let decode = |bytes: Result<&[u8], Error>| Batch::decode(bytes?, header.lane.is_broadcast());
-        let batches: Vec<Batch> = split_batches(batches).map(decode).collect::<Result<_, _>>()?;
         let public_key = self.contacts.get(origin).ok_or(Error::NoLink)?.public_key;
-        let is_own = |batch: &Batch| !batch.lane.is_broadcast() || batch.as_bytes().starts_with(&public_key);
+        let is_own = |batch: &Batch| batch.proof != Proof::Signature || batch.as_bytes().starts_with(&public_key);
         if !batches.iter().all(|batch| (batch.epoch, batch.lane) == (epoch, header.lane) && is_own(batch)) {
             return Err(Error::Decode("a batch must belong to the log of its data message"));
         }
         if !self.has_logs() || self.bans.contains_key(origin) || !self.open_incoming(key) {
             return Ok(());
         }
-        if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, now)) {
+        if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, is_bulk, now)) {
             self.report_delivery(&key, gap);
         }
-        let mut is_in_order = !batches.is_empty();
         self.deliver(&key); // the header may have given up a hole
-        for batch in batches {
-            let is_in_window = batch.number < header.cursor + SPAN as u64;
-            is_in_order &= self.incoming.logs.get(&key).is_some_and(|log| log.is_next(batch.number));
-            if is_in_window {
-                self.take_batch(&key, batch);
-            }
-        }
-        self.owe_acknowledgement(key, !is_in_order);
+        let is_next = |batch: &Batch| self.incoming.logs.get(&key).is_some_and(|log| log.is_next(batch.number));
+        let can_delay = !is_bulk && batches.len() == 1 && is_next(&batches[0]);
+        batches.retain(|batch| is_bulk || batch.number < header.cursor + SPAN as u64);
+        self.take_batches(&key, batches);
+        self.owe_acknowledgement(key, !can_delay);
         Ok(())
     }
 
-    /// Store a batch unless it is known or memory is short, and deliver what has become deliverable.
-    fn take_batch(&mut self, key: &StreamKey, batch: Batch) {
+    /// Store the unknown batches of one message unless memory is short, and deliver what has become deliverable.
+    fn take_batches(&mut self, key: &StreamKey, mut batches: Vec<Batch>) {
         let Some(log) = self.incoming.logs.get(key) else { return };
-        if !log.lacks(batch.number) {
-            return;
+        batches.retain(|batch| log.lacks(batch.number));
+        let Some(end) = batches.last().map(Batch::end) else { return };
+        let (now, offered) = (self.clock.now, batches.len());
+        if self.incoming.waiting_bytes >= MAX_WAITING_BYTES {
+            // Only batches that are due pass, so that each log exceeds the limit by one message at most.
+            let has_room = !log.state.is_held && self.incoming.room[key.2 as usize] > 0;
+            let run = batches.chunk_by(|a, b| a.number + 1 == b.number).next();
+            batches.truncate(run.filter(|run| has_room && log.is_next(run[0].number)).map_or(0, <[Batch]>::len));
         }
-        let can_deliver = log.is_next(batch.number) && !log.state.is_held && self.incoming.room[key.2 as usize] > 0;
-        let (now, has_memory) = (self.clock.now, can_deliver || self.incoming.waiting_bytes < MAX_WAITING_BYTES);
         self.incoming.change(key, |log| {
             if log.state.is_closed {
-                log.record_written(batch.end(), now);
+                log.record_written(end, now);
                 log.skip_hole();
-            } else if has_memory {
-                log.insert(batch, now);
-            } else {
-                log.record_written(batch.end(), now);
+                return;
+            }
+            if batches.len() < offered {
+                log.record_written(end, now);
+            }
+            if !batches.is_empty() {
+                log.insert(batches, now);
             }
         });
         self.deliver(key);
@@ -282,8 +286,31 @@ impl Engine {
             self.incoming.change(&key, |log| log.announced = Some(batch.number));
             self.gossip_batch(&origin, batch.lane, bytes);
         }
+        self.take_forwarded(key, vec![batch], is_gossip);
+        Ok(())
+    }
+
+    /// Handle a burst that a member other than its origin has sent as the answer to a request.
+    pub(super) fn handle_forwarded_burst(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        let batches = burst::decode(bytes)?;
+        let body = burst::signed_body(bytes);
+        let key = (body.signer(), batches[0].epoch, batches[0].lane);
+        let is_member = self.precedence_of(&key.0).is_some_and(|stored| stored.status() < Status::Banned);
+        let is_news =
+            self.incoming.logs.get(&key).is_some_and(|log| batches.iter().any(|batch| log.lacks(batch.number)));
+        if is_member && is_news {
+            if !self.signatures.verify(&body) {
+                return Err(Error::Signature);
+            }
+            self.take_forwarded(key, batches, false);
+        }
+        Ok(())
+    }
+
+    /// Store verified batches that another member has sent, and ask for more if a hole remains.
+    fn take_forwarded(&mut self, key: StreamKey, batches: Vec<Batch>, is_gossip: bool) {
         let before = self.incoming.logs.get(&key).map(IncomingLog::next);
-        self.take_batch(&key, batch);
+        self.take_batches(&key, batches);
         if let Some(log) = self.incoming.logs.get(&key).filter(|log| Some(log.next()) != before) {
             let needs_more = !is_gossip && log.has_hole() && log.next() >= log.asked_until;
             self.owe_acknowledgement(key, false);
@@ -291,17 +318,29 @@ impl Engine {
                 self.ask_for_repair(&key);
             }
         }
-        Ok(())
     }
 
     /// Send the batches that a member asks for. Batches with an invalid signature are not sent, because their sender would be blamed.
     pub(super) fn handle_repair_request(&mut self, sender: &NodeId, request: &RepairRequest) {
         let Some(log) = self.incoming.logs.get(&(request.origin, request.epoch, request.lane)) else { return };
         let stored = log.stored_from(request.from).take(BATCHES_PER_REPAIR).filter(|batch| batch.lane.is_broadcast());
-        let batches: Vec<SignedBody> = stored.map(Batch::signed_body).collect();
-        if SignedBody::verify_all(&batches.iter().collect::<Vec<_>>()) {
+        let takes_bursts = self.contacts.get(sender).is_some_and(|contact| self.shares_bulk_with(contact));
+        let (mut batches, mut bursts) = (Vec::new(), Vec::<Arc<[u8]>>::new());
+        for batch in stored {
+            match batch.burst() {
+                None => batches.push(batch.signed_body()),
+                Some(_) if !takes_bursts => break,
+                Some(burst) if bursts.last().is_some_and(|last| Arc::ptr_eq(last, burst)) => {}
+                Some(burst) => bursts.push(Arc::clone(burst)),
+            }
+        }
+        let burst_bodies: Vec<SignedBody> = bursts.iter().map(|burst| burst::signed_body(burst)).collect();
+        if SignedBody::verify_all(&batches.iter().chain(&burst_bodies).collect::<Vec<_>>()) {
+            self.counters.batches += (batches.len() + bursts.len()) as u64;
+            for burst in bursts {
+                self.send_as(sender, &Message::ForwardedBurst { burst: &burst }, Transport::Bulk, false);
+            }
             for batch in batches {
-                self.counters.batches += 1;
                 self.send(sender, &Message::Forwarded { batch: batch.as_bytes() });
             }
         }
@@ -370,7 +409,8 @@ impl Engine {
 
     fn announce_newest(&mut self, key: &StreamKey) {
         let Some(log) = self.incoming.logs.get_mut(key) else { return };
-        let Some(newest) = log.stored_from(0).next_back().filter(|batch| log.announced < Some(batch.number)) else {
+        let newest = log.stored_from(0).rfind(|batch| batch.proof == Proof::Signature);
+        let Some(newest) = newest.filter(|batch| log.announced < Some(batch.number)) else {
             return;
         };
         let (number, body) = (newest.number, newest.signed_body());

@@ -243,6 +243,7 @@ impl Engine {
         let epoch = contact.map(|contact| contact.epoch);
         // An epoch grows with the wall clock. A skewed clock costs a member some broadcasts from before its start, or a gap.
         let is_older = self.keeps_broadcasts() && epoch.is_some_and(|epoch| epoch < self.identity.incarnation);
+        let takes_bulk = contact.is_some_and(|contact| self.shares_bulk_with(contact));
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
         let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead));
         if current == epoch.map(|epoch| (epoch, !is_member)) || (current.is_none() && !is_member) {
@@ -260,7 +261,7 @@ impl Engine {
         if let Some(epoch) = epoch.filter(|_| is_member && !log.cursors.contains_key(id)) {
             let gets_everything = key.0.is_broadcast() && (awaits_join || is_older);
             let start = if gets_everything { (0, 0) } else { (log.end(), log.next_message()) };
-            let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), now);
+            let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), takes_bulk, now);
             if gets_everything {
                 unconfirmed = u64::from(cursor.advance(log.oldest()));
             }

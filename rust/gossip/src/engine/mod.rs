@@ -21,7 +21,7 @@
 //!   time it has missed.
 //! - A datagram is one UDP payload of at most [`EngineConfig::packet_bytes`]. A stream message is delivered completely or not at all; send
 //!   it over TCP, preceded by its length. Both are addressed by the gossip address of the node. A reply may use the connection that the
-//!   message came on.
+//!   message came on. Messages with [`OutgoingMessage::is_bulk`] should share one connection to their receiver, which keeps their order.
 //! - Datagrams may be lost, duplicated, delayed, reordered and forged. The engine does all checks.
 //! - The same configuration, identity, seed and inputs give byte-identical outputs on every platform.
 //! - After [`Event::Stopped`] the engine produces no more output and can be dropped.
@@ -36,6 +36,8 @@ mod application;
 mod ban;
 mod batch;
 mod budget;
+mod bulk_window;
+mod burst;
 mod byzantine;
 mod certificate;
 mod config;

@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batch::{Batch, BatchWriter, Lane};
+use super::burst;
 use super::member_cursor::MemberCursor;
 use super::timers::Alarm;
-use crate::{NodeId, Time};
+use super::wire::write_batch;
+use crate::{KeyManager, NodeId, Time};
 
 /// Time after which the origin of broadcasts stops waiting for a member, in seconds: without any progress, or behind the fastest member.
 pub(super) const MAX_LAG: f64 = 5.0;
@@ -20,13 +22,15 @@ struct LoggedBatch {
     offset: u64,
     /// Time at which the fastest member acknowledged the batch.
     first_acknowledged: Option<Time>,
+    /// End and signature of the burst that begins with this batch. All receivers get the same bursts, so each is signed once.
+    burst: Option<Box<(u64, [u8; burst::SIGNATURE])>>,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct OutgoingLog {
     pub(super) cursors: BTreeMap<NodeId, MemberCursor>,
     pub(super) alarm: Alarm,
-    /// Time at which a batch was last closed.
+    /// Time at which [`Self::close_batch`] last released messages.
     pub(super) closed_at: Option<Time>,
     /// Member at which the next round of sending begins, if the last round was cut short.
     pub(super) resume_at: Option<NodeId>,
@@ -34,6 +38,8 @@ pub(super) struct OutgoingLog {
     pub(super) announced: Option<(u64, Time)>,
     /// Whether a message was refused for lack of room, so that the application waits for [`super::Event::Writable`].
     pub(super) has_refused: bool,
+    /// Number of the first batch that is still being collected, and must not be sent yet.
+    pub(super) released: u64,
     writer: BatchWriter,
     batches: VecDeque<LoggedBatch>,
     /// Total size of all batches that were ever closed, in bytes.
@@ -53,6 +59,7 @@ impl OutgoingLog {
             resume_at: None,
             announced: None,
             has_refused: false,
+            released: 0,
             writer: BatchWriter::new(epoch, lane),
             batches: VecDeque::new(),
             written: 0,
@@ -74,8 +81,9 @@ impl OutgoingLog {
         self.writer.next_message
     }
 
-    pub(super) fn has_open_batch(&self) -> bool {
-        self.writer.open_bytes() > 0
+    /// Return whether messages wait for [`Self::close_batch`].
+    pub(super) fn is_collecting(&self) -> bool {
+        self.writer.open_bytes() > 0 || self.released < self.end()
     }
 
     fn logged(&self, number: u64) -> Option<&LoggedBatch> {
@@ -102,20 +110,61 @@ impl OutgoingLog {
         self.bytes_from(self.needed_from)
     }
 
-    /// Append a message. Return whether it has filled a batch.
+    /// Append a message. Return whether it has filled a burst, which can be sent at once.
     pub(super) fn append(&mut self, message: &[u8], now: Time) -> bool {
         let mut full = Vec::new();
         self.writer.append(message, |batch| full.push(batch));
-        let has_filled = !full.is_empty();
         full.into_iter().for_each(|batch| self.store(batch, now));
+        let has_filled = self.end() - self.released >= burst::MAX_BATCHES;
+        if has_filled {
+            self.released += burst::MAX_BATCHES;
+        }
         has_filled
     }
 
-    /// Close the open batch, so that it can be sent.
+    /// Close the open batch, so that all messages can be sent.
     pub(super) fn close_batch(&mut self, now: Time) {
         if let Some(batch) = self.writer.close() {
             self.store(batch, now);
         }
+        if self.released < self.end() {
+            (self.released, self.closed_at) = (self.end(), Some(now));
+        }
+    }
+
+    /// Append the payload of a bulk message that begins with batch `first` to `out`: a burst, or batches that can be forwarded singly.
+    ///
+    /// Return the number of the batch after the last one.
+    pub(super) fn write_bulk(
+        &mut self,
+        first: u64,
+        keys: &KeyManager,
+        is_burst: bool,
+        out: &mut Vec<u8>,
+    ) -> Option<u64> {
+        let (index, start) = (first.checked_sub(self.oldest())? as usize, out.len());
+        let known = self.batches.get(index)?.burst.as_deref().copied().filter(|_| is_burst);
+        let limit = self.released.min(first + burst::MAX_BATCHES);
+        let begins_burst = |number: &u64| self.logged(*number).is_some_and(|logged| logged.burst.is_some());
+        let end = known.map_or_else(|| (first + 1..limit).find(begins_burst).unwrap_or(limit), |(end, _)| end);
+        out.reserve(self.bytes_from(first) - self.bytes_from(end) + 2 * burst::SIGNATURE);
+        if is_burst {
+            out.resize(start + burst::SIGNATURE, 0);
+        }
+        for LoggedBatch { batch, .. } in self.batches.range_mut(index..index + (end - first) as usize) {
+            if is_burst && batch.number + 1 < end {
+                write_batch(out, batch.content());
+            } else {
+                batch.sign(keys);
+                write_batch(out, batch.as_bytes());
+            }
+        }
+        if is_burst {
+            let (signature, batches) = out[start..].split_at_mut(burst::SIGNATURE);
+            let burst = self.batches[index].burst.get_or_insert_with(|| Box::new((end, burst::sign(keys, batches))));
+            signature.copy_from_slice(&burst.1);
+        }
+        Some(end)
     }
 
     fn store(&mut self, batch: Batch, now: Time) {
@@ -124,8 +173,7 @@ impl OutgoingLog {
         }
         let offset = self.written;
         self.written += batch.stored_bytes() as u64;
-        self.batches.push_back(LoggedBatch { batch, offset, first_acknowledged: None });
-        self.closed_at = Some(now);
+        self.batches.push_back(LoggedBatch { batch, offset, first_acknowledged: None, burst: None });
     }
 
     /// Record that a member has acknowledged all batches before `next`.

@@ -35,6 +35,8 @@ pub struct OutgoingMessage {
     pub to: SocketAddr,
     /// Payload.
     pub bytes: Vec<u8>,
+    /// Whether this stream message is one of many to its receiver. If such messages overtake each other, the engine repeats them.
+    pub is_bulk: bool,
 }
 
 /// State that the caller must write to disk, so that it survives a restart of the node.

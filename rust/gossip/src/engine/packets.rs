@@ -20,13 +20,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::batch::{Batch, Lane};
 use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
-use super::wire::Message;
-use super::{Engine, Event, OutgoingMessage};
+use super::wire::{BATCH_KINDS, Message};
+use super::{Engine, Event, OutgoingMessage, burst};
+use crate::envelope::PAIRWISE;
 use crate::signed_body::SignedBody;
-use crate::{DecryptedPacket, Error, NodeId};
+use crate::{DecryptedPacket, Error, NodeId, PacketHeader};
 
 const MAGIC: [u8; 2] = *b"PC";
 const VERSION: u8 = 1;
@@ -56,9 +58,20 @@ const VERSIONS_DIFFER: &str = "the peer supports none of this node's protocol ve
 pub(super) enum Transport {
     Udp,
     Tcp,
+    /// TCP connection that stays open and keeps the order of its messages. Received messages count as [`Self::Tcp`].
+    Bulk,
 }
 
 impl Engine {
+    /// Return whether a datagram claims to carry the application's messages. A busy caller should pass other datagrams first, because
+    /// members take a late answer to a probe for a failure.
+    pub fn carries_messages(&self, datagram: &[u8]) -> bool {
+        let introduced = datagram.starts_with(&MAGIC).then(|| self.parse_introduction(datagram).ok()).flatten();
+        let packet = introduced.map_or(datagram, |(_, _, packet)| packet);
+        let header = packet.first_chunk().and_then(|head| PacketHeader::read(head, PAIRWISE, self.cluster).ok());
+        header.is_some_and(|(header, _)| BATCH_KINDS.contains(&header.kind))
+    }
+
     pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], transport: Transport) {
         self.counters.received += 1;
         let result = if bytes.starts_with(&MAGIC) {
@@ -262,10 +275,10 @@ impl Engine {
             return;
         }
         let Ok(packet) = self.links.seal(to, message.kind(), &message.encode()) else { return };
-        let fits = transport == Transport::Tcp
+        let fits = transport != Transport::Udp
             || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
-        let packet =
-            if (introduce || self.has_just_started()) && fits { self.prepend_own_record(&packet) } else { packet };
+        let may_be_unknown = self.has_just_started() && transport != Transport::Bulk;
+        let packet = if (introduce || may_be_unknown) && fits { self.prepend_own_record(&packet) } else { packet };
         self.transmit(address, packet, transport);
     }
 
@@ -296,14 +309,15 @@ impl Engine {
     }
 
     pub(super) fn transmit(&mut self, to: SocketAddr, bytes: Vec<u8>, transport: Transport) {
-        if transport == Transport::Tcp {
+        let is_bulk = transport == Transport::Bulk;
+        if transport != Transport::Udp {
             self.counters.streams += 1;
             self.counters.stream_bytes += bytes.len() as u64;
-            self.output.streams.push(OutgoingMessage { to, bytes });
+            self.output.streams.push(OutgoingMessage { to, bytes, is_bulk });
         } else {
             self.counters.sent += 1;
             self.counters.sent_bytes += bytes.len() as u64;
-            self.output.datagrams.push(OutgoingMessage { to, bytes });
+            self.output.datagrams.push(OutgoingMessage { to, bytes, is_bulk });
         }
     }
 
@@ -331,7 +345,18 @@ impl Engine {
             Message::Accuse { records } => self.handle_accusations(&sender, records)?,
             Message::Leave { records } => self.handle_leave(&sender, records)?,
             Message::LeaveAck => self.handle_leave_ack(&sender),
-            Message::Data { header, batches } => self.handle_data(&sender, opened.header.epoch, &header, batches)?,
+            Message::Data { header, batches } => {
+                let batches = Batch::decode_all(batches, header.lane)?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, false)?;
+            }
+            Message::Bulk { sent_at, header, is_burst, batches } => {
+                if header.lane == Lane::Request {
+                    self.record_origin_clock((sender, opened.header.epoch, header.lane), sent_at);
+                }
+                let batches = if is_burst { burst::decode(batches) } else { Batch::decode_all(batches, header.lane) }?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, true)?;
+            }
+            Message::ForwardedBurst { burst } => self.handle_forwarded_burst(burst)?,
             Message::DataAck(ack) => self.handle_acknowledgement(&sender, opened.header.epoch, &ack),
             Message::RepairRequest(request) => self.handle_repair_request(&sender, &request),
             Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,
@@ -343,7 +368,8 @@ impl Engine {
             }
             Message::TimedData { sent_at, header, batches } => {
                 self.record_origin_clock((sender, opened.header.epoch, header.lane), sent_at);
-                self.handle_data(&sender, opened.header.epoch, &header, batches)?;
+                let batches = Batch::decode_all(batches, header.lane)?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, false)?;
             }
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
             Message::SyncReply { more, buckets, records } => {

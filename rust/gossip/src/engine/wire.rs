@@ -14,7 +14,7 @@
 //! | 25 | sync reply | flags (1): bit 0 = more follows; bucket bits (32); records |
 //! | 26 | sync push | records |
 //! | 27 | data | lane (1), serial, first batch, first message, cursor, oldest batch (8 each); batches, each after its length (2) |
-//! | 28 | data ack | lane (1), epoch, next batch, echoed serial (8 each), flags (1): bit 0 = no room; bitmap of received batches (32) |
+//! | 28 | data ack | lane (1), epoch, next batch, echoed serial (8 each), flags (1): bit 0 = no room; bitmap of received batches (32); echoed bulk serial (8), unless 0 |
 //! | 29 | repair request | lane (1), epoch, first batch (8 each), origin (16) |
 //! | 30 | forwarded | a signed batch of another origin |
 //! | 31 | tags request | member (16), hash of its tags (32) |
@@ -22,6 +22,9 @@
 //! | 33 | starts request | – |
 //! | 34 | starts | first batch and first message for the receiver (8 each), of ordinary and of urgent broadcasts; records |
 //! | 35 | timed data | sending time in milliseconds of Unix time (8); as data |
+//! | 40 | bulk data | as timed data, with a serial of its own |
+//! | 41 | bulk data | as type 40, with a burst in place of the batches |
+//! | 42 | forwarded burst | a burst of another origin |
 //!
 //! Numbers are little-endian. [`crate::record`] describes the records. Unknown types are ignored.
 
@@ -32,6 +35,8 @@ use crate::{Error, NodeId, Vitals, read_buckets, write_buckets};
 
 /// Length of a ping or ack without records, in bytes.
 pub(super) const PING: usize = 27;
+/// Types of the datagrams that carry a batch.
+pub(super) const BATCH_KINDS: [u8; 2] = [27, 30];
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Message<'a> {
@@ -50,6 +55,8 @@ pub(super) enum Message<'a> {
     DataAck(Acknowledgement),
     RepairRequest(RepairRequest),
     Forwarded { batch: &'a [u8] },
+    Bulk { sent_at: u64, header: DataHeader, is_burst: bool, batches: &'a [u8] },
+    ForwardedBurst { burst: &'a [u8] },
     TagsRequest { subject: NodeId, hash: [u8; 32] },
     Tags { subject: NodeId, tags: &'a [u8] },
     StartsRequest,
@@ -84,6 +91,8 @@ pub(super) struct Acknowledgement {
     pub(super) next: u64,
     /// Highest serial number of a received data message.
     pub(super) echo: u64,
+    /// Serial number of the latest bulk message, or 0. An origin of release 0.3 sends none, and could not parse this field.
+    pub(super) bulk_echo: u64,
     /// Whether the application has no room for more messages.
     pub(super) is_full: bool,
     /// Bitmap of the received batches from `next` on.
@@ -175,6 +184,9 @@ impl<'a> Message<'a> {
             Self::StartsRequest => 33,
             Self::Starts { .. } => 34,
             Self::TimedData { .. } => 35,
+            Self::Bulk { is_burst: false, .. } => 40,
+            Self::Bulk { is_burst: true, .. } => 41,
+            Self::ForwardedBurst { .. } => 42,
         }
     }
 
@@ -204,7 +216,10 @@ impl<'a> Message<'a> {
             Self::TimedData { sent_at, header, batches } => {
                 out = [&sent_at.to_le_bytes()[..], &Self::Data { header: *header, batches }.encode()].concat();
             }
-            Self::Data { header, batches } => {
+            Self::Data { header, batches } | Self::Bulk { header, batches, .. } => {
+                if let Self::Bulk { sent_at, .. } = self {
+                    out.extend_from_slice(&sent_at.to_le_bytes());
+                }
                 let DataHeader { lane, serial, start, cursor, oldest } = *header;
                 write_numbers(&mut out, lane, &[serial, start.0, start.1, cursor, oldest]);
                 out.extend_from_slice(batches);
@@ -213,12 +228,15 @@ impl<'a> Message<'a> {
                 write_numbers(&mut out, ack.lane, &[ack.epoch, ack.next, ack.echo]);
                 out.push(u8::from(ack.is_full));
                 out.extend_from_slice(&ack.received);
+                if ack.bulk_echo > 0 {
+                    out.extend_from_slice(&ack.bulk_echo.to_le_bytes());
+                }
             }
             Self::RepairRequest(request) => {
                 write_numbers(&mut out, request.lane, &[request.epoch, request.from]);
                 out.extend_from_slice(request.origin.as_bytes());
             }
-            Self::Forwarded { batch } => out.extend_from_slice(batch),
+            Self::Forwarded { batch: bytes } | Self::ForwardedBurst { burst: bytes } => out.extend_from_slice(bytes),
             Self::TagsRequest { subject, hash } => out = [&subject.as_bytes()[..], hash].concat(),
             Self::Tags { subject, tags } => out = [&subject.as_bytes()[..], tags].concat(),
             Self::SyncRequest { sums } => out = write_buckets(sums),
@@ -262,17 +280,28 @@ impl<'a> Message<'a> {
                 let (lane, [serial, batch, message, cursor, oldest], batches) = read_numbers(payload)?;
                 Self::Data { header: DataHeader { lane, serial, start: (batch, message), cursor, oldest }, batches }
             }
+            40 | 41 => {
+                let Some(Self::TimedData { sent_at, header, batches }) = Self::decode(35, payload)? else {
+                    return Ok(None);
+                };
+                Self::Bulk { sent_at, header, is_burst: kind == 41, batches }
+            }
             28 => {
                 let (lane, [epoch, next, echo], rest) = read_numbers(payload)?;
-                let [flags, received @ ..] =
-                    <[u8; 1 + SPAN / 8]>::try_from(rest).or(Err(Error::Decode("a data ack must have 58 bytes")))?;
-                Self::DataAck(Acknowledgement { lane, epoch, next, echo, is_full: flags & 1 != 0, received })
+                const FORM: Error = Error::Decode("a data ack must have 58 bytes, or 66 with a bulk serial");
+                let (&[flags, received @ ..], rest) = rest.split_first_chunk::<{ 1 + SPAN / 8 }>().ok_or(FORM)?;
+                let bulk_echo = match rest {
+                    [] => 0,
+                    _ => rest.try_into().ok().map(u64::from_le_bytes).filter(|echo| *echo > 0).ok_or(FORM)?,
+                };
+                Self::DataAck(Acknowledgement { lane, epoch, next, echo, bulk_echo, is_full: flags & 1 != 0, received })
             }
             29 => {
                 let (lane, [epoch, from], origin) = read_numbers(payload)?;
                 Self::RepairRequest(RepairRequest { origin: NodeId::try_from(origin)?, epoch, lane, from })
             }
             30 => Self::Forwarded { batch: payload },
+            42 => Self::ForwardedBurst { burst: payload },
             31 | 32 => {
                 let (subject, rest) = payload.split_first_chunk().ok_or(Error::Decode("tags must follow a node id"))?;
                 let subject = NodeId::from_bytes(*subject);
@@ -324,6 +353,8 @@ mod tests {
             records: b"records",
         };
         let (lane, subject) = (Lane::Urgent, NodeId::from_bytes([3; 16]));
+        let header = DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 };
+        let ack = Acknowledgement { lane, epoch: 1, next: 2, echo: 3, bulk_echo: 0, is_full: true, received: [4; 32] };
         let messages = [
             Message::Ping(ping.clone()),
             Message::Ack(ping),
@@ -336,11 +367,12 @@ mod tests {
             Message::SyncRequest { sums: Box::new([5; 256]) },
             Message::SyncReply { more: true, buckets: [1; 32], records: b"r" },
             Message::SyncPush { records: b"r" },
-            Message::Data {
-                header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 },
-                batches: b"b",
-            },
-            Message::DataAck(Acknowledgement { lane, epoch: 1, next: 2, echo: 3, is_full: true, received: [4; 32] }),
+            Message::Data { header, batches: b"b" },
+            Message::Bulk { sent_at: 6, header, is_burst: false, batches: b"b" },
+            Message::Bulk { sent_at: 6, header, is_burst: true, batches: b"b" },
+            Message::ForwardedBurst { burst: b"b" },
+            Message::DataAck(ack),
+            Message::DataAck(Acknowledgement { bulk_echo: 5, ..ack }),
             Message::RepairRequest(RepairRequest { origin: subject, epoch: 1, lane, from: 2 }),
             Message::Forwarded { batch: b"b" },
             Message::TagsRequest { subject, hash: [1; 32] },

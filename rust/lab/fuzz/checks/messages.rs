@@ -9,9 +9,9 @@ use palaver_gossip::engine::{
 use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, PairwiseLinks, Time};
 
 const EPOCH: u64 = 5;
-/// First of the nine types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags, request for
-/// starts, starts, timed data.
-const DATA: u8 = 27;
+/// Types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags, request for starts, starts,
+/// timed data, bulk data of both forms, and forwarded burst.
+const KINDS: [u8; 12] = [27, 28, 29, 30, 31, 32, 33, 34, 35, 40, 41, 42];
 
 fn keys(node: u8) -> KeyManager {
     KeyManager::from_seed(&[node; 32])
@@ -54,7 +54,7 @@ impl Pair {
         for command in [
             Command::Join(Vec::new()),
             Command::Restore(engine(8).snapshot()),
-            Command::Broadcast { urgent: false, payload: vec![0; 9_000] },
+            Command::Broadcast { urgent: false, payload: vec![0; 1 << 16] },
         ] {
             node.handle(Input::Command(command), clock(0.0), &mut Output::default()).expect("a valid command");
         }
@@ -74,18 +74,34 @@ impl Pair {
         if lane < 2 { [&self.member_key[..], &content, &[0; 64]].concat() } else { content }
     }
 
+    /// Return a burst of two batches, of which only the second has key and signature.
+    fn burst(&self, lane: u8, [number, message, flags]: [u8; 3], fragment: &[u8]) -> Vec<u8> {
+        let first = self.batch(lane, [number, message, flags], fragment);
+        let first = if lane < 2 { &first[32..first.len() - 64] } else { &first };
+        let last = self.batch(lane, [number.wrapping_add(1), message.wrapping_add(1), flags >> 2], fragment);
+        [&[0; 64][..], &with_length(first), &with_length(&last)].concat()
+    }
+
     fn message(&self, kind: u8, lane: u8, numbers: [u8; 8], payload: &[u8]) -> Vec<u8> {
         let (epoch, batch) = (EPOCH.to_le_bytes(), self.batch(lane, [numbers[5], numbers[6], numbers[7]], payload));
-        match kind - DATA {
-            0 => [&[lane][..], &words(&numbers[..5]), &(batch.len() as u16).to_le_bytes(), &batch].concat(),
-            1 => [&[lane][..], &epoch, &words(&numbers[..2]), &[numbers[2]], &[numbers[3]; 32]].concat(),
-            2 => [&[lane][..], &epoch, &words(&numbers[..1]), &self.member_id].concat(),
-            3 => batch,
-            7 => [&words(&numbers[..4]), payload].concat(),
-            8 => [words(&numbers[..1]), self.message(DATA, lane, numbers, payload)].concat(),
+        let burst = self.burst(lane, [numbers[5], numbers[6], numbers[7]], payload);
+        let bulk_echo = if numbers[4] == 0 { Vec::new() } else { words(&numbers[4..5]) };
+        match kind {
+            27 => [&[lane][..], &words(&numbers[..5]), &with_length(&batch)].concat(),
+            41 => [&words(&numbers[..1])[..], &[lane], &words(&numbers[..5]), &burst].concat(),
+            42 => burst,
+            28 => [&[lane][..], &epoch, &words(&numbers[..2]), &[numbers[2]], &[numbers[3]; 32], &bulk_echo].concat(),
+            29 => [&[lane][..], &epoch, &words(&numbers[..1]), &self.member_id].concat(),
+            30 => batch,
+            34 => [&words(&numbers[..4]), payload].concat(),
+            35 | 40 => [words(&numbers[..1]), self.message(27, lane, numbers, payload)].concat(),
             _ => [&self.member_id[..], payload].concat(),
         }
     }
+}
+
+fn with_length(batch: &[u8]) -> Vec<u8> {
+    [&(batch.len() as u16).to_le_bytes(), batch].concat()
 }
 
 /// Encode numbers with eight bytes each. The largest byte stands for the largest valid number, and the next for an invalid one.
@@ -110,7 +126,7 @@ pub(crate) fn check(input: &[u8]) -> usize {
         let Some((&[choice, lane, ref numbers @ .., length], tail)) = rest.split_first_chunk::<11>() else { break };
         let (payload, tail) = tail.split_at(tail.len().min(usize::from(length)));
         rest = tail;
-        let kind = DATA + choice % 9;
+        let kind = KINDS[usize::from(choice) % KINDS.len()];
         let message = if choice > 127 { payload.to_vec() } else { pair.message(kind, lane % 4, *numbers, payload) };
         let bytes = &pair.member.seal(&pair.node.id(), kind, &message).expect("an established link");
         let datagram = Input::Datagram { from: ([127, 0, 0, 8], 7946).into(), bytes };

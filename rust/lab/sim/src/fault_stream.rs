@@ -8,6 +8,8 @@ use crate::world::{NodeEvent, World};
 
 /// Sizes of the payloads in bytes, in turn. The last one spans several batches.
 const SIZES: [usize; 4] = [8, 100, 800, 3_000];
+/// Interval of the broadcasts that have the largest size instead, and therefore travel as bursts over TCP.
+const LARGEST_EVERY: u64 = 16;
 
 /// Stream of one origin, and what the current process of each member has received.
 #[derive(Default)]
@@ -38,7 +40,9 @@ impl FaultStream {
             let is_member = |id| engine.proven_statuses().any(|(other, status)| other == id && status < Status::Dead);
             self.is_owed_all = world.nodes.iter().map(|node| is_member(node.id) && node.starts == 1).collect();
         }
-        let size = SIZES[self.sent as usize % SIZES.len()].min(engine.max_broadcast());
+        let is_largest = self.sent % LARGEST_EVERY == LARGEST_EVERY - 2;
+        let size = if is_largest { usize::MAX } else { SIZES[self.sent as usize % SIZES.len()] };
+        let size = size.min(engine.max_broadcast());
         let payloads = vec![Coverage::payload(self.sent, size)];
         world.command(self.origin, Command::TakeBroadcasts { urgent: true, payloads }, &mut |_| {});
         self.sent += 1;

@@ -37,6 +37,10 @@ pub struct NodeLinks {
     pub group: u32,
     /// Zone of the node.
     pub zone: u32,
+    /// Whether a firewall drops all incoming TCP connections.
+    pub blocks_tcp: bool,
+    /// Size above which incoming datagrams are dropped, in bytes.
+    pub max_datagram: Option<usize>,
     /// Faults of incoming messages.
     pub chaos: Chaos,
 }
@@ -78,21 +82,32 @@ impl LinkQuality {
     /// Return the delay of a stream message, in seconds, or None if the connection fails. Lost segments are sent again after a timeout that
     /// doubles (RFC 6298); a connection without progress for about six seconds is closed.
     pub(crate) fn stream(&self, from: &NodeLinks, to: &NodeLinks, rng: &mut Rng) -> Option<f64> {
-        if from.group != to.group {
-            return None;
-        }
         // One round trip for the connection and one for the data. A loss in either direction delays each.
         let mut late = 0.0;
         for _segment in 0..2 {
-            let mut pause = 0.2;
-            while self.loses(from, to, rng) || self.loses(to, from, rng) {
-                late += pause;
-                pause *= 2.0;
-                if late > 6.0 {
-                    return None;
-                }
-            }
+            late = self.retransmit(late, from, to, rng)?;
             late += self.delay(from, to, rng) + self.delay(to, from, rng);
+        }
+        Some(late)
+    }
+
+    /// Return the delay of a message on an open connection, in seconds, or None if the connection fails. The caller keeps the order.
+    pub(crate) fn bulk(&self, from: &NodeLinks, to: &NodeLinks, rng: &mut Rng) -> Option<f64> {
+        Some(self.retransmit(0.0, from, to, rng)? + self.delay(from, to, rng))
+    }
+
+    /// Add the timeouts until a segment gets through to the delay `late`. Return None if the connection fails first.
+    fn retransmit(&self, mut late: f64, from: &NodeLinks, to: &NodeLinks, rng: &mut Rng) -> Option<f64> {
+        if from.group != to.group || to.blocks_tcp {
+            return None;
+        }
+        let mut pause = 0.2;
+        while self.loses(from, to, rng) || self.loses(to, from, rng) {
+            late += pause;
+            pause *= 2.0;
+            if late > 6.0 {
+                return None;
+            }
         }
         Some(late)
     }

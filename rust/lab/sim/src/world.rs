@@ -2,6 +2,7 @@
 //!
 //! Everything depends only on the seed: the same seed gives the same history, byte for byte.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
@@ -59,6 +60,8 @@ pub struct World {
     seed: u64,
     pub(crate) now: f64,
     pub(crate) queue: Queue,
+    /// Time at which the latest bulk message arrives, by sender and receiver.
+    bulk_arrivals: BTreeMap<(usize, usize), f64>,
     output: Output,
 }
 
@@ -83,6 +86,7 @@ impl World {
             seed,
             now: START,
             queue: Queue::default(),
+            bulk_arrivals: BTreeMap::new(),
             output: Output::default(),
         };
         for index in 0..nodes {
@@ -332,8 +336,13 @@ impl World {
             let (source, target) = (self.nodes[node].links, self.nodes[to].links);
             let held_up = (self.nodes[node].messages_delayed_until - self.now).max(0.0);
             let late = self.nodes[node].slowness + self.nodes[to].slowness + held_up;
-            let delays = if stream {
+            let delays = if transmission.is_bulk {
+                let delay = self.quality.bulk(&source, &target, &mut self.rng);
+                [delay.map(|delay| self.keep_order((node, to), delay + late) - late), None]
+            } else if stream {
                 [self.quality.stream(&source, &target, &mut self.rng), None]
+            } else if target.max_datagram.is_some_and(|size| transmission.bytes.len() > size) {
+                [None, None]
             } else {
                 self.quality.datagram(&source, &target, &mut self.rng)
             };
@@ -349,6 +358,13 @@ impl World {
         for event in output.events.drain(..) {
             watch(&NodeEvent { at: self.now - START, node, event: &event });
         }
+    }
+
+    /// Return the delay of a bulk message, which must not overtake the previous one between the same two nodes.
+    fn keep_order(&mut self, pair: (usize, usize), delay: f64) -> f64 {
+        let last = self.bulk_arrivals.entry(pair).or_default();
+        *last = (*last + 1e-6).max(self.now + delay);
+        *last - self.now
     }
 
     fn schedule(&mut self, node: usize) {

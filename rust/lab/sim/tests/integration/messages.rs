@@ -71,6 +71,14 @@ impl Cluster {
         }
     }
 
+    /// Broadcast the largest messages as fast as the log takes them.
+    fn saturate(&mut self, seconds: f64) {
+        for _ in 0..(seconds * 100.0) as usize {
+            self.broadcast(3, EngineConfig::MAX_MESSAGE);
+            self.run(0.01);
+        }
+    }
+
     fn has_everything(&self, node: usize) -> bool {
         self.seen.coverage[node] == Coverage { numbers: Some(0..self.sent), lost: 0 }
     }
@@ -120,6 +128,115 @@ fn broadcasts_of_all_sizes_arrive_in_order_despite_loss_and_duplicates() {
         }
         cluster.run(10.0);
         cluster.assert_complete(1..4);
+    }
+}
+
+#[test]
+fn large_broadcasts_exceed_10_mb_a_second_at_a_round_trip_of_100_ms_and_are_sent_once() {
+    let mut cluster = Cluster::new(3, 0.0, 1);
+    cluster.world.quality.delay = 0.05;
+    cluster.saturate(2.0);
+    let (sent, batches) = (cluster.sent, cluster.engine(0).counters().batches);
+    cluster.saturate(0.5);
+    assert!((cluster.sent - sent) << 16 > 5_000_000, "{} messages", cluster.sent - sent);
+    let copies = (cluster.engine(0).counters().batches - batches) as f64 / (2.0 * 73.0 * (cluster.sent - sent) as f64);
+    assert!(copies < 1.2, "{copies} copies");
+    cluster.run(1.0);
+    cluster.assert_complete(1..3);
+}
+
+#[test]
+fn large_broadcasts_arrive_at_once_on_paths_that_drop_large_datagrams_or_tcp() {
+    let mut cluster = Cluster::new(3, 0.0, 1);
+    cluster.world.nodes[1].links.max_datagram = Some(1_000);
+    cluster.world.nodes[2].links.blocks_tcp = true;
+    cluster.broadcast(30, EngineConfig::MAX_MESSAGE);
+    cluster.run(0.3);
+    cluster.assert_complete(1..3);
+}
+
+#[test]
+fn single_broadcasts_soon_avoid_a_path_that_drops_their_datagrams() {
+    let mut cluster = Cluster::new(2, 0.0, 1);
+    cluster.world.nodes[1].links.max_datagram = Some(1_000);
+    for _ in 0..10 {
+        cluster.broadcast(1, 880);
+        cluster.run(0.5);
+    }
+    cluster.assert_complete([1]);
+    assert!(cluster.seen.delays[2..].iter().all(|delay| *delay < 0.01), "{:?}", cluster.seen.delays);
+}
+
+#[test]
+fn large_broadcasts_continue_through_loss_outages_and_full_queues_and_return_to_tcp() {
+    let faults: [fn(&mut Cluster, bool); 4] = [
+        |cluster, is_on| cluster.world.nodes[1].links.blocks_tcp = is_on,
+        |cluster, is_on| cluster.world.group(1..2, u32::from(is_on)),
+        |cluster, is_on| cluster.world.quality.loss = if is_on { 0.2 } else { 0.0 },
+        |cluster, is_on| cluster.command(1, Command::SetQueueRoom([if is_on { 0 } else { usize::MAX }; 4])),
+    ];
+    for (seed, fault) in (0..).zip(faults) {
+        let mut cluster = Cluster::new(3, 0.0, seed);
+        let stream = |cluster: &mut Cluster, steps| {
+            for _ in 0..steps {
+                cluster.broadcast(1, 60_000);
+                cluster.run(0.1);
+            }
+        };
+        cluster.broadcast(5, 60_000);
+        stream(&mut cluster, 3);
+        fault(&mut cluster, true);
+        stream(&mut cluster, 12);
+        assert!(seed != 0 || cluster.has_everything(1), "datagrams must take over from TCP");
+        fault(&mut cluster, false);
+        stream(&mut cluster, 40);
+        let before = cluster.engine(0).counters();
+        stream(&mut cluster, 5);
+        cluster.assert_complete(1..3);
+        assert_eq!(cluster.engine(0).counters().streams - before.streams, 10, "fault {seed}");
+    }
+}
+
+#[test]
+fn a_slow_reader_of_several_busy_origins_gets_the_bursts_that_its_full_buffer_has_dropped() {
+    let mut cluster = Cluster::new(5, 0.0, 1);
+    let mut received = 0;
+    let mut count = |event: &NodeEvent<'_>| {
+        received += usize::from(event.node == 0 && matches!(event.event, Event::Broadcast { .. }));
+        assert!(!matches!(event.event, Event::BroadcastsLost { .. }));
+    };
+    cluster.world.quality.delay = 0.05;
+    for round in 0..2 {
+        for origin in 1..5 {
+            let payloads = vec![vec![0; 60_000]; 55];
+            cluster.world.command(origin, Command::TakeBroadcasts { urgent: false, payloads }, &mut count);
+        }
+        cluster.world.command(0, Command::SetQueueRoom([if round == 0 { usize::MAX } else { 0 }; 4]), &mut count);
+        cluster.world.run(cluster.world.now() + 2.0, &mut count);
+    }
+    cluster.world.command(0, Command::SetQueueRoom([usize::MAX; 4]), &mut count);
+    cluster.world.run(cluster.world.now() + 2.0, &mut count);
+    assert_eq!(received, 2 * 4 * 55);
+}
+
+#[test]
+fn members_repair_missing_bursts_after_the_origin_crashes_also_for_a_member_of_release_0_3() {
+    for (seed, versions) in (0..).zip([EngineConfig::VERSIONS, (1, 2)].repeat(3)) {
+        let mut cluster = Cluster::stopped(5, 0.02, seed);
+        (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
+        cluster.world.config.rules.versions = versions;
+        cluster.world.join(4, [0]).unwrap();
+        cluster.run(5.0);
+        cluster.broadcast(5, 60_000);
+        cluster.run(2.0);
+        cluster.world.group(3..5, 1);
+        cluster.broadcast(5, 60_000);
+        cluster.run(0.7);
+        assert!(cluster.engine(0).counters().stream_bytes > 600_000 && !cluster.has_everything(4));
+        cluster.world.crash(0);
+        cluster.world.group(3..5, 0);
+        cluster.run(15.0);
+        cluster.assert_complete(1..5);
     }
 }
 
