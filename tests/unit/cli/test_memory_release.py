@@ -17,7 +17,7 @@ def resident() -> int:
 
 {call}
 for _ in range(2):
-    blocks = [bytearray(200_000) for _ in range(200)]
+    blocks = [bytearray(512 << 10) for _ in range(200)]
     del blocks[::2]
 print(resident())
 del blocks[::2]
@@ -26,7 +26,10 @@ print(resident())
 
 
 def freed(call: str) -> int:
-    """How many bytes a process gives back when it frees fifty blocks of 200 kB from between others."""
+    """How many bytes a process gives back when it frees fifty blocks from between others.
+
+    A block has 512 KiB, the least that an event log reserves outside the heap (`MAPPED_BYTES` in log_tail.rs).
+    """
     command = [sys.executable, "-c", BUSY.format(call=call)]
     before, after = map(int, subprocess.run(command, check=True, capture_output=True, text=True).stdout.split())
     return before - after
@@ -34,5 +37,5 @@ def freed(call: str) -> int:
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="mallopt is glibc's")
 def test_node_process_returns_large_freed_memory_blocks_to_the_os() -> None:
-    assert freed("give_memory_back()") > 9_000_000
+    assert freed("give_memory_back()") > 24_000_000
     assert freed("") < 1_000_000, "glibc does so by itself: give_memory_back is not needed any more"
