@@ -174,7 +174,7 @@ bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, 
 bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
 
-bench-broadcasts: $(VENV)/.release-core ## measure rate, latency and memory of broadcasts among 5 and 100 processes; ARGS=--write writes docs/internals/benchmarks.md
+bench-broadcasts: $(VENV)/.release-core ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)
 
 bench-cluster: $(VENV)/.release-core ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md

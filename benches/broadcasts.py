@@ -16,6 +16,7 @@ from contextlib import ExitStack
 from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple
 
+from broadcast_distance import NetworkPath, obstacle, throughput
 from broadcast_members import AsyncMember, BroadcastCluster, Member, Tally, broadcast_cluster
 from broadcast_rivals import CurveMember, TlsMember, ZenohMember
 from page import (
@@ -54,13 +55,20 @@ SIZES: Final = (
     MessageSize("64 KiB", 64 << 10, 2_000, (1.5, 1.0)),
 )
 
+PATHS: Final = (
+    ("round trip of 100 ms", NetworkPath(100), 1_500, (10, 20)),
+    ("… with 1 % loss", NetworkPath(100, loss=1), 150, None),
+    ("… with TCP blocked", NetworkPath(100, dropped="meta l4proto tcp"), 60, None),
+)
+"""Label, path, number of messages, and the bar and goal in MB/s."""
+
 
 class WorkAmount(NamedTuple):
     """Amounts of work of one run."""
 
     rounds: int = 7
     message_share: float = 1.0
-    """Share of the messages of `SIZES` that a round sends."""
+    """Share of the messages of `SIZES` and `PATHS` that a round sends."""
     large_cluster: int = 100
     large_cluster_messages: int = 20_000
     bursts: int = 21
@@ -95,6 +103,16 @@ def measure_cost(amount: WorkAmount) -> Iterator[Row]:
                 check = check_bars(geometric_mean(ratios), bars if name == ZENOH else None)
                 yield Row(f"CPU per delivery of {label}", f"{cost:,.1f} µs", baseline, ratio, check)
             yield Row(f"… messages of {label} a second", f"{rate:,.0f} ({rate * size / 1e6:,.0f} MB/s)")
+
+
+def measure_distance(amount: WorkAmount) -> Iterator[Row]:
+    """Send messages of 64 KiB to one distant reader, from a cold start."""
+    if reason := obstacle():
+        yield Row(PATHS[0][0], f"not measured: {reason}")
+        return
+    for label, path, messages, bars in PATHS:
+        rate = throughput(path, max(1, round(messages * amount.message_share))) / 1e6
+        yield Row(label, f"{rate:.1f} MB/s", check=check_bars(rate, bars))
 
 
 def measure_large_cluster(amount: WorkAmount) -> Iterator[Row]:
@@ -142,6 +160,7 @@ def measure_stopped_reader(amount: WorkAmount) -> Iterator[Row]:
 
 PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
     "cost": measure_cost,
+    "distance": measure_distance,
     "large": measure_large_cluster,
     "burst": measure_burst,
     "latency": measure_latency,

@@ -34,13 +34,14 @@ class Measurement(NamedTuple):
 RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relayed offer")
 TLS_RELAY = Headline("CPU to relay an offer, with TLS", "gateway", "CPU per relayed offer, with TLS")
 PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
+BROADCAST = Headline("CPU to deliver a broadcast of 1 KiB", "broadcasts", "CPU per delivery of 1 KiB")
 COMPARED: Final = (
     TLS_RELAY,
     RELAY,
     Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
     PACKET,
     Headline("memory per media receiver", "media", "memory per receiver"),
-    Headline("CPU of a broadcast among five members", "broadcasts", "CPU per broadcast"),
+    BROADCAST,
     Headline("time to merge an unsigned gossip record, 10,000 members", "core", "merge of a changed record"),
 )
 """Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
@@ -54,6 +55,7 @@ IN_README: Final = (
     Headline("15,000 people in calls, without media", "people", "15,000 people at one node"),
     PACKET,
     Headline("pause of 1,000 sessions whose node is killed, p99", "rooms", "home killed: pause of requests, p99"),
+    BROADCAST,
     Headline("time to ingest a signed gossip heartbeat", "core", "ingest of a signed heartbeat"),
 )
 """Figures of the README. Where the page has several cases, this is the one that a deployed node has, or else the worse one."""
