@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+from aioice import stun
 from aiortc import MediaStreamTrack, RTCPeerConnection, RTCSessionDescription
 from aiortc.mediastreams import MediaStreamError
 
@@ -193,6 +195,18 @@ async def connected_peers(
             yield node, peers
         finally:
             await asyncio.gather(*(peer.close() for peer in peers))
+
+
+def framed_ice_check(pc: RTCPeerConnection) -> bytes:
+    """Return a connectivity check with the credentials of a connection, framed for TCP."""
+    local, remote = (
+        dict(re.findall(r"a=ice-(ufrag|pwd):(\S+)", description.sdp)[1::-1])
+        for description in (pc.localDescription, pc.remoteDescription)
+    )
+    check = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
+    check.attributes.update({"USERNAME": f"{remote['ufrag']}:{local['ufrag']}", "PRIORITY": 1, "ICE-CONTROLLING": 1})
+    check.add_message_integrity(remote["pwd"].encode())
+    return len(bytes(check)).to_bytes(2) + bytes(check)
 
 
 def count_decoders() -> int:

@@ -19,9 +19,9 @@ async def test_call_reconnects_after_a_crash_of_the_native_media_engine(caplog: 
         sink = await subscribe_and_wait(bob, voice)
         media = node.node.media
         port = media.port
-        media._engine.engine.fail("a test of it")
+        media._engine.engine.fail(next(iter(media._engine._peers)), "a test of it")
         await wait_until(lambda: media._engine.crashed_at is not None, "the node hears of it")
-        assert "the media engine has crashed and was restarted; all calls reconnect: a test of it" in [
+        assert "a thread of the media engine has crashed and was restarted; its calls reconnect: a test of it" in [
             record.getMessage() for record in caplog.records if record.levelno == logging.ERROR
         ]
         assert (

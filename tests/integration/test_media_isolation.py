@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import re
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
@@ -14,7 +13,7 @@ from aioice import stun
 from aiortc import RTCDataChannel, rtcsctptransport
 
 from harness import media
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers
+from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, framed_ice_check
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.media import native
 from palaver.rtc.patterns import TestTone
@@ -161,17 +160,7 @@ async def test_an_exception_for_one_producer_does_not_stop_the_forwarding_of_ano
 
 async def test_zero_bytes_close_a_media_tcp_connection_unless_it_has_passed_an_ice_check() -> None:
     async with open_chat() as chat, asyncio.timeout(TIMEOUT_SECONDS):
-        pc = chat.peers[0].sending
-        local, remote = (
-            dict(re.findall(r"a=ice-(ufrag|pwd):(\S+)", description.sdp)[1::-1])
-            for description in (pc.localDescription, pc.remoteDescription)
-        )
-        check = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
-        check.attributes.update(
-            {"USERNAME": f"{remote['ufrag']}:{local['ufrag']}", "PRIORITY": 1, "ICE-CONTROLLING": 1}
-        )
-        check.add_message_integrity(remote["pwd"].encode())
-        framed_check = len(bytes(check)).to_bytes(2) + bytes(check)
+        framed_check = framed_ice_check(chat.peers[0].sending)
 
         reader, writer = await asyncio.open_connection(LOOPBACK[0], chat.node.port)
         with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):

@@ -127,7 +127,7 @@ async def test_inter_node_media_pipes_are_reported_as_lost_after_an_engine_crash
     async with two_nodes() as nodes:
         await nodes.alice.publish(camera=TestPicture())
         nodes.open_pipe(7, "camera", "video")
-        nodes.edge._engine.engine.fail("a test")
+        nodes.edge._engine.engine.fail(0, "a test")
         await wait_until(lambda: nodes.events.lost_pipes == [("r", 7)], "the loss is reported")
         nodes.open_pipe(8, "camera", "video")
         picture = await nodes.bob.subscribe("video", "camera", "c1")

@@ -1,7 +1,10 @@
-"""Native media engine: an SFU on its own thread, with one port for all peers.
+"""Native media engine: an SFU on each of its threads, with one port for all peers.
 
 The caller chooses the ids of requests and peers, and must not reuse a peer's id. Replies arrive as `events` when
 `fileno` is readable.
+
+A peer belongs to the shard whose index is the peer's id modulo the number of shards. Calls and events keep their order within a
+shard. A source and its subscriber may belong to different shards.
 """
 
 from collections.abc import Sequence
@@ -45,14 +48,16 @@ class RequestRefused:
 
 @final
 class EngineRestarted:
-    """Restart of the engine after a panic. All peers have failed."""
+    """Restart of a shard after a panic. All its peers have failed."""
 
+    shard: Final[int]
     reason: Final[str]
 
 @final
 class SpeakersChanged:
-    """Active speakers of a room. The event is repeated while somebody speaks."""
+    """Active speakers of a room among the publishers of one shard. The event is repeated while somebody speaks."""
 
+    shard: Final[int]
     room: Final[str]
     speakers: Final[list[tuple[str, int]]]
     """Name and audio level in dBov of each speaker, loudest first."""
@@ -168,7 +173,7 @@ _Event = (
 
 @final
 class Engine:
-    """Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port."""
+    """Native media engine. Its threads forward media between all peers, which share one UDP and TCP port."""
 
     def __new__(
         cls,
@@ -178,8 +183,9 @@ class Engine:
         advertised: Sequence[IPv4Address | IPv6Address] = ...,
         advertised_port: int = 0,
         ipv6_prefix: int = 64,
+        shards: int = 1,
     ) -> Engine:
-        """Open the port and start the thread, or raise OSError. Port 0 selects a free port.
+        """Open the port and start a thread for each shard, or raise OSError. Port 0 selects a free port.
 
         The engine listens at `addresses` and offers them as ICE candidates. The `advertised` addresses replace the candidates of
         their IP version; if `addresses` has none of that version, the engine listens at the wildcard address. `advertised_port`
@@ -202,8 +208,12 @@ class Engine:
         """Size of all sent packets in bytes, without the headers of IP, UDP and TCP."""
 
     @property
-    def busy_micros(self) -> int:
-        """Wall time in which the engine's thread did not wait for work, in microseconds. A starved thread counts as busy."""
+    def redirected(self) -> int:
+        """Number of datagrams that one shard has read and passed on to another."""
+
+    @property
+    def busy_micros(self) -> list[int]:
+        """Wall time in which each shard's thread did not wait for work, in microseconds. A starved thread counts as busy."""
 
     @property
     def pipe_bytes(self) -> tuple[int, int]:
@@ -253,8 +263,8 @@ class Engine:
     def open_receiving_pipe(self, receiver: int, pipe: int, key: bytes, addresses: Sequence[str]) -> None:
         """Open the receiving end of a pipe, like `open_sending_pipe`. Its track is the section (receiver, "0")."""
 
-    def close_pipe(self, pipe: int) -> None:
-        """Close this node's end of a pipe. No event is emitted."""
+    def close_pipe(self, endpoint: int, pipe: int) -> None:
+        """Close one pipe of a sender or receiver. No event is emitted."""
 
     def set_pipe_source(self, sender: int, source: tuple[int, str] | None) -> None:
         """Set the publisher's section whose media a sender sends, or None for no media."""
@@ -298,11 +308,11 @@ class Engine:
     def throttle(self, peer: int, penalty: int) -> None:
         """Slow down a peer's data channels, as if the peer had sent `penalty` more bytes."""
 
-    def fail(self, why: str) -> None:
-        """Make the thread panic, for tests of the recovery."""
+    def fail(self, peer: int, why: str) -> None:
+        """Make the thread of a peer's shard panic, for tests of the recovery."""
 
     def end(self, peer: int, notify: bool = True) -> None:
         """Close the connection with a peer, and notify the peer if `notify` is set. No event is emitted."""
 
     def close(self) -> None:
-        """End the thread and close the port."""
+        """End the threads and close the port."""

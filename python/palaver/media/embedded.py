@@ -327,6 +327,10 @@ class EmbeddedMediaNode(ABC):
         """Return the current problems of this media node."""
         return self.limitations
 
+    def thread_loads(self) -> list[float]:
+        """Return the busy share of each of the engine's own threads, from 0 to 1."""
+        return []
+
     def stats(self) -> dict[str, int]:
         connections = [t.connection for t in self._transports.values() if t.connection is not None]
         return {

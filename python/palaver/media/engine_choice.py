@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import math
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
@@ -11,7 +12,9 @@ from msgspec.structs import replace
 
 from palaver.errors import StartError
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
+from palaver.observe.cpu_usage import available_cores
 from palaver.settings import MediaSettings, Settings
+from palaver.settings.groups import MAX_MEDIA_THREADS
 from palaver.settings.rules import listen_addresses
 from palaver.signaling.ports import MediaEventListener
 
@@ -65,6 +68,8 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
     except ImportError as error:
         raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
 
+    threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS)
+
     def listen_on(port: int) -> NativeMediaNode:
         return NativeMediaNode(
             node,
@@ -74,6 +79,7 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
             advertised=settings.advertise,
             advertised_port=settings.advertise_port,
             ipv6_prefix=ipv6_prefix,
+            threads=threads,
         )
 
     try:
@@ -87,7 +93,7 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
         _add_limitation(sfu, what, "allow that port in the firewall, or set another media.port")
     if not settings.pipes:
         sfu.pipe_addresses = ()
-    log.info("media use the native engine", extra={"port": sfu.port})
+    log.info("media use the native engine", extra={"port": sfu.port, "threads": threads})
     return sfu
 
 

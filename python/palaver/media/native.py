@@ -39,6 +39,7 @@ from palaver.media.addresses import engine_addresses, pipe_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.pipes import Pipes
+from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
@@ -93,7 +94,7 @@ class NativeMediaNode(EmbeddedMediaNode):
     """Media node that listens on `addresses`; empty: all addresses of the host except loopback.
 
     Behind NAT or in a container, clients receive the `advertised` addresses and the `advertised_port` instead. Raises OSError
-    if the port is in use.
+    if the port is in use. The engine has one shard for each of `threads`.
     """
 
     codecs = CODECS
@@ -110,6 +111,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         advertised: Sequence[str] = (),
         advertised_port: int = 0,
         ipv6_prefix: int = 64,
+        threads: int = 1,
     ) -> None:
         super().__init__(node, events)
         engine = Engine(
@@ -118,6 +120,7 @@ class NativeMediaNode(EmbeddedMediaNode):
             advertised=[ipaddress.ip_address(address) for address in advertised],
             advertised_port=advertised_port,
             ipv6_prefix=ipv6_prefix,
+            shards=threads,
         )
         self._engine = AsyncEngineWrapper(engine, events)
         self._pipes = self._engine.pipes
@@ -137,7 +140,10 @@ class NativeMediaNode(EmbeddedMediaNode):
     def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:
         # A node sends only the tracks of its own publishers, so that no track circles between nodes.
         if not self._closed and pipe.id not in self._pipes and producer not in self._piped.get(room, ()):
-            self._pipes.open_sending(room, producer, pipe)
+            entry = self._producers.get((room, producer))
+            publisher = None if entry is None or entry.transport is None else self._peer(entry.transport.handle)
+            self._engine.start_reading()
+            self._pipes.open_sending(room, producer, pipe, publisher)
             self._schedule_forwarding(room, [producer])
 
     def receive_track(self, room: str, producer: str, kind: Kind, paused: bool, speaker: str, pipe: PipeEnd) -> None:
@@ -149,6 +155,7 @@ class NativeMediaNode(EmbeddedMediaNode):
             self._piped.setdefault(room, set()).add(producer)
         entry = self._producers[room, producer]
         entry.paused = paused
+        self._engine.start_reading()
         section = self._pipes.open_receiving(room, producer, pipe)
         if entry.source is None or cast("_IncomingSection", entry.source).section != section:
             entry.source = _IncomingSection(self._engine.engine, kind, section)
@@ -221,17 +228,27 @@ class NativeMediaNode(EmbeddedMediaNode):
             issues.append(MediaHealthIssue(what, cure))
         crashed_at = self._engine.crashed_at
         if crashed_at is not None and time.monotonic() - crashed_at < FAILURE_REPORT_SECONDS:
-            what = "the media engine has crashed within the last hour, and all calls had to reconnect"
+            what = "a thread of the media engine has crashed within the last hour, and its calls had to reconnect"
             cure = 'report the error from the log, or set media.engine = "aiortc" for now'
             issues.append(MediaHealthIssue(what, cure))
+        are_full = [meter.current.is_full for meter in self._engine.placement.meters()]
+        if any(are_full) and not all(are_full):  # otherwise the whole node is reported as full
+            what = "a thread of the media engine is overloaded, so its calls may lose packets"
+            cure = "new connections use other threads; lower the bitrates, or stop programs that compete for the cores"
+            issues.append(MediaHealthIssue(what, cure))
         return issues
+
+    def thread_loads(self) -> list[float]:
+        return [meter.shares["media_thread"] for meter in self._engine.placement.meters()]
 
     def stats(self) -> dict[str, int]:
         engine = self._engine.engine
         pipe_bytes_sent, pipe_bytes_received = engine.pipe_bytes
+        busy_micros = engine.busy_micros
         return super().stats() | {
             "framesForwarded": engine.forwarded,
-            "busyMicros": engine.busy_micros,
+            "busyMicros": sum(busy_micros) // len(busy_micros),  # the mean, because new rooms go to the lightest thread
+            "datagramsRedirected": engine.redirected,
             "bytesSent": engine.bytes_sent,
             "pipes": len(self._pipes),
             "pipeBytesSent": pipe_bytes_sent,
@@ -250,34 +267,38 @@ class AsyncEngineWrapper:
         self.engine = engine
         self._events = events
         self._numbers = count(1)
-        self.pipes = Pipes(self.engine, self._new_id)
-        self._requests: dict[int, asyncio.Future[str]] = {}
+        self.placement = ShardPlacement(lambda: engine.busy_micros, time.monotonic)
+        self.pipes = Pipes(self.engine, self.placement)
+        self._speakers = ShardSpeakers()
+        self._requests: dict[int, tuple[int, asyncio.Future[str]]] = {}
+        """Peer and reply of each pending request, by its number."""
         self._peers: dict[int, NativeConnection] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._batch: deque[_Event] = deque()
         """Events that were taken from the engine and are not handled yet."""
         self._closed = False
         self.crashed_at: float | None = None
-        """Time at which the engine was last restarted after a crash, in monotonic seconds. None if it never crashed."""
+        """Time at which a shard was last restarted after a crash, in monotonic seconds. None if none has crashed."""
 
-    def _new_id(self) -> int:
+    def start_reading(self) -> None:
+        """Dispatch the engine's events on the running loop from now on."""
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
             self._loop.add_reader(self.engine.fileno(), self._on_readable)
-        return next(self._numbers)
 
     def new_peer(self, connection: NativeConnection) -> int:
-        number = self._new_id()
+        self.start_reading()
+        number = self.placement.new_id(connection.handle.room)
         self._peers[number] = connection
         return number
 
-    async def request(self, method: Callable[..., None], *arguments: Any) -> str:
+    async def request(self, method: Callable[..., None], peer: int, *arguments: Any) -> str:
         """Send a request to the engine and return its reply. Raise BadSdp or MediaUnavailable."""
         number = next(self._numbers)
         reply: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        self._requests[number] = reply
+        self._requests[number] = peer, reply
         try:
-            method(number, *arguments)
+            method(number, peer, *arguments)
             return await reply
         finally:
             del self._requests[number]
@@ -285,6 +306,7 @@ class AsyncEngineWrapper:
     def close_peer(self, peer: int) -> None:
         if (connection := self._peers.pop(peer, None)) is not None:
             self.engine.end(peer, notify=not connection.hangs_on_close)
+            self.placement.release(connection.handle.room, peer)
 
     def close(self) -> None:
         if not self._closed:
@@ -324,10 +346,9 @@ class AsyncEngineWrapper:
             case RequestRefused():
                 self._complete_request(event.request, BadSdp(f"the description cannot be applied: {event.reason}"))
             case EngineRestarted():
-                self._fail_all(event.reason)
+                self._handle_crash(event.shard, event.reason)
             case SpeakersChanged(speakers=speakers):
-                levels = [10 ** (dbov / 20) for _, dbov in speakers]
-                self._events.speakers(event.room, [name for name, _ in speakers], levels)
+                self._report_speakers(event.room, event.shard, {name: 10 ** (dbov / 20) for name, dbov in speakers})
             case PipeSilent():
                 if (room := self.pipes.room_of(event.pipe)) is not None:
                     self._events.pipe_silent(room, event.pipe)
@@ -380,15 +401,22 @@ class AsyncEngineWrapper:
             case _:
                 assert_never(event)
 
-    def _fail_all(self, reason: str) -> None:
-        """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""
+    def _report_speakers(self, room: str, shard: int, levels: dict[str, float]) -> None:
+        combined = self._speakers.update(room, shard, levels)
+        self._events.speakers(room, [*combined], [*combined.values()])
+
+    def _handle_crash(self, shard: int, reason: str) -> None:
+        """Fail the pending requests of a shard that has restarted without its peers. Their clients will connect again."""
         self.crashed_at = time.monotonic()
-        log.error("the media engine has crashed and was restarted; all calls reconnect: %s", reason)
-        for request in self._requests:
-            self._complete_request(request, MediaUnavailable("the media engine was restarted: send a new offer"))
+        log.error("a thread of the media engine has crashed and was restarted; its calls reconnect: %s", reason)
+        for request, (peer, _) in self._requests.items():
+            if self.placement.shard_of(peer) == shard:
+                self._complete_request(request, MediaUnavailable("the media engine was restarted: send a new offer"))
+        for room in self._speakers.rooms_of(shard):
+            self._report_speakers(room, shard, {})
 
     def _complete_request(self, request: int, result: str | Exception) -> None:
-        reply = self._requests.get(request)
+        _, reply = self._requests.get(request, (0, None))
         if reply is None or reply.done():
             return
         if isinstance(result, str):

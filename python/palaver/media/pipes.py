@@ -6,11 +6,12 @@ receiver has several pipes only until the newest is established. `rust/sfu/src/p
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Container
 
 from msgspec import Struct
 
 from palaver.media._engine import Engine
+from palaver.media.shards import ShardPlacement
 from palaver.signaling.ports import PipeEnd
 
 
@@ -30,11 +31,11 @@ class _Endpoint(Struct, eq=False):
 
 
 class Pipes:
-    """Table of the open pipes of one engine. `new_id` returns an id that no peer of the engine has."""
+    """Table of the open pipes of one engine."""
 
-    def __init__(self, engine: Engine, new_id: Callable[[], int]) -> None:
+    def __init__(self, engine: Engine, placement: ShardPlacement) -> None:
         self._engine = engine
-        self._new_id = new_id
+        self._placement = placement
         self._by_pipe: dict[int, _Endpoint] = {}
         self._endpoints: dict[str, dict[str, dict[str | None, _Endpoint]]] = {}
         """Senders and receivers by room, producer id and `to_node`."""
@@ -45,9 +46,12 @@ class Pipes:
     def __contains__(self, pipe: int) -> bool:
         return pipe in self._by_pipe
 
-    def open_sending(self, room: str, producer: str, pipe: PipeEnd) -> None:
-        """Open the sending end of a pipe, which sends the section given to `update`."""
-        sender = self._endpoint(room, producer, pipe.other_node)
+    def open_sending(self, room: str, producer: str, pipe: PipeEnd, publisher: int | None) -> None:
+        """Open the sending end of a pipe, which sends the section given to `update`.
+
+        A new sender is placed on the shard of the peer `publisher`, if the producer has a connection yet.
+        """
+        sender = self._endpoint(room, producer, pipe.other_node, publisher)
         self._engine.open_sending_pipe(sender.id, pipe.id, pipe.key, pipe.other_addresses)
         self._add(sender, pipe.id)
 
@@ -79,9 +83,10 @@ class Pipes:
             return
         endpoint.pipes.remove(pipe)
         if endpoint.pipes:
-            self._engine.close_pipe(pipe)
+            self._engine.close_pipe(endpoint.id, pipe)
             return
         self._engine.end(endpoint.id, notify=False)
+        self._placement.release(endpoint.room, endpoint.id)
         producers = self._endpoints[endpoint.room]
         del producers[endpoint.producer][endpoint.to_node]
         if not producers[endpoint.producer]:
@@ -100,10 +105,10 @@ class Pipes:
         for producer in [id for id in self._endpoints.get(room, ()) if id not in producers]:
             self.close_producer(room, producer)
 
-    def _endpoint(self, room: str, producer: str, to_node: str | None) -> _Endpoint:
+    def _endpoint(self, room: str, producer: str, to_node: str | None, beside: int | None = None) -> _Endpoint:
         endpoints = self._endpoints.setdefault(room, {}).setdefault(producer, {})
         if to_node not in endpoints:
-            endpoints[to_node] = _Endpoint(self._new_id(), room, producer, to_node)
+            endpoints[to_node] = _Endpoint(self._placement.new_id(room, beside), room, producer, to_node)
         return endpoints[to_node]
 
     def _add(self, endpoint: _Endpoint, pipe: int) -> None:

@@ -22,7 +22,7 @@ WAITING_SECONDS: Final = 60.0
 """Age of an undelivered webhook at which a health issue is reported, in seconds. Allows for a restart of the receiver."""
 RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
     "event_loop": ("event loop", "add nodes or workers (gateway.workers), or stop programs that compete for the cores"),
-    "media_thread": ("media thread", "add media nodes, or stop programs that compete for the cores"),
+    "media_thread": ("media threads", "add media nodes, or stop programs that compete for the cores"),
     "cpu": ("CPU time", "raise the CPU limit of the container or service, or add cores or nodes"),
     "bandwidth": ("bandwidth", "add media nodes, or raise media.max_bits_per_second if the network allows more"),
     "sessions": ("sessions", "add nodes, or raise limits.sessions"),

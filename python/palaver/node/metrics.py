@@ -279,18 +279,24 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
 def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
     if media is None:
         return []
-    numbers = media.stats()
+    numbers, loads = media.stats(), media.thread_loads()
     levels = {
         "transports": (numbers["transports"], "Number of transports with a peer connection."),
         "producers": (numbers["producers"], "Number of incoming tracks."),
         "consumers": (numbers["consumers"], "Number of outgoing tracks."),
         "pipes": (numbers.get("pipes", 0), "Number of tracks that are sent to or received from other media nodes."),
+        "threads": (len(loads), "Number of threads of the native engine."),
+        "busiest_thread_ratio": (max(loads, default=0.0), "Share of time in which the busiest media thread works."),
     }
     totals = {  # aiortc counts no bytes and has no pipes
         "frames_forwarded": (numbers["framesForwarded"], "Encoded frames forwarded, counted for each receiver."),
         "sent_bytes": (
             numbers.get("bytesSent", 0),
             "Bytes that the native engine has sent, without IP and UDP headers.",
+        ),
+        "redirected_datagrams": (
+            numbers.get("datagramsRedirected", 0),
+            "Datagrams that one media thread has read and passed on to another.",
         ),
         "pipe_sent_bytes": (numbers.get("pipeBytesSent", 0), "Bytes sent to other media nodes."),
         "pipe_received_bytes": (numbers.get("pipeBytesReceived", 0), "Bytes received from other media nodes."),

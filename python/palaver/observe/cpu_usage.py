@@ -27,6 +27,11 @@ def usable_cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
+def available_cores(proc: Path = PROC) -> float:
+    """Return the number of cores that this process may use, or its smallest CPU quota if that is less."""
+    return min([usable_cores(), *(usage.cores for usage in CpuQuotas(proc).read().values())])
+
+
 class QuotaUsage(NamedTuple):
     """CPU quota of one cgroup, and its totals since the cgroup was created."""
 

@@ -24,6 +24,20 @@ LEVEL_DIGITS: Final = 3
 """Number of decimal places of an announced audio level."""
 
 
+def merge_speakers(
+    previous: Sequence[str], kept: Collection[str], reported: Sequence[str], levels: Mapping[str, float]
+) -> list[str]:
+    """Merge the speakers that one source has `reported` with the `kept` ones of the `previous` list, loudest first.
+
+    A speaker overtakes one of another source only if clearly louder, so that the order does not change with each report.
+    """
+    others = [peer for peer in previous if peer in kept]
+    if not others:
+        return [*reported]
+    bonus = {peer: LEVEL_CHANGE ** (len(previous) - rank) for rank, peer in enumerate(previous)}
+    return [*merge(others, reported, key=lambda peer: -levels.get(peer, 0.0) * bonus.get(peer, 1.0))]
+
+
 class SpeakerTracker(
     Struct, omit_defaults=True, rename={"levels": "heard", "detected": "named", "heard_by_node": "known"}
 ):
@@ -55,10 +69,7 @@ class SpeakerTracker(
         """
         before = self.loudest
         levels = {**{peer: level for peer, level in self.detected_levels.items() if peer in elsewhere}, **levels}
-        # A speaker overtakes one at another node only if clearly louder, so that the order does not change with each report.
-        bonus = {peer: LEVEL_CHANGE ** (len(self.detected) - rank) for rank, peer in enumerate(self.detected)}
-        others = [peer for peer in self.detected if peer in elsewhere]
-        self.detected = [*merge(others, peers, key=lambda peer: -levels.get(peer, 0.0) * bonus.get(peer, 1.0))]
+        self.detected = merge_speakers(self.detected, elsewhere, peers, levels)
         self.detected_levels = levels
         self.heard_by_node.update(peers)
         for peer in peers:

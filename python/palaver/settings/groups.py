@@ -31,6 +31,8 @@ FlapMillis = Annotated[int, Meta(ge=0, le=60_000)]
 Count = Annotated[int, Meta(ge=1, le=10_000_000)]
 Weight = Annotated[int, Meta(ge=0, le=100)]
 Workers = Annotated[int, Meta(ge=1, le=64)]
+MAX_MEDIA_THREADS: Final = 64
+MediaThreads = Annotated[int, Meta(ge=0, le=MAX_MEDIA_THREADS)]
 Bytes = Annotated[int, Meta(ge=1, le=1 << 30)]
 BitRate = Annotated[int, Meta(ge=0, le=10**13)]
 Share = Annotated[float, Meta(ge=0, le=1)]
@@ -469,6 +471,11 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     turn_password: Annotated[
         Secret, "Password of turn_username. Every participant receives the password, and can use it after the call."
     ] = ""
+    threads: Annotated[
+        MediaThreads,
+        "Number of threads over which the native engine spreads its calls. 0: one for each core that the node may use, or its "
+        "CPU quota rounded up if that is less.",
+    ] = 0
 
 
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -41,7 +41,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
     yield from _broken_ice_rules(settings.media)
-    yield from _broken_media_port_rules(settings.media)
+    yield from _broken_media_engine_rules(settings.media)
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
     yield from _broken_key_rules(settings.auth, dev)
@@ -201,7 +201,9 @@ def _broken_turn_user_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
             yield InvalidSetting((path,), f"{path} must be at most 508 printable ASCII characters")
 
 
-def _broken_media_port_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
+def _broken_media_engine_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
+    if media.threads and media.engine == "aiortc":
+        yield InvalidSetting(("media.threads", "media.engine"), "media.threads requires the native engine")
     if media.advertise_port and media.engine == "aiortc":
         message = "media.advertise_port requires the native engine, because aiortc chooses its ports itself"
         yield InvalidSetting(("media.advertise_port", "media.engine"), message)

@@ -6,7 +6,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 
 use mio::net::UdpSocket;
-use socket2::SockRef;
 
 use crate::batch::SendmmsgBatch;
 use crate::control;
@@ -42,16 +41,6 @@ impl DatagramSocket {
         }
         let can_segment = Cell::new(control::supports_segmentation(socket.as_raw_fd()));
         Ok(Self { socket, bound, can_segment })
-    }
-
-    /// Return a second handle of the same socket, for another thread.
-    pub fn try_clone(&self) -> io::Result<Self> {
-        let socket = SockRef::from(&self.socket).try_clone()?;
-        Ok(Self {
-            socket: UdpSocket::from_std(socket.into()),
-            bound: self.bound,
-            can_segment: self.can_segment.clone(),
-        })
     }
 
     /// Return the local address and port that the socket is bound to.

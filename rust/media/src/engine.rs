@@ -1,22 +1,20 @@
-//! The Python class `Engine`, which passes each call to the reactor thread.
+//! The Python class `Engine`, which passes each call to the thread of the responsible shard.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{Builder, JoinHandle};
+use std::sync::Arc;
 use std::time::Instant;
 
-use mio::{Poll, Waker};
 use palaver_sfu::{
     DataMessage, LayerPreference, MediaKind, Mid, NegotiationError, PeerId, PipeEnd, PipeId, Section, Sfu,
 };
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
 
-use crate::events::{EngineEvent, EventQueue};
-use crate::reactor::{Job, Reactor, ReactorCounters, WAKER};
+use crate::events::EngineEvent;
+use crate::reactor::Reactor;
+use crate::shards::Shards;
 use crate::{event_classes, sockets};
 
 /// Initialize the Python module.
@@ -26,14 +24,10 @@ pub fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     event_classes::add_classes(module)
 }
 
-/// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
+/// Native media engine. Its threads forward media between all peers, which share one UDP and TCP port.
 #[pyclass(frozen, module = "palaver.media._engine")]
 pub(crate) struct Engine {
-    jobs: Sender<Job>,
-    waker: Waker,
-    event_queue: Arc<EventQueue>,
-    counters: Arc<ReactorCounters>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    shards: Shards,
     #[pyo3(get)]
     port: u16,
     bound: Vec<SocketAddr>,
@@ -43,13 +37,14 @@ pub(crate) struct Engine {
 #[pymethods]
 impl Engine {
     #[new]
-    #[pyo3(signature = (addresses, *, port = 0, advertised = Vec::new(), advertised_port = 0, ipv6_prefix = 64))]
+    #[pyo3(signature = (addresses, *, port = 0, advertised = Vec::new(), advertised_port = 0, ipv6_prefix = 64, shards = 1))]
     fn new(
         addresses: Vec<IpAddr>,
         port: u16,
         advertised: Vec<IpAddr>,
         advertised_port: u16,
         ipv6_prefix: u8,
+        shards: usize,
     ) -> PyResult<Self> {
         if addresses.is_empty() && advertised.is_empty() {
             return Err(PyValueError::new_err("addresses must not be empty"));
@@ -57,51 +52,52 @@ impl Engine {
         if !(1..=128).contains(&ipv6_prefix) {
             return Err(PyValueError::new_err("ipv6_prefix must be from 1 to 128"));
         }
-        let mut sockets = sockets::open(&addresses, &advertised, port).map_err(with_errno)?;
-        let port = sockets[0].udp.bound().port();
-        for pair in &mut sockets {
-            pair.ipv6_prefix = ipv6_prefix;
+        if shards == 0 {
+            return Err(PyValueError::new_err("shards must be at least 1"));
+        }
+        let mut sockets = sockets::open(&addresses, &advertised, port, shards).map_err(with_errno)?;
+        for local in &mut sockets {
+            local.listener.ipv6_prefix = ipv6_prefix;
             if advertised_port != 0 {
-                pair.advertise_port(advertised_port);
+                local.listener.advertise_port(advertised_port);
             }
         }
-        let sfu = Sfu::new(sockets::candidates(&sockets))
-            .ok_or_else(|| PyOSError::new_err("cannot generate a certificate"))?;
-        let bound = sockets.iter().map(|pair| pair.udp.bound()).collect();
-        let advertised = sockets.iter().flat_map(|pair| pair.advertised.clone()).collect();
-        let poll = Poll::new()?;
-        let event_queue = Arc::new(EventQueue::new()?);
-        let counters = Arc::new(ReactorCounters::default());
-        let waker = Waker::new(poll.registry(), WAKER)?;
-        let (jobs, inbox) = channel();
-        let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counters.clone())?;
-        let thread = Builder::new().name("palaver-media".into()).spawn(|| reactor.run())?;
-        Ok(Self { jobs, waker, event_queue, counters, thread: Mutex::new(Some(thread)), port, bound, advertised })
+        let bound: Vec<SocketAddr> = sockets.iter().map(|local| local.udp[0].bound()).collect();
+        let advertised = sockets.iter().flat_map(|local| local.listener.advertised.clone()).collect();
+        Ok(Self { shards: Shards::start(sockets)?, port: bound[0].port(), bound, advertised })
+    }
+
+    #[getter]
+    fn redirected(&self) -> u64 {
+        self.shards.total(|counters| &counters.redirected)
     }
 
     #[getter]
     fn forwarded(&self) -> u64 {
-        self.counters.forwarded.load(Relaxed)
+        self.shards.total(|counters| &counters.forwarded)
     }
 
     #[getter]
     fn heard(&self) -> (u64, u64) {
-        (self.counters.udp_packets.load(Relaxed), self.counters.tcp_packets.load(Relaxed))
+        (self.shards.total(|counters| &counters.udp_packets), self.shards.total(|counters| &counters.tcp_packets))
     }
 
     #[getter]
     fn bytes_sent(&self) -> u64 {
-        self.counters.bytes_sent.load(Relaxed)
+        self.shards.total(|counters| &counters.bytes_sent)
     }
 
     #[getter]
-    fn busy_micros(&self) -> u128 {
-        self.counters.busy_time.total().as_micros()
+    fn busy_micros(&self) -> Vec<u128> {
+        self.shards.counters.iter().map(|counters| counters.busy_time.total().as_micros()).collect()
     }
 
     #[getter]
     fn pipe_bytes(&self) -> (u64, u64) {
-        (self.counters.pipe_bytes_sent.load(Relaxed), self.counters.pipe_bytes_received.load(Relaxed))
+        (
+            self.shards.total(|counters| &counters.pipe_bytes_sent),
+            self.shards.total(|counters| &counters.pipe_bytes_received),
+        )
     }
 
     #[getter]
@@ -110,37 +106,37 @@ impl Engine {
     }
 
     fn fileno(&self) -> i32 {
-        self.event_queue.descriptor()
+        self.shards.state.events.descriptor()
     }
 
     fn answer(&self, request: u64, peer: PeerId, offer: String) -> PyResult<()> {
-        self.request_reply(request, move |sfu, now| sfu.answer(peer, &offer, now))
+        self.request_reply(request, peer, move |sfu, now| sfu.answer(peer, &offer, now))
     }
 
     #[pyo3(signature = (request, peer, kinds, restarts_ice = false))]
     fn offer(&self, request: u64, peer: PeerId, kinds: Vec<String>, restarts_ice: bool) -> PyResult<()> {
         let kinds: Vec<MediaKind> =
             kinds.iter().map(|kind| if kind == "video" { MediaKind::Video } else { MediaKind::Audio }).collect();
-        self.request_reply(request, move |sfu, now| sfu.offer(peer, &kinds, restarts_ice, now))
+        self.request_reply(request, peer, move |sfu, now| sfu.offer(peer, &kinds, restarts_ice, now))
     }
 
     fn accept(&self, request: u64, peer: PeerId, answer: String) -> PyResult<()> {
-        self.request_reply(request, move |sfu, now| sfu.accept(peer, &answer, now).map(|()| String::new()))
+        self.request_reply(request, peer, move |sfu, now| sfu.accept(peer, &answer, now).map(|()| String::new()))
     }
 
     fn subscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {
         let (source, subscriber) = (to_section(source), to_section(subscriber));
-        self.submit(move |reactor| reactor.sfu.subscribe(source, subscriber, Instant::now()))
+        self.submit(subscriber.peer, move |reactor| reactor.sfu.subscribe(source, subscriber, Instant::now()))
     }
 
     fn unsubscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {
         let (source, subscriber) = (to_section(source), to_section(subscriber));
-        self.submit(move |reactor| reactor.sfu.unsubscribe(source, subscriber, Instant::now()))
+        self.submit(subscriber.peer, move |reactor| reactor.sfu.unsubscribe(source, subscriber, Instant::now()))
     }
 
     fn open_sending_pipe(&self, sender: PeerId, pipe: PipeId, key: [u8; 16], addresses: Vec<String>) -> PyResult<()> {
         let end = self.pipe_end(pipe, key, &addresses);
-        self.submit(move |reactor| reactor.sfu.open_sending_pipe(sender, &end, Instant::now()))
+        self.submit(sender, move |reactor| reactor.sfu.open_sending_pipe(sender, &end, Instant::now()))
     }
 
     fn open_receiving_pipe(
@@ -151,46 +147,46 @@ impl Engine {
         addresses: Vec<String>,
     ) -> PyResult<()> {
         let end = self.pipe_end(pipe, key, &addresses);
-        self.submit(move |reactor| reactor.sfu.open_receiving_pipe(receiver, &end, Instant::now()))
+        self.submit(receiver, move |reactor| reactor.sfu.open_receiving_pipe(receiver, &end, Instant::now()))
     }
 
-    fn close_pipe(&self, pipe: PipeId) -> PyResult<()> {
-        self.submit(move |reactor| reactor.sfu.close_pipe(pipe))
+    fn close_pipe(&self, endpoint: PeerId, pipe: PipeId) -> PyResult<()> {
+        self.submit(endpoint, move |reactor| reactor.sfu.close_pipe(pipe))
     }
 
     fn set_pipe_source(&self, sender: PeerId, source: Option<(PeerId, String)>) -> PyResult<()> {
         let source = source.map(to_section);
-        self.submit(move |reactor| reactor.sfu.set_pipe_source(sender, source, Instant::now()))
+        self.submit(sender, move |reactor| reactor.sfu.set_pipe_source(sender, source, Instant::now()))
     }
 
     fn set_pipe_wanted(&self, receiver: PeerId, wanted: bool) -> PyResult<()> {
-        self.submit(move |reactor| reactor.sfu.set_pipe_wanted(receiver, wanted, Instant::now()))
+        self.submit(receiver, move |reactor| reactor.sfu.set_pipe_wanted(receiver, wanted, Instant::now()))
     }
 
     fn listen(&self, peer: PeerId, mid: &str, room: String, speaker: String) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.submit(move |reactor| reactor.sfu.add_microphone(section, &room, &speaker, Instant::now()))
+        self.submit(peer, move |reactor| reactor.sfu.add_microphone(section, &room, &speaker, Instant::now()))
     }
 
     fn ignore(&self, peer: PeerId, mid: &str) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.submit(move |reactor| reactor.sfu.remove_microphone(section))
+        self.submit(peer, move |reactor| reactor.sfu.remove_microphone(section))
     }
 
     fn prefer(&self, peer: PeerId, mid: &str, spatial: u8, temporal: u8, priority: u8) -> PyResult<()> {
         let subscriber = Section { peer, mid: Mid::from(mid) };
         let preference = LayerPreference { spatial, temporal, priority };
-        self.submit(move |reactor| reactor.sfu.set_preference(subscriber, preference, Instant::now()))
+        self.submit(peer, move |reactor| reactor.sfu.set_preference(subscriber, preference, Instant::now()))
     }
 
     fn set_paused(&self, peer: PeerId, mid: &str, paused: bool) -> PyResult<()> {
         let source = Section { peer, mid: Mid::from(mid) };
-        self.submit(move |reactor| reactor.sfu.set_paused(source, paused))
+        self.submit(peer, move |reactor| reactor.sfu.set_paused(source, paused))
     }
 
     fn pad(&self, peer: PeerId, mid: &str, codec: String) -> PyResult<()> {
         let subscriber = Section { peer, mid: Mid::from(mid) };
-        self.submit(move |reactor| reactor.sfu.pad(subscriber, &codec))
+        self.submit(peer, move |reactor| reactor.sfu.pad(subscriber, &codec))
     }
 
     #[pyo3(signature = (to, label, data, is_text, sender = None, remote_sender = None))]
@@ -203,53 +199,57 @@ impl Engine {
         sender: Option<PeerId>,
         remote_sender: Option<Vec<u8>>,
     ) -> PyResult<()> {
-        let data = DataMessage { is_text, bytes: data };
-        self.submit(move |reactor| {
-            let penalty = reactor.sfu.send(sender, &to, &label, data, Instant::now());
-            if let Some(sender) = remote_sender.filter(|_| penalty > 0) {
-                reactor.event_queue.push(EngineEvent::Backpressure(sender, penalty));
-            }
-        })
+        let shards: BTreeSet<usize> = to.iter().map(|&peer| self.shards.index_of(peer)).collect();
+        let (to, data) = (Arc::new(to), DataMessage { is_text, bytes: data });
+        for shard in shards {
+            let (to, label, data, remote_sender) = (to.clone(), label.clone(), data.clone(), remote_sender.clone());
+            self.shards.submit(shard, move |reactor| {
+                let penalty = reactor.sfu.send(sender, &to, &label, data, Instant::now());
+                if let Some(sender) = remote_sender.filter(|_| penalty > 0) {
+                    reactor.engine.events.push(EngineEvent::Backpressure(sender, penalty));
+                }
+            })?;
+        }
+        Ok(())
     }
 
     fn throttle(&self, peer: PeerId, penalty: u64) -> PyResult<()> {
-        self.submit(move |reactor| reactor.sfu.throttle(peer, penalty, Instant::now()))
+        self.submit(peer, move |reactor| reactor.sfu.throttle(peer, penalty, Instant::now()))
     }
 
     #[pyo3(signature = (peer, notify = true))]
     fn end(&self, peer: PeerId, notify: bool) -> PyResult<()> {
-        self.submit(move |reactor| if notify { reactor.sfu.close(peer) } else { reactor.sfu.remove_peer(peer) })
+        self.submit(peer, move |reactor| if notify { reactor.sfu.close(peer) } else { reactor.sfu.remove_peer(peer) })
     }
 
-    fn fail(&self, why: String) -> PyResult<()> {
-        self.submit(move |_| panic!("{why}"))
+    fn fail(&self, peer: PeerId, why: String) -> PyResult<()> {
+        self.submit(peer, move |_| panic!("{why}"))
     }
 
     fn events(&self, py: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
-        self.event_queue.take().into_iter().map(|event| event_classes::to_python(py, event)).collect()
+        self.shards.state.events.take().into_iter().map(|event| event_classes::to_python(py, event)).collect()
     }
 
     fn acknowledge(&self) -> PyResult<()> {
-        let messages = self.event_queue.take_unacknowledged();
-        if messages.is_empty() {
-            return Ok(());
+        let mut by_shard = BTreeMap::<usize, Vec<_>>::new();
+        for (peer, size) in self.shards.state.events.take_unacknowledged() {
+            by_shard.entry(self.shards.index_of(peer)).or_default().push((peer, size));
         }
-        self.submit(move |reactor| reactor.acknowledge(&messages))
+        for (shard, messages) in by_shard {
+            self.shards.submit(shard, move |reactor| reactor.acknowledge(&messages))?;
+        }
+        Ok(())
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {
-        self.submit(|reactor| reactor.is_closed = true)?;
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        py.detach(|| thread.map(JoinHandle::join));
-        Ok(())
+        Ok(py.detach(|| self.shards.close())?)
     }
 }
 
 impl Engine {
-    fn submit(&self, job: impl FnOnce(&mut Reactor) + Send + 'static) -> PyResult<()> {
-        // Sending fails only after `close` has ended the thread. Then there is nothing left to do.
-        let _ = self.jobs.send(Box::new(job));
-        Ok(self.waker.wake()?)
+    /// Run a job on the shard that has a peer, or a sender or receiver of pipes.
+    fn submit(&self, id: PeerId, job: impl FnOnce(&mut Reactor) + Send + 'static) -> PyResult<()> {
+        Ok(self.shards.submit(self.shards.index_of(id), job)?)
     }
 
     /// Return the parameters of a pipe. Skip malformed addresses: a pipe without any address is reported as silent.
@@ -261,15 +261,16 @@ impl Engine {
     fn request_reply(
         &self,
         request: u64,
+        peer: PeerId,
         work: impl FnOnce(&mut Sfu, Instant) -> Result<String, NegotiationError> + Send + 'static,
     ) -> PyResult<()> {
-        self.submit(move |reactor| {
+        self.submit(peer, move |reactor| {
             let event = match work(&mut reactor.sfu, Instant::now()) {
                 Ok(text) => EngineEvent::Done(request, text),
                 Err(NegotiationError::Description(reason)) => EngineEvent::Refused(request, Some(reason)),
                 Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, None),
             };
-            reactor.event_queue.push(event);
+            reactor.engine.events.push(event);
         })
     }
 }

@@ -24,8 +24,8 @@ macro_rules! event_classes {
 event_classes! {
     RequestCompleted { request: u64, description: String }
     RequestRefused { request: u64, reason: Option<String> }
-    EngineRestarted { reason: String }
-    SpeakersChanged { room: String, speakers: Vec<(String, i8)> }
+    EngineRestarted { shard: usize, reason: String }
+    SpeakersChanged { shard: usize, room: String, speakers: Vec<(String, i8)> }
     PipeSilent { pipe: PipeId }
     PipeClosed { pipe: PipeId }
     RemoteBackpressure { remote_sender: Vec<u8>, penalty: u64 }
@@ -43,15 +43,15 @@ pub(crate) fn to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny
     match event {
         EngineEvent::Done(request, description) => RequestCompleted { request, description }.into_py_any(py),
         EngineEvent::Refused(request, reason) => RequestRefused { request, reason }.into_py_any(py),
-        EngineEvent::Fault(reason) => EngineRestarted { reason }.into_py_any(py),
+        EngineEvent::Fault(shard, reason) => EngineRestarted { shard, reason }.into_py_any(py),
         EngineEvent::Backpressure(remote_sender, penalty) => {
             RemoteBackpressure { remote_sender, penalty }.into_py_any(py)
         }
-        EngineEvent::Sfu(event) => sfu_event_to_python(py, event),
+        EngineEvent::Sfu(shard, event) => sfu_event_to_python(py, shard, event),
     }
 }
 
-fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
+fn sfu_event_to_python(py: Python<'_>, shard: usize, event: Event) -> PyResult<Py<PyAny>> {
     match event {
         Event::State(peer, state) => StateChanged { peer, state: state_name(state) }.into_py_any(py),
         Event::Quality(peer, quality) => {
@@ -61,7 +61,7 @@ fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
             LayersChanged { peer, mid: mid.to_string(), spatial, temporal, reason: reason_name(reason) }.into_py_any(py)
         }
         Event::Broken(peer, reason) => InvalidInput { peer, reason }.into_py_any(py),
-        Event::Speakers(room, speakers) => SpeakersChanged { room, speakers }.into_py_any(py),
+        Event::Speakers(room, speakers) => SpeakersChanged { shard, room, speakers }.into_py_any(py),
         Event::PipeSilent(pipe) => PipeSilent { pipe }.into_py_any(py),
         Event::PipeClosed(pipe) => PipeClosed { pipe }.into_py_any(py),
         Event::Channel(peer, label, is_open) => ChannelChanged { peer, label, is_open }.into_py_any(py),

@@ -1,4 +1,4 @@
-//! Events from the media thread to Python: a queue, and a file descriptor that is readable while the queue has entries.
+//! Events from the media threads to Python: a queue, and a file descriptor that is readable while the queue has entries.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -12,8 +12,10 @@ pub(crate) enum EngineEvent {
     Done(u64, String),
     /// Request that has failed, and the error in its description. None means that there is nothing to negotiate.
     Refused(u64, Option<String>),
-    Sfu(Event),
-    Fault(String),
+    /// Index of a shard, and an event of its SFU.
+    Sfu(usize, Event),
+    /// Index of a shard that has restarted, and the message of its panic.
+    Fault(usize, String),
     /// Sender at another node, as Python has encoded it, and the bytes by which that node is to throttle the sender.
     Backpressure(Vec<u8>, u64),
 }
@@ -52,7 +54,7 @@ impl EventQueue {
         let _ = rustix::io::read(&self.descriptor, &mut [0; 8]); // fails if the queue was emptied before
         let events = std::mem::take(&mut state.events);
         for event in &events {
-            if let EngineEvent::Sfu(Event::Data(peer, _, data)) = event {
+            if let EngineEvent::Sfu(_, Event::Data(peer, _, data)) = event {
                 state.unacknowledged.push((*peer, data.bytes.len()));
             }
         }

@@ -22,3 +22,9 @@ pub(crate) fn take_packets(received: &mut Vec<u8>, limit: usize, mut handle: imp
     received.drain(..at);
     Some(count)
 }
+
+/// Return the first packet in `received` if that packet is complete.
+pub(crate) fn first_packet(received: &[u8]) -> Option<&[u8]> {
+    let (&length, rest) = received.split_first_chunk()?;
+    rest.get(..usize::from(u16::from_be_bytes(length)))
+}

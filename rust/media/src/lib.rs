@@ -1,4 +1,4 @@
-//! The Python module `palaver.media._engine`, which runs the forwarding unit on its own thread. `_engine.pyi` documents it.
+//! The Python module `palaver.media._engine`, which runs the forwarding unit on its own threads. `_engine.pyi` documents it.
 // A test binary would have to link libpython for `engine`, so the Python tests cover that module, with real peers.
 #![cfg_attr(test, allow(dead_code))]
 
@@ -13,9 +13,11 @@ mod framing;
 #[cfg(test)]
 #[path = "../../lab/fuzz/checks/framing.rs"]
 mod fuzz;
+mod mailbox;
 mod reactor;
-mod send_pool;
+mod shards;
 mod sockets;
+mod steering;
 mod tcp;
 mod wakeups;
 

@@ -1,4 +1,5 @@
-//! The event loop of the media thread. It passes input from the network and from Python to the SFU, and restarts the SFU after a panic.
+//! The event loop of one shard. It passes input from the network, from other shards and from Python to the SFU, and restarts the SFU
+//! after a panic.
 //!
 //! Each source of work has a bounded share of a turn, and keeps the rest for the next turn, so that no source can starve the others.
 
@@ -12,20 +13,23 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Interest, Poll, Token};
-use palaver_datagrams::{Inbox, ReceivedDatagram};
+use palaver_datagrams::{DatagramSocket, Inbox, ReceivedDatagram};
 use palaver_sfu::{Datagram, PeerId, Protocol, Sfu};
 
 use crate::busy_time::BusyTime;
 use crate::data_window::DataWindows;
 use crate::events::{EngineEvent, EventQueue};
-use crate::send_pool::SendPool;
-use crate::sockets::{UdpTcpSocketPair, send_outbox};
-use crate::tcp::{PacketSink, TcpConnections};
-use crate::wakeups::WakeupCoalescer;
+use crate::mailbox::{Mail, Mailer};
+use crate::sockets::{Listener, send_outbox};
+use crate::steering::Steering;
+use crate::tcp::{ConnectionCount, PacketSink, TcpConnections};
+use crate::wakeups::{Input, WakeupCoalescer};
 
 pub(crate) const WAKER: Token = Token(0);
-/// `mio` token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
+/// `mio` token of the first UDP socket. The TCP listeners follow the UDP sockets.
 const FIRST_SOCKET: usize = 1;
+/// `mio` token of the first TCP connection.
+const FIRST_CONNECTION: usize = 1 << 24;
 /// Maximum number of `recvmmsg` batches read from a socket before timers and requests get their turn.
 const MAX_RECEIVE_BATCHES: usize = 2;
 /// Maximum number of batches of outgoing datagrams sent before more input is read.
@@ -44,6 +48,8 @@ pub(crate) struct ReactorCounters {
     pub(crate) forwarded: AtomicU64,
     pub(crate) udp_packets: AtomicU64,
     pub(crate) tcp_packets: AtomicU64,
+    /// Number of datagrams that were passed on to another shard.
+    pub(crate) redirected: AtomicU64,
     /// Size of all outgoing datagrams in bytes, without the headers of IP, UDP and TCP.
     pub(crate) bytes_sent: AtomicU64,
     pub(crate) busy_time: BusyTime,
@@ -51,71 +57,85 @@ pub(crate) struct ReactorCounters {
     pub(crate) pipe_bytes_received: AtomicU64,
 }
 
-/// Request from Python, to be run on the media thread.
+/// State that the reactors of all shards share.
+pub(crate) struct EngineState {
+    pub(crate) events: EventQueue,
+    pub(crate) steering: Steering,
+    pub(crate) tcp_count: ConnectionCount,
+}
+
+/// Request from Python, to be run on the thread of a shard.
 pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 
 pub(crate) struct Reactor {
     pub(crate) sfu: Sfu,
-    pub(crate) event_queue: Arc<EventQueue>,
+    pub(crate) engine: Arc<EngineState>,
+    pub(crate) counters: Arc<ReactorCounters>,
     pub(crate) is_closed: bool,
     poll: Poll,
-    sockets: Vec<UdpTcpSocketPair>,
+    sockets: Vec<DatagramSocket>,
+    listeners: Vec<Listener>,
     /// Whether each socket may have input, by its token minus `FIRST_SOCKET`. epoll does not report input again that was left unread.
     readable: Vec<bool>,
     /// Whether the last turn may have left jobs in the queue.
     has_jobs: bool,
+    /// Whether the last turn has left items in the mailbox.
+    has_mail: bool,
     swept_at: Instant,
     data_windows: DataWindows,
     inbox: Inbox,
+    /// Index of the shard of each datagram in `inbox`.
+    inbox_shards: Vec<usize>,
     wakeups: WakeupCoalescer,
     connections: TcpConnections,
-    send_pool: SendPool,
+    mailer: Mailer,
     jobs: Receiver<Job>,
-    counters: Arc<ReactorCounters>,
 }
 
 impl Reactor {
-    pub(crate) fn new(
-        sfu: Sfu,
-        event_queue: Arc<EventQueue>,
-        poll: Poll,
-        mut sockets: Vec<UdpTcpSocketPair>,
-        jobs: Receiver<Job>,
-        counters: Arc<ReactorCounters>,
-    ) -> io::Result<Self> {
-        for (index, pair) in sockets.iter_mut().enumerate() {
-            let token = FIRST_SOCKET + 2 * index;
-            poll.registry().register(&mut pair.udp.socket, Token(token), Interest::READABLE)?;
-            poll.registry().register(&mut pair.tcp, Token(token + 1), Interest::READABLE)?;
-        }
-        let connections = TcpConnections::new(FIRST_SOCKET + 2 * sockets.len());
-        let send_pool = SendPool::new(&sockets, &counters)?;
-        Ok(Self {
+    pub(crate) fn new(sfu: Sfu, poll: Poll, jobs: Receiver<Job>, mailer: Mailer, engine: Arc<EngineState>) -> Self {
+        Self {
+            connections: TcpConnections::new(FIRST_CONNECTION, sfu.shard()),
             sfu,
-            event_queue,
+            engine,
+            counters: Arc::default(),
             is_closed: false,
             poll,
-            readable: vec![false; 2 * sockets.len()],
+            sockets: Vec::new(),
+            listeners: Vec::new(),
+            readable: Vec::new(),
             has_jobs: false,
+            has_mail: false,
             swept_at: Instant::now(),
             data_windows: DataWindows::default(),
-            sockets,
             inbox: Inbox::default(),
+            inbox_shards: Vec::new(),
             wakeups: WakeupCoalescer::new(Instant::now()),
-            connections,
-            send_pool,
+            mailer,
             jobs,
-            counters,
-        })
+        }
     }
 
-    /// Run until a job sets `is_closed`. A panic not caused by a single peer ends all connections, and the SFU restarts at the same port.
+    /// Set the sockets that the reactor serves.
+    pub(crate) fn listen(&mut self, sockets: Vec<DatagramSocket>, listeners: Vec<Listener>) -> io::Result<()> {
+        (self.sockets, self.listeners) = (sockets, listeners);
+        self.readable = vec![false; self.sockets.len() + self.listeners.len()];
+        for (udp, token) in self.sockets.iter_mut().zip(FIRST_SOCKET..) {
+            self.poll.registry().register(&mut udp.socket, Token(token), Interest::READABLE)?;
+        }
+        for (listener, token) in self.listeners.iter_mut().zip(FIRST_SOCKET + self.sockets.len()..) {
+            self.poll.registry().register(&mut listener.tcp, Token(token), Interest::READABLE)?;
+        }
+        Ok(())
+    }
+
+    /// Run until a job sets `is_closed`. A panic not caused by a single peer ends the shard's connections, and its SFU restarts.
     pub(crate) fn run(mut self) {
         while !self.is_closed {
             if let Err(fault) = catch_unwind(AssertUnwindSafe(|| self.run_loop())) {
                 self.sfu.reset();
-                // Python fails all pending requests on this event. So it precedes the lost connections, which cause new requests.
-                self.event_queue.push(EngineEvent::Fault(panic_message(fault.as_ref())));
+                // Python fails the shard's pending requests on this event. So it precedes the lost connections, which cause new requests.
+                self.engine.events.push(EngineEvent::Fault(self.sfu.shard().index, panic_message(fault.as_ref())));
                 self.send();
                 std::thread::sleep(PAUSE_AFTER_PANIC);
             }
@@ -140,26 +160,24 @@ impl Reactor {
         {
             panic!("cannot poll the sockets: {error}");
         }
+        let started_at = Instant::now();
         for event in &*events {
             match event.token() {
                 WAKER => {}
-                Token(token) if token < FIRST_SOCKET + self.readable.len() => {
-                    self.readable[token - FIRST_SOCKET] = true
-                }
+                Token(token) if token < FIRST_CONNECTION => self.readable[token - FIRST_SOCKET] = true,
                 token => self.connections.mark_ready(token),
             }
         }
+        self.receive_mail(); // first, because these datagrams are older than the ones in the sockets
         for index in 0..self.sockets.len() {
-            let (udp, tcp) = (2 * index, 2 * index + 1);
-            if self.readable[udp] {
-                self.readable[udp] = self.receive_udp(index);
-            }
-            if self.readable[tcp] {
-                self.readable[tcp] =
-                    self.connections.accept(&self.sockets[index], self.poll.registry(), Instant::now());
-            }
+            self.readable[index] = self.readable[index] && self.receive_udp(index);
+        }
+        for (listener, is_readable) in self.listeners.iter().zip(&mut self.readable[self.sockets.len()..]) {
+            *is_readable = *is_readable
+                && self.connections.accept(listener, &self.engine.tcp_count, self.poll.registry(), Instant::now());
         }
         self.serve_tcp(Instant::now());
+        self.send_mail(); // other shards must not wait for a slow request
         self.has_jobs = self.run_jobs();
         self.send();
         let mut now = Instant::now();
@@ -167,12 +185,12 @@ impl Reactor {
             if self.sfu.deadline().is_none_or(|due| due > now) {
                 break;
             }
-            self.send_pool.send_in_parallel(&mut self.sfu, now);
             self.sfu.wake(now);
             self.send();
             now = Instant::now();
         }
-        let pause = self.wakeups.end_round(self.sfu.peer_count(), now);
+        self.engine.steering.update(self.sfu.shard(), self.sockets.iter());
+        let pause = self.wakeups.end_turn(self.sfu.peer_count(), started_at).saturating_duration_since(now);
         if !pause.is_zero() && !self.has_input() {
             let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
             let pause = pause.min(until_packets);
@@ -182,7 +200,7 @@ impl Reactor {
 
     /// Return whether an earlier turn may have left input or jobs.
     fn has_input(&self) -> bool {
-        self.has_jobs || self.readable.contains(&true) || self.connections.has_input()
+        self.has_jobs || self.has_mail || self.readable.contains(&true) || self.connections.has_input()
     }
 
     /// Run requests from Python for one turn's share of time. Return whether more may be waiting.
@@ -190,7 +208,7 @@ impl Reactor {
         let mut started_at = None;
         while let Ok(job) = self.jobs.try_recv() {
             let started_at = *started_at.get_or_insert_with(Instant::now);
-            self.wakeups.record(false);
+            self.wakeups.record(Input::Request);
             job(self);
             if started_at.elapsed() >= JOB_TIME {
                 return true;
@@ -201,15 +219,43 @@ impl Reactor {
 
     /// Record that Python has handled these data channel messages, each given by its sender and its size in bytes.
     pub(crate) fn acknowledge(&mut self, messages: &[(PeerId, usize)]) {
+        let shard = self.sfu.shard().index;
         for &(peer, size) in messages {
             self.sfu.acknowledge_data(peer, size);
-            self.data_windows.acknowledge(peer, |event| self.event_queue.push(EngineEvent::Sfu(event)));
+            self.data_windows.acknowledge(peer, |event| self.engine.events.push(EngineEvent::Sfu(shard, event)));
         }
     }
 
-    /// Read datagrams from a socket. Return whether more may be waiting.
+    /// Process one turn's share of what other shards have passed on.
+    fn receive_mail(&mut self) {
+        let items;
+        (items, self.has_mail) = self.mailer.take();
+        for mail in items {
+            match mail {
+                Mail::Datagram { from, to, bytes, arrived } => {
+                    let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes };
+                    self.wakeups.record(Input::of(&datagram));
+                    self.sfu.receive(&datagram, arrived);
+                }
+                Mail::Connection(connection) => self.connections.add(*connection, self.poll.registry()),
+                Mail::Message(message) => {
+                    self.wakeups.record(Input::Media);
+                    self.sfu.receive_message(message, Instant::now());
+                }
+            }
+        }
+    }
+
+    fn send_mail(&mut self) {
+        for message in self.sfu.take_messages() {
+            self.mailer.send(message.to, Mail::Message(message));
+        }
+        self.mailer.flush();
+    }
+
+    /// Read datagrams from a socket, and pass on those of other shards. Return whether more may be waiting.
     fn receive_udp(&mut self, index: usize) -> bool {
-        let socket = &self.sockets[index].udp;
+        let (socket, own_shard) = (&self.sockets[index], self.sfu.shard().index);
         for _ in 0..MAX_RECEIVE_BATCHES {
             match socket.receive(&mut self.inbox) {
                 Ok(()) => {}
@@ -217,11 +263,26 @@ impl Reactor {
                 Err(_) => continue, // an ICMP error about an earlier datagram
             }
             self.counters.udp_packets.fetch_add(self.inbox.iter().len() as u64, Relaxed);
-            for ReceivedDatagram { from, to, bytes } in self.inbox.iter() {
-                let to = SocketAddr::new(to, socket.bound().port());
-                let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes };
-                self.wakeups.record(datagram.is_control());
-                self.sfu.receive(&datagram, Instant::now());
+            let datagrams = || {
+                self.inbox.iter().map(|ReceivedDatagram { from, to, bytes }| Datagram {
+                    protocol: Protocol::Udp,
+                    from,
+                    to: SocketAddr::new(to, socket.bound().port()),
+                    bytes,
+                })
+            };
+            let (routes, arrived) = (self.sfu.shard().routes(), Instant::now());
+            self.inbox_shards.extend(datagrams().map(|datagram| routes.find(&datagram).unwrap_or(own_shard)));
+            drop(routes);
+            for (datagram, shard) in datagrams().zip(self.inbox_shards.drain(..)) {
+                self.wakeups.record(Input::of(&datagram));
+                if shard == own_shard {
+                    self.sfu.receive(&datagram, arrived);
+                } else {
+                    let Datagram { from, to, bytes, .. } = datagram;
+                    self.mailer.send(shard, Mail::Datagram { from, to, bytes: bytes.into(), arrived });
+                    self.counters.redirected.fetch_add(1, Relaxed);
+                }
             }
             if !self.inbox.is_full() {
                 return false;
@@ -233,7 +294,9 @@ impl Reactor {
     /// Read from the TCP connections, and close the ones that have timed out.
     fn serve_tcp(&mut self, now: Instant) {
         let mut sink = TcpSink { sfu: &mut self.sfu, wakeups: &mut self.wakeups, counters: &self.counters };
-        self.connections.receive(&mut sink, now);
+        for (shard, connection) in self.connections.receive(&mut sink, self.poll.registry(), now) {
+            self.mailer.send(shard, Mail::Connection(Box::new(connection)));
+        }
         if now.duration_since(self.swept_at) >= SWEEP_INTERVAL {
             self.swept_at = now;
             self.connections.sweep(&sink, now);
@@ -242,9 +305,10 @@ impl Reactor {
 
     /// Send the SFU's outgoing datagrams, and queue its events for Python. Datagrams that do not fit into the socket buffers are lost.
     fn send(&mut self) {
+        self.send_mail();
         if !self.sfu.outbox.is_empty() {
-            for pair in &self.sockets {
-                send_outbox(&pair.udp, &self.sfu.outbox);
+            for socket in &self.sockets {
+                send_outbox(socket, &self.sfu.outbox);
             }
             for (route, bytes) in self.sfu.outbox.iter().filter(|(route, _)| route.protocol != Protocol::Udp) {
                 self.connections.send(route.to, bytes);
@@ -252,8 +316,9 @@ impl Reactor {
             self.counters.bytes_sent.fetch_add(self.sfu.outbox.size() as u64, Relaxed);
             self.sfu.outbox.clear();
         }
+        let shard = self.sfu.shard().index;
         for event in self.sfu.events.drain(..) {
-            self.data_windows.push(event, |event| self.event_queue.push(EngineEvent::Sfu(event)));
+            self.data_windows.push(event, |event| self.engine.events.push(EngineEvent::Sfu(shard, event)));
         }
         self.counters.forwarded.store(self.sfu.forwarded(), Relaxed);
         self.counters.pipe_bytes_sent.store(self.sfu.pipe_traffic().sent, Relaxed);
@@ -271,12 +336,17 @@ struct TcpSink<'a> {
 impl PacketSink for TcpSink<'_> {
     fn receive(&mut self, datagram: &Datagram<'_>) {
         self.counters.tcp_packets.fetch_add(1, Relaxed);
-        self.wakeups.record(datagram.is_control());
+        self.wakeups.record(Input::of(datagram));
         self.sfu.receive(datagram, Instant::now());
     }
 
     fn is_peer(&self, address: SocketAddr) -> bool {
         self.sfu.has_peer_at(Protocol::Tcp, address)
+    }
+
+    fn other_shard(&self, datagram: &Datagram<'_>) -> Option<usize> {
+        let shard = self.sfu.shard();
+        shard.routes().find(datagram).filter(|&index| index != shard.index)
     }
 }
 
@@ -292,19 +362,15 @@ mod tests {
     use std::sync::mpsc::{Sender, channel};
 
     use super::*;
+    use crate::shards::Shards;
     use crate::sockets;
     use crate::tcp::{ACCEPTS_PER_TURN, STEPS_PER_CONNECTION};
 
     /// Return a reactor on loopback, its address, and the sender of its jobs.
     fn reactor() -> io::Result<(Reactor, SocketAddr, Sender<Job>)> {
-        let sockets = sockets::open(&[Ipv4Addr::LOCALHOST.into()], &[], 0)?;
-        let (address, (jobs, inbox)) = (sockets[0].advertised[0], channel());
-        let sfu = Sfu::new(sockets::candidates(&sockets)).expect("a certificate");
-        Ok((
-            Reactor::new(sfu, Arc::new(EventQueue::new()?), Poll::new()?, sockets, inbox, Arc::default())?,
-            address,
-            jobs,
-        ))
+        let sockets = sockets::open(&[Ipv4Addr::LOCALHOST.into()], &[], 0, 1)?;
+        let (address, (jobs, inbox)) = (sockets[0].udp[0].bound(), channel());
+        Ok((Reactor { jobs: inbox, ..Shards::new(sockets)?.1.remove(0) }, address, jobs))
     }
 
     /// Run turns until `count` has reached `total`, and return its largest increase in one turn.

@@ -16,17 +16,23 @@ const BIND_ATTEMPTS: usize = 16;
 /// Length of the IPv6 prefix that a single host usually has, in bits (RFC 7421).
 const DEFAULT_IPV6_PREFIX: u8 = 64;
 
-/// UDP and TCP socket of one local address.
-pub(crate) struct UdpTcpSocketPair {
-    pub(crate) udp: DatagramSocket,
+/// Sockets of one local address.
+pub(crate) struct AddressSockets {
+    /// UDP socket of each shard, in the order in which they were bound, by which the kernel numbers them.
+    pub(crate) udp: Vec<DatagramSocket>,
+    pub(crate) listener: Listener,
+}
+
+/// TCP listener of one local address.
+pub(crate) struct Listener {
     pub(crate) tcp: TcpListener,
-    /// Addresses that are advertised to peers as ICE candidates for these sockets.
+    /// Addresses that are advertised to peers as ICE candidates for the local address.
     pub(crate) advertised: Vec<SocketAddr>,
     /// Length of the IPv6 prefix whose TCP connections count as those of one host, in bits, from 1 to 128.
     pub(crate) ipv6_prefix: u8,
 }
 
-impl UdpTcpSocketPair {
+impl Listener {
     /// Advertise `port` in place of the bound port, for a NAT that changes the port's number.
     pub(crate) fn advertise_port(&mut self, port: u16) {
         self.advertised.iter_mut().for_each(|address| address.set_port(port));
@@ -34,12 +40,17 @@ impl UdpTcpSocketPair {
 }
 
 /// Bind UDP and TCP sockets to `port` at each of `addresses`. Peers are told the `advertised` addresses (NAT), if there are any.
-pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
+pub(crate) fn open(
+    addresses: &[IpAddr],
+    advertised: &[IpAddr],
+    port: u16,
+    shards: usize,
+) -> io::Result<Vec<AddressSockets>> {
     let wanted = bindings(addresses, advertised);
     let mut attempts = if port == 0 { BIND_ATTEMPTS } else { 1 };
     loop {
         attempts -= 1;
-        match open_all(&wanted, port) {
+        match open_all(&wanted, port, shards) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && attempts > 0 => {}
             result => return result,
         }
@@ -66,24 +77,29 @@ fn bindings(addresses: &[IpAddr], advertised: &[IpAddr]) -> Vec<(IpAddr, Vec<IpA
     chosen.chain(wildcards).collect()
 }
 
-fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
+fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16, shards: usize) -> io::Result<Vec<AddressSockets>> {
     let mut sockets = Vec::new();
     for (at, advertised) in wanted {
-        let udp = bind(SocketAddr::new(*at, port), Type::DGRAM)?;
-        udp.set_recv_buffer_size(BUFFER_BYTES)?;
-        udp.set_send_buffer_size(BUFFER_BYTES)?;
-        let udp = DatagramSocket::new(UdpSocket::from_std(udp.into()))?;
-        port = udp.bound().port();
-        let tcp = bind(SocketAddr::new(*at, port), Type::STREAM)?;
+        let mut udp = Vec::new();
+        for shard in 0..shards {
+            // The first socket becomes shareable only after its `bind`, which must fail if another node has the port.
+            let socket = bind(SocketAddr::new(*at, port), Type::DGRAM, shard > 0)?;
+            socket.set_reuse_port(shards > 1)?;
+            socket.set_recv_buffer_size(BUFFER_BYTES)?;
+            socket.set_send_buffer_size(BUFFER_BYTES)?;
+            udp.push(DatagramSocket::new(UdpSocket::from_std(socket.into()))?);
+            port = udp[0].bound().port();
+        }
+        let tcp = bind(SocketAddr::new(*at, port), Type::STREAM, false)?;
         tcp.listen(BACKLOG)?;
         let advertised = advertised.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
         let tcp = TcpListener::from_std(tcp.into());
-        sockets.push(UdpTcpSocketPair { udp, tcp, advertised, ipv6_prefix: DEFAULT_IPV6_PREFIX });
+        sockets.push(AddressSockets { udp, listener: Listener { tcp, advertised, ipv6_prefix: DEFAULT_IPV6_PREFIX } });
     }
     Ok(sockets)
 }
 
-fn bind(at: SocketAddr, kind: Type) -> io::Result<Socket> {
+fn bind(at: SocketAddr, kind: Type, shares_port: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(at), kind, None)?;
     if at.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -91,15 +107,16 @@ fn bind(at: SocketAddr, kind: Type) -> io::Result<Socket> {
     if kind == Type::STREAM {
         socket.set_reuse_address(true)?; // connections of a previous process may still be closing
     }
+    socket.set_reuse_port(shares_port)?;
     socket.set_nonblocking(true)?;
     socket.bind(&at.into())?;
     Ok(socket)
 }
 
 /// Return the ICE candidates of the node: UDP first, then TCP for peers that UDP does not reach.
-pub(crate) fn candidates(sockets: &[UdpTcpSocketPair]) -> Vec<Candidate> {
+pub(crate) fn candidates(sockets: &[AddressSockets]) -> Vec<Candidate> {
     let mut distinct = Vec::new(); // several local addresses can share an advertised one
-    for &address in sockets.iter().flat_map(|pair| &pair.advertised) {
+    for &address in sockets.iter().flat_map(|local| &local.listener.advertised) {
         if !distinct.contains(&address) {
             distinct.push(address);
         }

@@ -2,23 +2,27 @@
 //!
 //! Anybody can connect. A connection is *pending* until the SFU has accepted an ICE connectivity check from it, which needs the password
 //! from an SDP of the node. Pending connections have tight limits of their own, so they cannot displace the connections of peers.
+//!
+//! The first shard accepts all connections. A pending connection moves to another shard when a check names a peer of that shard.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
-use palaver_sfu::{Datagram, Protocol};
+use palaver_sfu::{Datagram, Protocol, Shard};
 
-use crate::framing::take_packets;
-use crate::sockets::UdpTcpSocketPair;
+use crate::framing::{first_packet, take_packets};
+use crate::sockets::Listener;
 
-/// Maximum number of connections. A further one replaces a pending connection, or is closed at once if there is none.
+/// Maximum number of connections of all shards. A further one replaces a pending connection, or is closed at once if there is none.
 const MAX_CONNECTIONS: usize = 4096;
-/// Maximum number of pending connections. A further one replaces the oldest of the host that has the most.
+/// Maximum number of pending connections at the first shard, and at all other shards together. A further one replaces the oldest of the
+/// host that has the most.
 const MAX_PENDING: usize = 256;
 /// Time after which a pending connection is closed. Peers send a connectivity check as soon as they are connected.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,9 +48,17 @@ pub(crate) trait PacketSink {
 
     /// Return whether a peer has passed an ICE connectivity check from this address.
     fn is_peer(&self, address: SocketAddr) -> bool;
+
+    /// Return the index of the shard that has to process a packet, if that is another one.
+    fn other_shard(&self, datagram: &Datagram<'_>) -> Option<usize>;
 }
 
-struct Connection {
+/// Counter of the connections of all shards, each of which holds a reference.
+#[derive(Default)]
+pub(crate) struct ConnectionCount(Arc<()>);
+
+pub(crate) struct Connection {
+    _counted: Arc<()>,
     socket: TcpStream,
     from: SocketAddr,
     /// IPv4 address or IPv6 prefix of `from`.
@@ -70,16 +82,18 @@ pub(crate) struct TcpConnections {
     /// Connections that may have input, served round-robin. epoll does not report input again that was left unread.
     ready: VecDeque<Token>,
     next_token: usize,
+    max_pending: usize,
 }
 
 impl TcpConnections {
-    pub(crate) fn new(first_token: usize) -> Self {
+    pub(crate) fn new(first_token: usize, shard: &Shard) -> Self {
         Self {
             by_token: HashMap::new(),
             by_address: HashMap::new(),
             pending: PendingConnections::default(),
             ready: VecDeque::new(),
             next_token: first_token,
+            max_pending: if shard.index == 0 { MAX_PENDING } else { MAX_PENDING.div_ceil(shard.count - 1) },
         }
     }
 
@@ -89,40 +103,56 @@ impl TcpConnections {
     }
 
     /// Accept one turn's share of new connections. Return whether more may be waiting.
-    pub(crate) fn accept(&mut self, pair: &UdpTcpSocketPair, registry: &Registry, now: Instant) -> bool {
+    pub(crate) fn accept(
+        &mut self,
+        listener: &Listener,
+        count: &ConnectionCount,
+        registry: &Registry,
+        now: Instant,
+    ) -> bool {
         for _ in 0..ACCEPTS_PER_TURN {
-            let (mut socket, from) = match pair.tcp.accept() {
+            let (socket, from) = match listener.tcp.accept() {
                 Ok(accepted) => accepted,
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
                 Err(_) => return false, // none is left, or no file descriptor is free; the next connection attempt leads here again
             };
-            if self.pending.count >= MAX_PENDING || self.by_token.len() >= MAX_CONNECTIONS {
+            if Arc::strong_count(&count.0) > MAX_CONNECTIONS {
                 let Some(replaced) = self.pending.next_to_replace() else { continue };
                 self.close(replaced);
             }
-            let token = Token(self.next_token);
-            self.next_token += 1;
-            if registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE).is_err() {
-                continue;
-            }
             let _ = socket.set_nodelay(true); // an optimization only
-            let host = host(from, pair.ipv6_prefix);
             let connection = Connection {
+                _counted: count.0.clone(),
                 socket,
                 from,
-                host,
-                to: pair.advertised[0],
+                host: host(from, listener.ipv6_prefix),
+                to: listener.advertised[0],
                 received: Vec::new(),
                 unsent: Vec::new(),
                 expires_at: now + PENDING_TIMEOUT,
                 pending_packets: Some(0),
                 is_ready: false,
             };
-            self.by_token.insert(token, connection);
-            self.by_address.insert(from, token);
-            self.pending.insert(host, token);
+            self.add(connection, registry);
         }
         true
+    }
+
+    /// Take a pending connection, which is new or comes from another shard.
+    pub(crate) fn add(&mut self, mut connection: Connection, registry: &Registry) {
+        if self.pending.count >= self.max_pending
+            && let Some(replaced) = self.pending.next_to_replace()
+        {
+            self.close(replaced);
+        }
+        let token = Token(self.next_token);
+        self.next_token += 1;
+        // A new registration reports that the socket is writable, which also leads to the packets that the connection has buffered.
+        if registry.register(&mut connection.socket, token, Interest::READABLE | Interest::WRITABLE).is_ok() {
+            self.by_address.insert(connection.from, token);
+            self.pending.insert(connection.host, token);
+            self.by_token.insert(token, connection);
+        }
     }
 
     /// Queue a connection that epoll has reported for `receive`.
@@ -138,14 +168,19 @@ impl TcpConnections {
         !self.ready.is_empty()
     }
 
-    /// Read one turn's share of packets from the ready connections.
-    pub(crate) fn receive(&mut self, sink: &mut impl PacketSink, now: Instant) {
-        let mut steps_left = STEPS_PER_TURN;
+    /// Read one turn's share of packets from the ready connections. Return the connections that move, each with its new shard.
+    pub(crate) fn receive(
+        &mut self,
+        sink: &mut impl PacketSink,
+        registry: &Registry,
+        now: Instant,
+    ) -> Vec<(usize, Connection)> {
+        let (mut steps_left, mut moving) = (STEPS_PER_TURN, Vec::new());
         for _ in 0..self.ready.len() {
             if steps_left < STEPS_PER_CONNECTION {
-                return;
+                break;
             }
-            let Some(token) = self.ready.pop_front() else { return };
+            let Some(token) = self.ready.pop_front() else { break };
             let Some(connection) = self.by_token.get_mut(&token) else { continue };
             connection.is_ready = false;
             let mut steps = 0;
@@ -157,10 +192,14 @@ impl TcpConnections {
             }
             if outcome.is_err() || connection.pending_packets.is_some_and(|count| count >= MAX_PENDING_PACKETS) {
                 self.close(token);
+            } else if let Ok(Some(shard)) = outcome {
+                let _ = registry.deregister(&mut connection.socket); // on failure, this shard ignores the socket's events
+                moving.extend(self.remove(token).map(|connection| (shard, connection)));
             } else if steps == STEPS_PER_CONNECTION {
                 self.mark_ready(token);
             }
         }
+        moving
     }
 
     pub(crate) fn send(&mut self, to: SocketAddr, packet: &[u8]) {
@@ -188,20 +227,33 @@ impl TcpConnections {
     }
 
     fn close(&mut self, token: Token) {
-        let Some(connection) = self.by_token.remove(&token) else { return };
+        drop(self.remove(token));
+    }
+
+    fn remove(&mut self, token: Token) -> Option<Connection> {
+        let connection = self.by_token.remove(&token)?;
         self.pending.remove(connection.host, token);
         if self.by_address.get(&connection.from) == Some(&token) {
             self.by_address.remove(&connection.from);
         }
+        Some(connection)
     }
 }
 
 impl Connection {
     /// Pass packets to `sink` until the socket is empty or `steps` has reached `STEPS_PER_CONNECTION`. An error ends the connection.
-    fn read(&mut self, steps: &mut usize, sink: &mut impl PacketSink, now: Instant) -> io::Result<()> {
+    /// Return the index of another shard if the connection is pending, and its next packet is for that shard.
+    fn read(&mut self, steps: &mut usize, sink: &mut impl PacketSink, now: Instant) -> io::Result<Option<usize>> {
         let (from, to) = (self.from, self.to);
         let mut scratch = [0; READ_BYTES];
         loop {
+            if self.pending_packets.is_some()
+                && !sink.is_peer(from)
+                && let Some(bytes) = first_packet(&self.received)
+                && let Some(shard) = sink.other_shard(&Datagram { protocol: Protocol::Tcp, from, to, bytes })
+            {
+                return Ok(Some(shard));
+            }
             let before = *steps;
             let handle = |bytes: &[u8]| {
                 *steps += 1;
@@ -215,7 +267,7 @@ impl Connection {
                 None => {}
             }
             if *steps == STEPS_PER_CONNECTION {
-                return Ok(());
+                return Ok(None);
             }
             *steps += 1;
             match self.socket.read(&mut scratch) {
@@ -224,7 +276,7 @@ impl Connection {
                     self.received.reserve_exact(count);
                     self.received.extend_from_slice(&scratch[..count]);
                 }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -290,7 +342,8 @@ mod tests {
     /// Listener on loopback. Each connection is accepted before the next one is made, so tokens count the connections from 0.
     struct Port {
         poll: Poll,
-        pair: UdpTcpSocketPair,
+        listener: Listener,
+        count: ConnectionCount,
         connections: TcpConnections,
         sink: Sink,
         now: Instant,
@@ -310,22 +363,34 @@ mod tests {
         fn is_peer(&self, address: SocketAddr) -> bool {
             self.peers.contains(&address)
         }
+
+        fn other_shard(&self, _: &Datagram<'_>) -> Option<usize> {
+            None
+        }
     }
 
     impl Port {
         fn new() -> Self {
-            let pair = sockets::open(&[Ipv4Addr::LOCALHOST.into()], &[], 0).expect("a free port").remove(0);
-            let (poll, connections) = (Poll::new().expect("epoll"), TcpConnections::new(0));
-            Self { poll, pair, connections, sink: Sink::default(), now: Instant::now() }
+            let listener =
+                sockets::open(&[Ipv4Addr::LOCALHOST.into()], &[], 0, 1).expect("a free port").remove(0).listener;
+            let (poll, connections) = (Poll::new().expect("epoll"), TcpConnections::new(0, &Shard::default()));
+            Self {
+                poll,
+                listener,
+                count: ConnectionCount::default(),
+                connections,
+                sink: Sink::default(),
+                now: Instant::now(),
+            }
         }
 
         fn connect(&mut self, is_peer: bool, bytes: &[u8]) -> Client {
-            let mut client = Client::connect(self.pair.advertised[0]).expect("a listener");
+            let mut client = Client::connect(self.listener.advertised[0]).expect("a listener");
             client.write_all(bytes).expect("space in the socket");
             self.sink.peers.extend(client.local_addr().ok().filter(|_| is_peer));
             let before = self.connections.next_token;
             while self.connections.next_token == before {
-                self.connections.accept(&self.pair, self.poll.registry(), self.now);
+                self.connections.accept(&self.listener, &self.count, self.poll.registry(), self.now);
             }
             client
         }
@@ -335,7 +400,7 @@ mod tests {
             let mut events = Events::with_capacity(1024);
             self.poll.poll(&mut events, Some(Duration::ZERO)).expect("epoll");
             events.iter().for_each(|event| self.connections.mark_ready(event.token()));
-            self.connections.receive(&mut self.sink, self.now);
+            self.connections.receive(&mut self.sink, self.poll.registry(), self.now);
             std::mem::take(&mut self.sink.senders)
         }
 

@@ -149,7 +149,8 @@ struct Probe {
 /// Transport-wide sequence number and departure time that a packet carries to its receiver.
 #[derive(Clone, Copy)]
 pub(crate) struct TransportSequenceStamp {
-    pub(crate) seq: u16,
+    /// Sequence number, or None for a packet that the receiver is not to report.
+    pub(crate) seq: Option<u16>,
     /// Time in seconds as a fixed-point number with 18 fractional bits, of which the lower 24 bits are sent (abs-send-time).
     pub(crate) time: u32,
 }
@@ -200,7 +201,7 @@ impl BandwidthEstimator {
     /// Return the transport-wide sequence number and abs-send-time for a packet that is sent now.
     pub(crate) fn stamp(&self, now: Instant) -> TransportSequenceStamp {
         let time = (self.micros(now) << 18) / SECOND;
-        TransportSequenceStamp { seq: self.next_seq() as u16, time: time as u32 & 0xff_ffff }
+        TransportSequenceStamp { seq: Some(self.next_seq() as u16), time: time as u32 & 0xff_ffff }
     }
 
     fn next_seq(&self) -> u64 {

@@ -6,6 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use str0m::channel::{ChannelData, ChannelId};
@@ -14,6 +15,7 @@ use crate::leaky_bucket::LeakyBucket;
 use crate::peer::PeerId;
 use crate::peers::Peers;
 use crate::sfu::Event;
+use crate::shard::Shard;
 
 /// Maximum size of a message in either direction, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: u32 = 64 << 10;
@@ -152,14 +154,16 @@ impl PeerDataChannels {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct DataChannels {
     by_peer: HashMap<PeerId, PeerDataChannels>,
-    /// Total size of the messages that the application has not acknowledged, in bytes.
-    unhandled: usize,
+    shard: Shard,
 }
 
 impl DataChannels {
+    pub(crate) fn new(shard: Shard) -> Self {
+        Self { by_peer: HashMap::new(), shard }
+    }
+
     pub(crate) fn opened(
         &mut self,
         peer: PeerId,
@@ -189,13 +193,14 @@ impl DataChannels {
     /// Return whether to drop a peer's data channel packets for now, as backpressure. The peer's SCTP retransmits and slows down.
     pub(crate) fn is_paused(&self, peer: PeerId, now: Instant) -> bool {
         let Some(channels) = self.by_peer.get(&peer) else { return false };
-        let has_backlog = self.unhandled >= MAX_UNHANDLED_BYTES && channels.unhandled >= RESERVED_UNHANDLED_BYTES;
+        let has_backlog = channels.unhandled >= RESERVED_UNHANDLED_BYTES
+            && self.shard.unhandled_bytes().load(Relaxed) >= MAX_UNHANDLED_BYTES;
         has_backlog || channels.rate.exceeds(BURST, now)
     }
 
     /// Record that the application has handled a message of `size` bytes. The peer may be gone, and the SFU may have been reset since.
     pub(crate) fn acknowledge(&mut self, peer: PeerId, size: usize) {
-        self.unhandled = self.unhandled.saturating_sub(size + UNHANDLED_COST);
+        self.shard.unhandled_bytes().fetch_sub(size + UNHANDLED_COST, Relaxed);
         if let Some(channels) = self.by_peer.get_mut(&peer) {
             channels.unhandled = channels.unhandled.saturating_sub(size + UNHANDLED_COST);
         }
@@ -213,7 +218,7 @@ impl DataChannels {
         let label = label.clone();
         channels.charge(data.data.len() as u64 + MESSAGE_COST, now);
         channels.unhandled += data.data.len() + UNHANDLED_COST;
-        self.unhandled += data.data.len() + UNHANDLED_COST;
+        self.shard.unhandled_bytes().fetch_add(data.data.len() + UNHANDLED_COST, Relaxed);
         Some(Event::Data(peer, label, DataMessage { is_text: !data.binary, bytes: data.data }))
     }
 
@@ -228,8 +233,9 @@ impl DataChannels {
         now: Instant,
     ) -> (Vec<Event>, u64) {
         let mut events = Vec::new();
-        let mut longest_queue = 0;
-        for &id in to {
+        let (mut longest_queue, mut own_receivers) = (0, 0);
+        for &id in to.iter().filter(|&&id| self.shard.owns(id)) {
+            own_receivers += 1;
             let channels = self.by_peer.get(&id).map_or(&[][..], |channels| &channels.open);
             if let Some(channel) = channels.iter().rev().find(|channel| channel.label == label)
                 && let Some(peer) = peers.get(id)
@@ -247,7 +253,8 @@ impl DataChannels {
         let (size, further_receivers) =
             (data.bytes.len() as u64, (to.len() as u64).saturating_sub(FULL_RATE_RECEIVERS));
         let fan_out = (size + MESSAGE_COST) * further_receivers / FULL_RATE_RECEIVERS;
-        (events, size * (longest_queue / QUEUE_STEP) as u64 + fan_out)
+        let own_share = fan_out * own_receivers / to.len().max(1) as u64; // each shard charges for its own receivers
+        (events, size * (longest_queue / QUEUE_STEP) as u64 + own_share)
     }
 
     /// Charge bytes to a sender's rate limit, in addition to the messages that it has sent.

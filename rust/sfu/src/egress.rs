@@ -48,6 +48,8 @@ pub(crate) struct Egress {
     ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
     audio_queue: VecDeque<QueuedPacket>,
     video_queue: VideoQueue,
+    /// Whether the peer has ever been subscribed to a video that was being sent.
+    has_video: bool,
     retransmissions: VecDeque<(Mid, u64)>,
     estimator: BandwidthEstimator,
     pacer: Pacer,
@@ -115,6 +117,7 @@ impl Egress {
             ciphers: None,
             audio_queue: VecDeque::new(),
             video_queue: VideoQueue::default(),
+            has_video: false,
             retransmissions: VecDeque::new(),
             estimator: BandwidthEstimator::new(now),
             pacer: Pacer::new(now),
@@ -214,11 +217,6 @@ impl Egress {
         }
     }
 
-    /// Return the approximate number of queued packets that the pacer allows at once.
-    pub(crate) fn sendable_packets(&self, now: Instant) -> usize {
-        self.pacer.allowance(self.pace(now), now).min(self.video_queue.len + self.retransmissions.len())
-    }
-
     pub(crate) fn is_busy(&mut self, now: Instant) -> bool {
         self.video_queue.len > 0 || !self.retransmissions.is_empty() || self.estimator.is_probing(now)
     }
@@ -227,14 +225,16 @@ impl Egress {
         let QueuedPacket { mid, packet, forwarding } = queued;
         let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
-        let (stamp, ends_frame) = (self.estimator.stamp(now), forwarding.marker || packet.is_audio());
+        let (mut stamp, ends_frame) = (self.estimator.stamp(now), forwarding.marker || packet.is_audio());
+        // Only video adapts to the estimate, and the reports about audio alone would be nearly half as many as its packets.
+        stamp.seq.take_if(|_| !self.has_video);
         let written =
             outbox.write(route, |scratch, out| stream.send(packet, forwarding, stamp, encryptor, scratch, out))?;
         // A report between the packets of a frame would split the frame into two messages to the kernel.
         if ends_frame {
             outbox.write(route, |_, out| stream.sender_report(now).map(|report| encryptor.encrypt_rtcp(&report, out)));
         }
-        let has_feedback = stream.has_transport_feedback();
+        let has_feedback = stream.has_transport_feedback() && self.has_video;
         self.record_sent(written.size, has_feedback, now);
         self.keep_for_probes(mid, &written);
         Some(())
@@ -285,6 +285,7 @@ impl Egress {
     /// Choose the quality of each video, as a position in `VideoDemand::steps` from 1, or 0 for no video. `audio` and `needed` are the
     /// current bitrates of all audio and of all video, in bits per second.
     pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
+        self.has_video |= !demands.is_empty();
         let has_feedback = self.streams.values().any(OutgoingRtpStream::has_transport_feedback);
         let mut budget = if has_feedback {
             self.estimator.budget(audio + needed, now)

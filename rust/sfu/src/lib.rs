@@ -5,7 +5,7 @@
 //! `events`:
 //!
 //! ```text
-//! let mut sfu = Sfu::new(candidates)?;
+//! let mut sfu = Sfu::new(candidates, Shard::default())?;
 //! let answer = sfu.answer(peer, &offer, now)?;    // the first offer creates the peer
 //! sfu.subscribe(source, subscriber, now);         // forward the source to this section
 //! sfu.receive(&Datagram { … }, now);              // for each datagram that has arrived
@@ -15,6 +15,9 @@
 //! str0m does ICE, DTLS and SDP, and decrypts what publishers send. This crate rewrites, encrypts and paces the packets for subscribers:
 //! `tracks` knows which section receives which track, and `egress` queues all media towards one peer. `pipe` carries tracks
 //! between nodes.
+//!
+//! A node runs one SFU on each media thread, as a `Shard`. The caller then passes each datagram to the shard that `Routes` names, each
+//! request to the shard of its peer, and the result of `take_messages` to the other shards.
 
 mod applied_sections;
 mod bandwidth;
@@ -56,6 +59,8 @@ mod quality;
 mod rtcp;
 mod rtp_rewriter;
 mod sfu;
+mod shard;
+mod shard_pipes;
 mod speakers;
 mod srtp;
 mod stream;
@@ -68,9 +73,11 @@ pub use outbox::{Outbox, TransportTuple};
 pub use peer::{PeerId, State};
 pub use pipe::{PipeTraffic, piped_source};
 pub use pipe_channel::PipeEnd;
-pub use pipe_format::PipeId;
+pub use pipe_format::{FIRST_BYTE as PIPE_FIRST_BYTE, PipeId};
 pub use quality::Quality;
-pub use sfu::{Datagram, Event, NegotiationError, SendBatch, Sfu};
+pub use sfu::{Datagram, Event, NegotiationError, Sfu};
+pub use shard::{RouteKey, Routes, Shard};
+pub use shard_pipes::ShardMessage;
 pub use str0m::media::{MediaKind, Mid};
 pub use str0m::net::{Protocol, TcpType};
 pub use str0m::{Candidate, RtcError};

@@ -33,10 +33,4 @@ impl Pacer {
     pub(crate) fn allows_packet(&self, now: Instant) -> bool {
         self.next_packet <= now
     }
-
-    /// Return the approximate number of full-size packets (1,200 bytes) that the pacer allows now.
-    pub(crate) fn allowance(&self, pace: PacingLimits, now: Instant) -> usize {
-        let Some(idle) = now.checked_duration_since(self.next_packet) else { return 0 };
-        1 + (idle.min(pace.burst).as_secs_f64() * pace.rate / PACKET_BITS) as usize
-    }
 }

@@ -16,8 +16,6 @@ const G722_CLOCK: u32 = 8_000;
 /// Size of the block header of a redundant audio payload, in bytes. The header of the primary payload has one byte.
 const RED_BLOCK_HEADER: usize = 4;
 
-// The alignment keeps the reference count of an `Arc<Packet>`, which all sending threads change, out of the cache lines that they read.
-#[repr(align(64))]
 #[derive(Clone)]
 pub(crate) struct Packet {
     pub(crate) source: Section,

@@ -7,6 +7,8 @@ use foldhash::{HashMap, HashSet};
 use str0m::net::Protocol;
 
 use crate::peer::PeerId;
+use crate::sfu::is_stun;
+use crate::shard::{RouteKey, Shard};
 use crate::stun::local_ufrag;
 
 /// Maximum number of source addresses of one peer, which may try several and change networks. A new address replaces the oldest.
@@ -17,9 +19,10 @@ const MAX_NEW_ADDRESSES: usize = 256;
 /// Protocol and source address of a datagram.
 type SourceAddress = (Protocol, SocketAddr);
 
-/// Peers by local ICE username fragment and by remote address.
+/// Peers by local ICE username fragment and by remote address. Keeps the routes to its shard up to date.
 #[derive(Default)]
 pub(crate) struct PeerDemux {
+    shard: Shard,
     by_ufrag: HashMap<Vec<u8>, PeerId>,
     by_address: HashMap<SourceAddress, PeerId>,
     by_peer: HashMap<PeerId, PeerAddresses>,
@@ -34,12 +37,17 @@ struct PeerAddresses {
 }
 
 impl PeerDemux {
+    pub(crate) fn new(shard: Shard) -> Self {
+        Self { shard, ..Self::default() }
+    }
+
     /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
     pub(crate) fn set_ufrag(&mut self, ufrag: String, id: PeerId) {
         let (known, ufrag) = (self.by_peer.entry(id).or_default(), ufrag.into_bytes());
         if known.ufrag != ufrag {
             self.by_ufrag.remove(&known.ufrag);
-            known.ufrag.clone_from(&ufrag);
+            self.shard.remove_route(&RouteKey::Ufrag(std::mem::replace(&mut known.ufrag, ufrag.clone())));
+            self.shard.add_route(RouteKey::Ufrag(ufrag.clone()));
             known.admitted.clear();
             self.by_ufrag.insert(ufrag, id);
         }
@@ -50,7 +58,9 @@ impl PeerDemux {
     pub(crate) fn find(&self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<(PeerId, bool)> {
         let known = self.by_address.get(&(protocol, from)).copied();
         let id = local_ufrag(bytes).and_then(|ufrag| self.by_ufrag.get(ufrag).copied()).or(known)?;
-        Some((id, known == Some(id)))
+        // A peer of another shard may have taken the address over, so that this peer has to authenticate there again.
+        let is_routed = || self.shard.routes().get(&RouteKey::Address(protocol, from)) == Some(self.shard.index);
+        Some((id, known == Some(id) && (!is_stun(bytes) || is_routed())))
     }
 
     pub(crate) fn contains(&self, protocol: Protocol, from: SocketAddr) -> bool {
@@ -66,6 +76,7 @@ impl PeerDemux {
     /// Add a source address of a peer, after the peer has authenticated there.
     pub(crate) fn admit(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
         let address = (protocol, from);
+        self.shard.add_route(RouteKey::Address(protocol, from));
         if let Some(before) = self.by_address.insert(address, id)
             && let Some(known) = self.by_peer.get_mut(&before)
         {
@@ -78,12 +89,13 @@ impl PeerDemux {
             && let Some(oldest) = known.addresses.pop_front()
         {
             self.by_address.remove(&oldest);
+            self.shard.remove_route(&RouteKey::Address(oldest.0, oldest.1));
         }
     }
 
     /// Add the target address of one of the node's own connectivity checks, so that responses are routed. Skip an address already in use.
     pub(crate) fn expect(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
-        if !self.contains(protocol, from) {
+        if self.shard.routes().get(&RouteKey::Address(protocol, from)).is_none() {
             self.admit(protocol, from, id);
         }
     }
@@ -91,8 +103,10 @@ impl PeerDemux {
     pub(crate) fn forget(&mut self, id: PeerId) {
         let Some(known) = self.by_peer.remove(&id) else { return };
         self.by_ufrag.remove(&known.ufrag);
-        for address in known.addresses {
-            self.by_address.remove(&address);
+        self.shard.remove_route(&RouteKey::Ufrag(known.ufrag));
+        for (protocol, from) in known.addresses {
+            self.by_address.remove(&(protocol, from));
+            self.shard.remove_route(&RouteKey::Address(protocol, from));
         }
     }
 }
@@ -130,6 +144,24 @@ mod tests {
         assert_eq!(found(&demux, 1), Some(8));
         demux.forget(8);
         assert!(demux.by_address.is_empty() && demux.by_peer.is_empty());
+    }
+
+    #[test]
+    fn an_address_is_routed_to_the_shard_whose_peer_has_authenticated_there_last() {
+        let shards = Shard::group(2);
+        let [mut first, mut second] = [0, 1].map(|index| PeerDemux::new(shards[index].clone()));
+        let route = || shards[0].routes().get(&RouteKey::Address(Protocol::Udp, at(1)));
+        let check = [&[0; 20][..], b"\0\x06\0\x09node:peer"].concat();
+        first.set_ufrag("node".to_owned(), 2);
+        first.admit(Protocol::Udp, at(1), 2);
+        second.expect(Protocol::Udp, at(1), 3);
+        assert_eq!((route(), first.find(Protocol::Udp, at(1), &check)), (Some(0), Some((2, true))));
+        second.admit(Protocol::Udp, at(1), 3);
+        assert_eq!((route(), first.find(Protocol::Udp, at(1), &check)), (Some(1), Some((2, false))));
+        first.forget(2);
+        assert_eq!(route(), Some(1));
+        second.forget(3);
+        assert_eq!(shards[0].routes().iter().count(), 0);
     }
 
     #[test]

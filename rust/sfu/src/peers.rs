@@ -13,15 +13,13 @@ const TICK: Duration = Duration::from_millis(4);
 
 #[derive(Default)]
 pub(crate) struct Peers {
-    /// Peers by id. Boxed because they move to other threads and back.
+    /// Peers by id. Boxed because they are large, and the table has free slots.
     by_id: HashMap<PeerId, Box<Peer>>,
     timers: BinaryHeap<Reverse<(Instant, PeerId)>>,
     to_poll: Vec<PeerId>,
     /// Peers with packets to send, in order of scheduling. `scheduled_at` is the time at which this queue became non-empty.
     scheduled: VecDeque<PeerId>,
     pub(crate) scheduled_at: Option<Instant>,
-    /// Approximate number of packets queued for all peers, which decides whether sending is split among threads.
-    pub(crate) packets: usize,
     /// Peers whose packets wait for the pacer. The peers are scheduled again at `next_tick`.
     paced: Vec<PeerId>,
     pub(crate) next_tick: Option<Instant>,
@@ -36,8 +34,8 @@ impl Peers {
         self.by_id.insert(id, peer);
     }
 
-    pub(crate) fn remove(&mut self, id: PeerId) -> Option<Box<Peer>> {
-        self.by_id.remove(&id)
+    pub(crate) fn remove(&mut self, id: PeerId) {
+        self.by_id.remove(&id);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -73,9 +71,8 @@ impl Peers {
         Some(id)
     }
 
-    /// Schedule a peer for sending. `packets` is the approximate number of packets newly queued for the peer.
-    pub(crate) fn schedule(&mut self, id: PeerId, packets: usize, now: Instant) {
-        self.packets += packets;
+    /// Schedule a peer for sending.
+    pub(crate) fn schedule(&mut self, id: PeerId, now: Instant) {
         if let Some(peer) = self.by_id.get_mut(&id)
             && !std::mem::replace(&mut peer.is_scheduled, true)
         {
@@ -87,7 +84,7 @@ impl Peers {
     /// Return the peer whose packets have waited longest, and unmark it.
     pub(crate) fn next_scheduled(&mut self) -> Option<PeerId> {
         let Some(id) = self.scheduled.pop_front() else {
-            (self.scheduled_at, self.packets) = (None, 0);
+            self.scheduled_at = None;
             return None;
         };
         if let Some(peer) = self.by_id.get_mut(&id) {
@@ -125,8 +122,7 @@ impl Peers {
             for id in std::mem::take(&mut self.paced) {
                 if let Some(peer) = self.by_id.get_mut(&id) {
                     peer.is_paced = false;
-                    let packets = peer.egress.sendable_packets(now);
-                    self.schedule(id, packets, now);
+                    self.schedule(id, now);
                 }
             }
         }

@@ -20,6 +20,7 @@ use crate::pipe_format::{Header, PipeId};
 use crate::pipe_receiver::{Delivery, PipeReceiver};
 use crate::pipe_sender::PipeSender;
 use crate::sfu::{Datagram, Event};
+use crate::shard::{RouteKey, Shard};
 use crate::tracks::{Section, Tracks};
 
 /// Return the section that subscribers name as their source to get the track of a pipe receiver.
@@ -47,12 +48,13 @@ struct Endpoint {
     due: Option<Instant>,
 }
 
-/// All senders and receivers of a node, and their timers.
+/// All senders and receivers of a shard, and their timers.
 #[derive(Default)]
 pub(crate) struct Pipes {
     pub(crate) traffic: PipeTraffic,
     /// Input for the tracks of receivers, which the caller must drain after each call.
     pub(crate) deliveries: Vec<Delivery>,
+    shard: Shard,
     endpoints: HashMap<PeerId, Endpoint>,
     by_pipe: HashMap<PipeId, PeerId>,
     senders_by_source: HashMap<Section, Vec<PeerId>>,
@@ -62,12 +64,17 @@ pub(crate) struct Pipes {
 }
 
 impl Pipes {
+    pub(crate) fn new(shard: Shard) -> Self {
+        Self { shard, ..Self::default() }
+    }
+
     /// Add a pipe to a sender or receiver, which is created if it is new. Ignore a pipe whose id is in use.
     pub(crate) fn open(&mut self, id: PeerId, is_sender: bool, end: &PipeEnd, events: &mut Vec<Event>, now: Instant) {
         if self.by_pipe.contains_key(&end.id) {
             return;
         }
         self.by_pipe.insert(end.id, id);
+        self.shard.add_route(RouteKey::Pipe(end.id));
         let endpoint = self.endpoints.entry(id).or_insert_with(|| {
             let role = if is_sender {
                 Role::Sender(PipeSender::new(end.id, now))
@@ -87,16 +94,22 @@ impl Pipes {
 
     /// Close one pipe. Its sender or receiver stays.
     pub(crate) fn close(&mut self, pipe: PipeId) {
-        if let Some(endpoint) = self.by_pipe.remove(&pipe).and_then(|id| self.endpoints.get_mut(&id)) {
+        if let Some(endpoint) = self.unregister(pipe).and_then(|id| self.endpoints.get_mut(&id)) {
             endpoint.channels().0.retain(|channel| channel.id != pipe);
         }
+    }
+
+    /// Stop routing the datagrams of a pipe, and return the id of its sender or receiver.
+    fn unregister(&mut self, pipe: PipeId) -> Option<PeerId> {
+        self.shard.remove_route(&RouteKey::Pipe(pipe));
+        self.by_pipe.remove(&pipe)
     }
 
     /// Remove a sender or receiver with its pipes.
     pub(crate) fn forget(&mut self, id: PeerId) {
         let Some(mut endpoint) = self.endpoints.remove(&id) else { return };
         for channel in &endpoint.channels().0 {
-            self.by_pipe.remove(&channel.id);
+            self.unregister(channel.id);
         }
         if let Role::Sender(sender) = endpoint.role {
             self.detach(id, sender.source);
@@ -109,7 +122,7 @@ impl Pipes {
             events.extend(self.is_receiver(id).then_some(Event::PipeSilent(pipe)));
             events.push(Event::PipeClosed(pipe));
         }
-        *self = Self { traffic: self.traffic, ..Self::default() };
+        *self = Self { traffic: self.traffic, ..Self::new(self.shard.clone()) };
     }
 
     /// Return the number of open pipes.
@@ -119,6 +132,16 @@ impl Pipes {
 
     pub(crate) fn is_receiver(&self, id: PeerId) -> bool {
         matches!(self.endpoints.get(&id), Some(Endpoint { role: Role::Receiver(_), .. }))
+    }
+
+    /// Return the track that a sender sends.
+    pub(crate) fn source_of(&self, id: PeerId) -> Option<Section> {
+        let Role::Sender(sender) = &self.endpoints.get(&id)?.role else { return None };
+        sender.source
+    }
+
+    pub(crate) fn has_sender(&self, source: Section) -> bool {
+        self.senders_by_source.contains_key(&source)
     }
 
     /// Set the local track that a sender sends.
@@ -232,7 +255,7 @@ impl Pipes {
     fn settle(&mut self, id: PeerId, events: &[Event]) {
         for event in events {
             if let Event::PipeClosed(pipe) = event {
-                self.by_pipe.remove(pipe);
+                self.unregister(*pipe);
             }
         }
         let due = self.endpoints.get_mut(&id).and_then(Endpoint::advance_timer);

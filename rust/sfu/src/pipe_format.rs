@@ -13,8 +13,8 @@
 
 use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
-/// First byte of each datagram, from a range that no protocol on the media port uses (RFC 9443 § 3).
-const FIRST_BYTE: u8 = 4;
+/// First byte of each datagram of a pipe, from a range that no protocol on the media port uses (RFC 9443 § 3).
+pub const FIRST_BYTE: u8 = 4;
 const HEADER_BYTES: usize = 9;
 const COUNTER_BITS: u32 = 30;
 const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;

@@ -32,6 +32,7 @@ const REORDER_TIME: Duration = Duration::from_millis(5);
 const REQUEST_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Input from a pipe for the track that it feeds.
+#[derive(Clone)]
 pub(crate) enum Delivery {
     /// The earlier packets have no relation to the following ones.
     Reset,

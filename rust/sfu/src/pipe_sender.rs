@@ -266,7 +266,7 @@ impl PipeSender {
         SenderStatus {
             echo: None,
             is_probe: false,
-            is_speaking: self.source.is_some_and(|source| tracks.speaking.contains(&source.peer)),
+            is_speaking: self.source.is_some_and(|source| tracks.is_speaking(source)),
             next_counter: self.next_counter,
             description_id: self.stream.is_some().then_some(self.description_id),
             description: unconfirmed.map(|stream| stream.description.clone()),

@@ -8,7 +8,7 @@ use std::time::Instant;
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
-use str0m::media::{MediaKind, Mid};
+use str0m::media::MediaKind;
 use str0m::net::{Protocol, Receive};
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
@@ -23,15 +23,16 @@ use crate::peers::Peers;
 use crate::pipe::{PipeTraffic, Pipes, piped_source};
 use crate::pipe_channel::{PipeEnd, PipeOutput};
 use crate::pipe_format::{Header, MessageType, PipeId};
+use crate::pipe_receiver::Delivery;
 use crate::quality::Quality;
+use crate::shard::Shard;
+use crate::shard_pipes::{Content, ShardMessage, ShardPipes};
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
 use crate::stun;
 use crate::tracks::{Section, Tracks};
 
 /// Number of datagrams in an outbox at which it must be sent before more are written. A small outbox stays in the processor's cache.
 const OUTBOX_CAPACITY: usize = 64;
-/// Maximum number of receivers in a batch. With small batches, threads finish at about the same time.
-const BATCH_RECEIVERS: usize = 16;
 
 /// A datagram that arrived at a socket.
 #[derive(Clone, Copy, Debug)]
@@ -106,22 +107,26 @@ pub struct Sfu {
     speakers: ActiveSpeakerDetector,
     channels: DataChannels,
     pipes: Pipes,
+    shard_pipes: ShardPipes,
+    shard: Shard,
 }
 
 impl Sfu {
     /// Create an SFU that offers these ICE candidates to peers. Return None if the crypto backend cannot generate a certificate.
-    pub fn new(candidates: Vec<Candidate>) -> Option<Self> {
+    pub fn new(candidates: Vec<Candidate>, shard: Shard) -> Option<Self> {
         Some(Self {
             outbox: Outbox::default(),
             events: Vec::new(),
             certificate: from_feature_flags().dtls_provider.generate_certificate()?,
             candidates,
             peers: Peers::default(),
-            demux: PeerDemux::default(),
-            tracks: Tracks::default(),
+            demux: PeerDemux::new(shard.clone()),
+            tracks: Tracks::new(shard.cache_usage().clone(), 0),
             speakers: ActiveSpeakerDetector::default(),
-            channels: DataChannels::default(),
-            pipes: Pipes::default(),
+            channels: DataChannels::new(shard.clone()),
+            pipes: Pipes::new(shard.clone()),
+            shard_pipes: ShardPipes::new(shard.clone()),
+            shard,
         })
     }
 
@@ -199,10 +204,12 @@ impl Sfu {
 
     // --- subscriptions ---
 
-    /// Make a subscriber's section receive a source, in place of any other source.
+    /// Make a subscriber's section receive a source, in place of any other source. The source may belong to another shard.
     pub fn subscribe(&mut self, source: Section, subscriber: Section, now: Instant) {
-        if self.has_source(source) {
+        if self.has_source(source) || !self.shard.owns(source.peer) {
             self.tracks.subscribe(source, subscriber, now);
+            self.shard_pipes.open(source);
+            self.close_unused_shard_pipes();
         }
     }
 
@@ -214,6 +221,7 @@ impl Sfu {
     /// End the subscription of a section, unless the section has another source by now.
     pub fn unsubscribe(&mut self, source: Section, subscriber: Section, now: Instant) {
         self.tracks.unsubscribe(source, subscriber, now);
+        self.close_unused_shard_pipes();
     }
 
     /// Set whether a source is paused. Its video is then not cached, so that later subscribers never see what was sent during the pause.
@@ -228,12 +236,14 @@ impl Sfu {
         if self.has_source(section) {
             let is_piped = self.pipes.is_receiver(section.peer);
             self.speakers.add_microphone(section, room, speaker, is_piped, now);
+            self.shard_pipes.set_microphone(section, self.speakers.speaker_of(section));
         }
     }
 
     /// Stop treating a section as a microphone, because it was closed or muted.
     pub fn remove_microphone(&mut self, section: Section) {
         self.speakers.remove_microphone(section);
+        self.shard_pipes.set_microphone(section, None);
     }
 
     /// Limit the layers that a subscriber's section receives, and set its priority.
@@ -249,9 +259,9 @@ impl Sfu {
     }
 
     /// Send a message to each of these peers that has an open data channel with this label. If the message comes from a peer (`from`), that
-    /// peer is slowed down while others read too slowly.
+    /// peer is slowed down while others read too slowly. Each shard that has receivers must get the same call.
     ///
-    /// Return the bytes by which `from` was throttled. The node of a sender that is no peer of this SFU must pass them to `throttle`.
+    /// Return the bytes by which `from` was throttled. The node of a sender that is no peer of this node must pass them to `throttle`.
     pub fn send(&mut self, from: Option<PeerId>, to: &[PeerId], label: &str, data: DataMessage, now: Instant) -> u64 {
         let (events, penalty) = self.channels.send(to, label, &Arc::new(data), &mut self.peers, now);
         self.events.extend(events);
@@ -264,7 +274,11 @@ impl Sfu {
 
     /// Slow down a peer's data channels, as if the peer had sent this many more bytes.
     pub fn throttle(&mut self, peer: PeerId, bytes: u64, now: Instant) {
-        self.channels.throttle(peer, bytes, now);
+        if self.shard.owns(peer) {
+            self.channels.throttle(peer, bytes, now);
+        } else if bytes > 0 {
+            self.shard_pipes.send_to_shard_of(peer, Content::Throttle(peer, bytes));
+        }
     }
 
     /// Record that the application has handled a peer's message of `size` bytes. While many messages are not acknowledged, the SFU
@@ -298,7 +312,10 @@ impl Sfu {
 
     /// Set the publisher's section whose track a sender sends, or None for no media.
     pub fn set_pipe_source(&mut self, sender: PeerId, source: Option<Section>, now: Instant) {
+        self.tracks.abandoned.extend(self.pipes.source_of(sender));
         self.pipes.set_source(sender, source, &mut self.tracks, now);
+        self.pipes.source_of(sender).into_iter().for_each(|source| self.shard_pipes.open(source));
+        self.close_unused_shard_pipes();
     }
 
     /// Set whether a receiver wants media. Otherwise its pipes carry only keepalives.
@@ -321,11 +338,64 @@ impl Sfu {
     fn deliver(&mut self, receiver: PeerId, now: Instant) {
         let mut deliveries = std::mem::take(&mut self.pipes.deliveries);
         for delivery in deliveries.drain(..) {
-            if let Some(packet) = self.tracks.deliver(piped_source(receiver), delivery, &mut self.peers) {
-                self.forward(packet, now);
-            }
+            self.shard_pipes.relay(piped_source(receiver), &delivery);
+            self.apply_delivery(piped_source(receiver), delivery, now);
         }
         self.pipes.deliveries = deliveries;
+    }
+
+    fn apply_delivery(&mut self, source: Section, delivery: Delivery, now: Instant) {
+        if matches!(delivery, Delivery::Resume) {
+            self.pipes.resume(source);
+        }
+        if let Some(packet) = self.tracks.deliver(source, delivery, &mut self.peers) {
+            self.forward(packet, now);
+        }
+    }
+
+    // --- shards ---
+
+    /// Return the position of this SFU among the shards of its node.
+    pub fn shard(&self) -> &Shard {
+        &self.shard
+    }
+
+    /// Remove and return the messages for other shards. The caller must deliver them in order.
+    pub fn take_messages(&mut self) -> impl Iterator<Item = ShardMessage> {
+        self.shard_pipes.outbox.drain(..)
+    }
+
+    /// Process a message of another shard.
+    pub fn receive_message(&mut self, message: ShardMessage, now: Instant) {
+        match message.content {
+            Content::Open(pipe) => {
+                self.shard_pipes.add_sender(pipe, self.speakers.speaker_of(pipe.source), &mut self.tracks, now);
+            }
+            Content::Close(pipe) => self.shard_pipes.remove_sender(pipe, &mut self.tracks),
+            Content::RequestKeyframe { pipe, layer, subscribers } => {
+                self.shard_pipes.set_subscribers(pipe, subscribers, &mut self.tracks);
+                self.tracks.request_layers(pipe.source, 1 << layer, now);
+            }
+            Content::Deliver(pipe, _) | Content::Microphone(pipe, _) if !self.shard_pipes.is_open(pipe) => {}
+            Content::Deliver(pipe, delivery) => self.apply_delivery(pipe.source, delivery, now),
+            Content::Microphone(pipe, Some((room, speaker))) => {
+                self.speakers.add_microphone(pipe.source, &room, &speaker, true, now);
+            }
+            Content::Microphone(pipe, None) => self.speakers.remove_microphone(pipe.source),
+            Content::Throttle(peer, bytes) => self.channels.throttle(peer, bytes, now),
+        }
+        self.flush(now);
+    }
+
+    /// Close the pipes from other shards whose tracks have lost their last subscriber, and go to no other node.
+    fn close_unused_shard_pipes(&mut self) {
+        while let Some(source) = self.tracks.abandoned.pop() {
+            let is_used = self.tracks.subscriber_count(source) > 0 || self.pipes.has_sender(source);
+            if !is_used && self.shard_pipes.close(source) {
+                self.tracks.remove_piped(source);
+                self.speakers.remove_microphone(source);
+            }
+        }
     }
 
     // --- event loop ---
@@ -397,7 +467,7 @@ impl Sfu {
         peer.packet_rate.add(REPORT_COST, now);
         let is_for_str0m = feedback.has_sender_report && peer.last_media.is_some();
         if feedback.has_retransmissions {
-            self.peers.schedule(id, 1, now);
+            self.peers.schedule(id, now);
         }
         for mid in feedback.keyframes {
             self.tracks.request_keyframe_for(Section { peer: id, mid }, &mut self.peers, now);
@@ -451,47 +521,6 @@ impl Sfu {
         }
     }
 
-    /// Split the UDP receivers with queued packets into batches that other threads can run. Return no batch if fewer than `min_packets`
-    /// are queued. Each batch must be run and returned with `return_batch`, followed by a call of `wake`.
-    pub fn split_for_threads(&mut self, min_packets: usize, now: Instant) -> Vec<SendBatch> {
-        self.peers.wake(now); // pacers may allow many queued packets by now
-        if self.peers.packets < min_packets {
-            return Vec::new();
-        }
-        let (mut receivers, mut others) = (Vec::new(), Vec::new());
-        while let Some(id) = self.peers.next_scheduled() {
-            let Some(peer) = self.peers.remove(id) else { continue };
-            if peer.egress.route.is_some_and(|route| route.protocol == Protocol::Udp) {
-                receivers.push(BatchedSubscriber { id, peer, is_busy: false, interrupted: Vec::new() });
-            } else {
-                self.peers.insert(id, peer);
-                others.push(id);
-            }
-        }
-        for id in others {
-            self.peers.schedule(id, 1, now);
-        }
-        let mut receivers = receivers.into_iter().peekable();
-        let mut batches = Vec::new();
-        while receivers.peek().is_some() {
-            batches.push(SendBatch { receivers: receivers.by_ref().take(BATCH_RECEIVERS).collect() });
-        }
-        batches
-    }
-
-    /// Give the receivers of a batch from `split_for_threads` back to the SFU, after a thread has sent their packets.
-    pub fn return_batch(&mut self, batch: SendBatch, now: Instant) {
-        for BatchedSubscriber { id, peer, is_busy, interrupted } in batch.receivers {
-            self.peers.insert(id, peer);
-            if is_busy {
-                self.peers.retry_at_tick(id, now);
-            }
-            for mid in interrupted {
-                self.tracks.interrupt(Section { peer: id, mid });
-            }
-        }
-    }
-
     /// Poll all peers that may have output, including peers that get output while others are polled.
     fn flush(&mut self, now: Instant) {
         while let Some(id) = self.peers.next_to_poll() {
@@ -499,8 +528,12 @@ impl Sfu {
             let result = peer.handle(Input::Timeout(now));
             self.drain_output(id, result, now);
         }
-        for (receiver, layer) in self.tracks.pipe_requests.drain(..) {
-            self.pipes.request_keyframe(receiver, layer, now);
+        while let Some((source, layer)) = self.tracks.pipe_requests.pop() {
+            if self.shard.owns(source.peer) {
+                self.pipes.request_keyframe(source.peer, layer, now);
+            } else {
+                self.shard_pipes.request_keyframe(source, layer, self.tracks.subscriber_count(source));
+            }
         }
         let changes = self.tracks.layer_changes.drain(..);
         self.events.extend(changes.map(|(subscriber, status)| Event::Layer(subscriber, status)));
@@ -604,14 +637,19 @@ impl Sfu {
             AudioForwardingDecision::Activate => {
                 self.tracks.resume(source);
                 self.pipes.resume(source);
+                self.shard_pipes.relay(source, &Delivery::Resume);
                 for buffered in self.speakers.take_buffered(source, now) {
-                    self.pipes.send(&buffered, &self.tracks, &mut self.outbox, now);
-                    self.tracks.forward(buffered, &mut self.peers, now);
+                    self.distribute(buffered, now);
                 }
             }
             AudioForwardingDecision::Forward => {}
         }
+        self.distribute(packet, now);
+    }
+
+    fn distribute(&mut self, packet: Packet, now: Instant) {
         self.pipes.send(&packet, &self.tracks, &mut self.outbox, now);
+        self.shard_pipes.send(&packet, &self.tracks, now);
         self.tracks.forward(packet, &mut self.peers, now);
     }
 
@@ -649,10 +687,13 @@ impl Sfu {
     pub fn remove_peer(&mut self, id: PeerId) {
         self.peers.remove(id);
         self.demux.forget(id);
+        self.tracks.sections_of(id).for_each(|section| self.shard_pipes.end_track(section));
         self.tracks.forget(id);
         self.speakers.forget(id);
         self.channels.forget(id);
+        self.tracks.abandoned.extend(self.pipes.source_of(id));
         self.pipes.forget(id);
+        self.close_unused_shard_pipes();
     }
 
     /// Remove all peers after a panic in the SFU, which may have left them in any state. Each gets an event `State::Failed`.
@@ -660,10 +701,12 @@ impl Sfu {
         self.outbox.clear();
         self.events.extend(self.peers.ids().map(|id| Event::State(id, State::Failed)));
         self.peers = Peers::default();
-        self.demux = PeerDemux::default();
-        self.tracks = Tracks::default();
+        self.shard.clear_routes();
+        self.shard_pipes.reset();
+        self.demux = PeerDemux::new(self.shard.clone());
+        self.tracks = Tracks::new(self.shard.cache_usage().clone(), self.tracks.forwarded);
         self.speakers = ActiveSpeakerDetector::default();
-        self.channels = DataChannels::default();
+        self.channels = DataChannels::new(self.shard.clone());
         self.pipes.reset(&mut self.events);
     }
 
@@ -675,35 +718,6 @@ impl Sfu {
     /// Return the number of peers.
     pub fn peer_count(&self) -> usize {
         self.peers.len()
-    }
-}
-
-/// Receivers with queued packets, taken out of the SFU so that another thread can encrypt and send the packets. The caller must `run` the
-/// batch and return it with `Sfu::return_batch` before it calls any other method of the SFU.
-pub struct SendBatch {
-    receivers: Vec<BatchedSubscriber>,
-}
-
-struct BatchedSubscriber {
-    id: PeerId,
-    peer: Box<Peer>,
-    /// Whether packets remain queued because the pacer does not allow more yet.
-    is_busy: bool,
-    /// Sections that need a key frame because their queued video was too old and has been dropped.
-    interrupted: Vec<Mid>,
-}
-
-impl SendBatch {
-    /// Write the packets that the pacers allow into `outbox`. Call `send` when the outbox is full and at the end; `send` must empty it.
-    pub fn run(&mut self, now: Instant, outbox: &mut Outbox, mut send: impl FnMut(&mut Outbox)) {
-        for receiver in &mut self.receivers {
-            receiver.interrupted = receiver.peer.egress.drop_stale(now);
-            receiver.is_busy = receiver.peer.egress.write_packets(now, outbox);
-            if outbox.len() >= OUTBOX_CAPACITY {
-                send(outbox);
-            }
-        }
-        send(outbox);
     }
 }
 

@@ -7,11 +7,11 @@
 //! The five loudest tracks of a room are forwarded. Another one replaces the softest of them as soon as it is clearly louder, and its
 //! packets from just before that moment are forwarded, too.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use foldhash::HashSet;
+use foldhash::{HashMap, HashSet};
 
 use crate::packet::Packet;
 use crate::{Event, PeerId, Section};
@@ -40,6 +40,9 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which unchanged speakers are reported again, with their current levels.
 const LEVEL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Names of a room and of a speaker in that room.
+pub(crate) type SpeakerName = (Arc<str>, Arc<str>);
+
 /// Decision about an audio packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AudioForwardingDecision {
@@ -54,7 +57,7 @@ pub(crate) enum AudioForwardingDecision {
 struct AudioTrackActivity {
     room: Arc<str>,
     speaker: Arc<str>,
-    /// Whether the track comes from another node, which reports the speaker itself.
+    /// Whether the track comes from another node or shard, which reports the speaker itself.
     is_piped: bool,
     /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
     slots: u32,
@@ -109,6 +112,11 @@ impl ActiveSpeakerDetector {
             buffered: VecDeque::new(),
         };
         self.microphones.insert(section, microphone);
+    }
+
+    /// Return the room and the speaker of a section that is a microphone.
+    pub(crate) fn speaker_of(&self, section: Section) -> Option<SpeakerName> {
+        self.microphones.get(&section).map(|microphone| (microphone.room.clone(), microphone.speaker.clone()))
     }
 
     /// Remove a section, because its microphone was closed or muted.
@@ -180,7 +188,7 @@ impl ActiveSpeakerDetector {
     }
 
     /// Return the packets to forward before the one for which `record_level` has returned `Activate`, oldest first.
-    pub(crate) fn take_buffered(&mut self, section: Section, now: Instant) -> impl Iterator<Item = Packet> {
+    pub(crate) fn take_buffered(&mut self, section: Section, now: Instant) -> impl Iterator<Item = Packet> + use<> {
         let buffered = self.microphones.get_mut(&section).map(|microphone| std::mem::take(&mut microphone.buffered));
         let is_new = move |packet: &Packet| now.saturating_duration_since(packet.arrived) <= MAX_BUFFERED_AGE;
         buffered.unwrap_or_default().into_iter().rev().filter(is_new)
@@ -297,7 +305,7 @@ mod tests {
                 now,
                 reported: Vec::new(),
                 levels: Vec::new(),
-                decisions: HashMap::new(),
+                decisions: HashMap::default(),
             };
             for other in 0..people {
                 talk.speakers.add_microphone(section(other), "garden", &other.to_string(), false, now);

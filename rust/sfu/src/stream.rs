@@ -364,7 +364,9 @@ impl OutgoingRtpStream {
                 at += 1 + value.len();
             }
         };
-        put(self.extensions.transport_seq, &stamp.seq.to_be_bytes());
+        if let Some(seq) = stamp.seq {
+            put(self.extensions.transport_seq, &seq.to_be_bytes());
+        }
         if !self.has_transport_feedback() {
             put(self.extensions.send_time, &stamp.time.to_be_bytes()[1..]); // the receiver estimates its bandwidth itself (REMB)
         }

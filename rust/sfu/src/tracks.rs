@@ -70,13 +70,15 @@ struct Track {
     is_audio: bool,
     /// Whether the application has paused the track, whose video must then not be cached.
     is_paused: bool,
-    /// Whether the track comes from another node.
+    /// Whether the track comes from another node or shard.
     is_piped: bool,
     /// Whether the publisher of a piped track is an active speaker.
     is_speaking: bool,
     /// Number of frames received in all layers.
     frames: u64,
     downtracks: Vec<Section>,
+    /// Number of subscribers on other shards.
+    subscribers_elsewhere: usize,
     /// Subscribers that may wait for a key frame.
     waiting: HashSet<Section>,
     /// Index in `downtracks` at which the latest fan-out started. The index rotates, so that no subscriber is always served last.
@@ -143,8 +145,10 @@ pub(crate) struct Tracks {
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
     pending_frames: PendingFrames,
-    /// Key frame requests for piped tracks that the SFU has not yet passed on: the pipe receiver, and `Layer::index`.
-    pub(crate) pipe_requests: Vec<(PeerId, u8)>,
+    /// Key frame requests for piped tracks that the SFU has not yet passed on: the source, and `Layer::index`.
+    pub(crate) pipe_requests: Vec<(Section, u8)>,
+    /// Sources that have lost their last subscriber. The SFU drains the list, and closes the pipes from other shards.
+    pub(crate) abandoned: Vec<Section>,
     /// Sources that may have come to need a key frame. Checking all tracks instead would take quadratic time on a busy node.
     may_need_keyframes: HashSet<Section>,
     /// Sources that are checked again at `next_request`.
@@ -162,6 +166,10 @@ pub(crate) struct Tracks {
 }
 
 impl Tracks {
+    pub(crate) fn new(cache_usage: CacheUsage, forwarded: u64) -> Self {
+        Self { cache_usage, forwarded, ..Self::default() }
+    }
+
     /// Return the latest time for the next call of `wake`.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         [self.changed_at, self.next_request, self.pending_frames.deadline()].into_iter().flatten().min()
@@ -220,6 +228,7 @@ impl Tracks {
         let track = self.by_source.get_mut(&downtrack.source)?;
         track.waiting.remove(&section);
         track.downtracks.swap_remove(position);
+        self.abandoned.extend(track.downtracks.is_empty().then_some(downtrack.source));
         self.downtracks.get_mut(track.downtracks.get(position)?)?.position = Some(position);
         Some(())
     }
@@ -318,7 +327,7 @@ impl Tracks {
         }
         let counts = peer.egress.allocate(audio, needed, &demands, now);
         if peer.egress.is_busy(now) {
-            peers.schedule(id, 1, now);
+            peers.schedule(id, now);
         }
         let mut waits = false;
         for ((section, steps), count) in sections.into_iter().zip(counts) {
@@ -402,7 +411,7 @@ impl Tracks {
                 if due <= now {
                     match peers.get(source.peer) {
                         Some(peer) => peer.request_keyframe(sender),
-                        None => self.pipe_requests.push((source.peer, layer.index as u8)),
+                        None => self.pipe_requests.push((source, layer.index as u8)),
                     }
                     peers.mark_for_poll(source.peer);
                     (layer.requested_at, layer.needs_keyframe) = (Some(now), false);
@@ -566,7 +575,7 @@ impl Tracks {
                 }
             }
             if queued > 0 {
-                peers.schedule(section.peer, queued, now);
+                peers.schedule(section.peer, now);
             }
         }
         if !track.is_paused {
@@ -610,8 +619,38 @@ impl Tracks {
     }
 }
 
-/// Tracks that are sent to other nodes, or come from them.
+/// Tracks that are sent to other nodes or shards, or come from them.
 impl Tracks {
+    /// Iterate over the sections of a peer that send or receive a track.
+    pub(crate) fn sections_of(&self, peer: PeerId) -> impl Iterator<Item = Section> {
+        self.sections.get(&peer).into_iter().flatten().map(move |&mid| Section { peer, mid })
+    }
+
+    /// Return the number of a track's subscribers on this shard.
+    pub(crate) fn subscriber_count(&self, source: Section) -> usize {
+        self.by_source.get(&source).map_or(0, |track| track.downtracks.len())
+    }
+
+    pub(crate) fn set_subscribers_elsewhere(&mut self, source: Section, count: usize) {
+        self.by_source.get_mut(&source).into_iter().for_each(|track| track.subscribers_elsewhere = count);
+    }
+
+    /// Return whether the publisher of a track is an active speaker.
+    pub(crate) fn is_speaking(&self, source: Section) -> bool {
+        self.speaking.contains(&source.peer) || self.by_source.get(&source).is_some_and(|track| track.is_speaking)
+    }
+
+    /// Remove a track of another shard that has no subscriber here.
+    pub(crate) fn remove_piped(&mut self, source: Section) {
+        self.by_source.remove(&source);
+        self.pending_frames.remove(source);
+        let Some(mids) = self.sections.get_mut(&source.peer) else { return };
+        mids.retain(|&mid| mid != source.mid);
+        if mids.is_empty() {
+            self.sections.remove(&source.peer);
+        }
+    }
+
     /// Return the cached packets that a new stream to another node begins with, in the order of their arrival.
     ///
     /// The other node requests a key frame when it gets the first packet. For a still picture, this method requests one in its place.
@@ -771,7 +810,7 @@ impl Track {
 
     /// Return the minimum interval between key frame requests for a layer.
     fn request_interval(&self) -> Duration {
-        let audience = u32::try_from(self.downtracks.len()).unwrap_or(u32::MAX);
+        let audience = u32::try_from(self.downtracks.len() + self.subscribers_elsewhere).unwrap_or(u32::MAX);
         (REQUEST_INTERVAL_PER_SUBSCRIBER * audience).clamp(MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL)
     }
 

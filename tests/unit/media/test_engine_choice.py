@@ -36,6 +36,18 @@ async def test_native_media_engine_is_the_default() -> None:
     await node.close()
 
 
+@pytest.mark.parametrize(
+    ("setting", "cores", "threads"), [(0, 16, 16), (0, 2.5, 3), (0, 0.3, 1), (0, 96, 64), (3, 1, 3)]
+)
+async def test_media_threads_follow_the_available_cores_unless_they_are_set(
+    setting: int, cores: float, threads: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(engine_choice, "available_cores", lambda: cores)
+    node = media_node(settings(threads=setting), "n1", RecordedMediaEvents())
+    assert len(node.thread_loads()) == threads
+    await node.close()
+
+
 @pytest.mark.parametrize("pipes", [True, False])
 async def test_media_node_advertises_an_inter_node_pipe_address_unless_pipes_are_disabled(pipes: bool) -> None:
     node = media_node(settings(pipes=pipes), "n1", RecordedMediaEvents())

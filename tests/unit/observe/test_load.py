@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from palaver.node.load_sampler import Totals, stalled_seconds, used_shares
-from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds
+from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, available_cores, thread_runnable_seconds
 from palaver.observe.load import Load, LoadMeter
 
 START = Totals(0.0, 0.0, 0.0, 0.0, {}, 0.0, 0)
@@ -89,6 +89,7 @@ def test_cpu_quota_of_a_parent_cgroup_is_found_in_cgroup_v2(tmp_path: Path) -> N
     }
     write_files(tmp_path, files)
     assert CpuQuotas(tmp_path / "proc").read() == {tmp_path / "fs/pod": QuotaUsage(0.5, 3.0, 2.0)}
+    assert available_cores(tmp_path / "proc") == 0.5
 
 
 def test_cpu_quota_of_a_container_is_found_in_cgroup_v1(tmp_path: Path) -> None:

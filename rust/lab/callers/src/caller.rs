@@ -21,6 +21,8 @@ use crate::totals::Totals;
 
 const BUFFER: usize = 1 << 20;
 const DATAGRAM: usize = 2048;
+/// Size of the headers of IPv4 and UDP, in bytes.
+const HEADER_BYTES: usize = 28;
 /// Classic BPF program (bpf(4) of the BSDs) that drops datagrams whose first byte is 128 or more, which are media (RFC 7983 § 7). Its input
 /// starts with the UDP header of eight bytes.
 const NO_MEDIA: [SockFilter; 4] = [
@@ -151,6 +153,7 @@ impl Caller {
         loop {
             match self.socket.recv_from(&mut scratch) {
                 Ok((length, from)) => {
+                    totals.bytes_down += HEADER_BYTES + length;
                     let now = Instant::now();
                     if self.downlink.is_open() {
                         self.handle_packet(from, &scratch[..length], now, clock, totals);
@@ -195,6 +198,7 @@ impl Caller {
                     return;
                 }
                 Ok(Output::Transmit(transmit)) => {
+                    totals.bytes_up += HEADER_BYTES + transmit.contents.len();
                     let _ = self.socket.send_to(&transmit.contents, transmit.destination);
                 }
                 Ok(Output::Event(event)) => self.handle_event(event, clock, now, totals),

@@ -13,6 +13,9 @@ pub(crate) struct Totals {
     pub(crate) received: u64,
     /// Audio packets received. The expected number depends on the server, which may forward only the loudest speakers.
     pub(crate) audio_received: u64,
+    /// Size of all sent and of all received datagrams in bytes, with the headers of IPv4 and UDP.
+    pub(crate) bytes_up: usize,
+    pub(crate) bytes_down: usize,
     latencies: Vec<Duration>,
 }
 
@@ -34,10 +37,10 @@ impl Totals {
 
 impl fmt::Display for Totals {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { sent, received, audio_received, .. } = self;
+        let Self { sent, received, audio_received, bytes_up, bytes_down, .. } = self;
         write!(
             formatter,
-            "sent={sent} got={received} voices={audio_received} p99={:.6}",
+            "sent={sent} got={received} voices={audio_received} bytes_up={bytes_up} bytes_down={bytes_down} p99={:.6}",
             self.latency_p99().as_secs_f64()
         )
     }

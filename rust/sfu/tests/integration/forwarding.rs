@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use palaver_sfu::{
     Candidate, DataMessage, Datagram, Event, LayerSelectionReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId,
-    PipeEnd, Protocol, Section, Sfu, State, piped_source,
+    PipeEnd, Protocol, Section, Sfu, Shard, State, piped_source,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
@@ -62,8 +62,6 @@ struct World {
     seen: Vec<Event>,
     /// Whether the application leaves data channel messages unacknowledged.
     is_busy: bool,
-    /// Number of batches that were run outside of the unit.
-    parts: u32,
     /// Datagrams of pipes that the unit has sent.
     piped: Vec<Vec<u8>>,
 }
@@ -71,9 +69,13 @@ struct World {
 impl World {
     /// Create a client for each element. Those with a sequence number and RTP time send audio, the others receive.
     fn new(voices: &[Option<(u64, u32)>]) -> Self {
+        Self::on_shard(Shard::default(), voices)
+    }
+
+    fn on_shard(shard: Shard, voices: &[Option<(u64, u32)>]) -> Self {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
-        let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
+        let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()], shard).unwrap();
         let mut world = Self {
             now,
             node,
@@ -82,7 +84,6 @@ impl World {
             clients: Vec::new(),
             seen: Vec::new(),
             is_busy: false,
-            parts: 0,
             piped: Vec::new(),
         };
         for (index, &speaks) in voices.iter().enumerate() {
@@ -94,14 +95,14 @@ impl World {
     /// Add a client that sends or receives audio.
     fn join(&mut self, speaks: Option<(u64, u32)>, settings: RtcConfig) {
         let index = self.clients.len();
-        let at = SocketAddr::from(([10, 0, 1, index as u8 + 1], 5000));
+        let at = SocketAddr::from(([10, 0, 1, self.id(index) as u8 + 1], 5000));
         let mut rtc = settings.set_rtp_mode(true).build(self.now);
         rtc.add_local_candidate(Candidate::host(at, "udp").unwrap());
         let mut changes = rtc.sdp_api();
         let direction = if speaks.is_some() { Direction::SendOnly } else { Direction::RecvOnly };
         let mid = changes.add_media(MediaKind::Audio, direction, None, None, None);
         let (offer, pending) = changes.apply().unwrap();
-        let answer = self.sfu.answer(index as PeerId, &offer.to_sdp_string(), self.now).unwrap();
+        let answer = self.sfu.answer(self.id(index), &offer.to_sdp_string(), self.now).unwrap();
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         let name = answer.lines().find_map(|line| line.strip_prefix("a=ice-ufrag:")).unwrap();
         let codec = *rtc.codec_config().find(|each| each.spec().codec.is_audio()).unwrap().pt();
@@ -110,8 +111,12 @@ impl World {
         self.clients.push(Client { name, password, mid, speaks, codec, ..Client::new(at, rtc) });
     }
 
+    fn id(&self, client: usize) -> PeerId {
+        (client * self.sfu.shard().count + self.sfu.shard().index) as PeerId
+    }
+
     fn section(&self, client: usize) -> Section {
-        Section { peer: client as PeerId, mid: self.clients[client].mid }
+        Section { peer: self.id(client), mid: self.clients[client].mid }
     }
 
     /// Make exactly the clients `outlets` receive a source.
@@ -142,20 +147,8 @@ impl World {
                     self.send(index, &bytes);
                 }
             }
-            self.serve_many();
             self.sfu.wake(self.now);
             self.deliver();
-        }
-    }
-
-    /// Run queued packets in batches, as several threads would.
-    fn serve_many(&mut self) {
-        for mut batch in self.sfu.split_for_threads(40, self.now) {
-            self.parts += 1;
-            batch.run(self.now, &mut Outbox::default(), |outbox| {
-                hand_out(outbox, &mut self.clients, self.now, (self.local, self.node))
-            });
-            self.sfu.return_batch(batch, self.now);
         }
     }
 
@@ -370,13 +363,12 @@ fn the_node_connects_to_an_ice_lite_client() {
 }
 
 #[test]
-fn fan_out_to_many_subscribers_runs_in_batches_without_loss() {
+fn fan_out_to_many_subscribers_loses_no_packet() {
     let voices: Vec<Option<(u64, u32)>> = (0..61).map(|client| (client == 0).then_some((1, 1))).collect();
     let mut world = World::new(&voices);
     world.go_on(Duration::from_secs(1));
     world.subscribe(0, &(1..61).collect::<Vec<_>>());
     world.go_on(Duration::from_secs(1));
-    assert!(world.parts > 80, "{}", world.parts);
     for receiver in 1..61 {
         let heard = world.heard(receiver);
         assert!(heard.len() > 45, "a second of sound, not {} packets", heard.len());
@@ -934,7 +926,7 @@ fn pipe_voice(origin: &mut World, speaker: usize, edge: &mut World, listener: us
     edge.sfu.subscribe(piped_source(id), edge.section(listener), edge.now);
 }
 
-/// Advance the time of two units, and pass the datagrams of their pipes to each other.
+/// Advance the time of two units, and pass the datagrams and messages of their pipes to each other.
 fn go_on_together(mut worlds: [&mut World; 2], millis: u64) {
     for _ in 0..2 * millis / 20 {
         let [world, other] = &mut worlds;
@@ -942,6 +934,7 @@ fn go_on_together(mut worlds: [&mut World; 2], millis: u64) {
             let datagram = Datagram { protocol: Protocol::Udp, from: PIPE_ADDRESS, to: PIPE_ADDRESS, bytes: &bytes };
             world.sfu.receive(&datagram, world.now);
         }
+        other.sfu.take_messages().for_each(|message| world.sfu.receive_message(message, world.now));
         world.go_on(Duration::from_millis(20) - STEP); // a call of 20 ms would begin and end with a packet
         world.now += STEP;
         worlds.reverse();
@@ -992,4 +985,51 @@ fn only_the_loudest_audio_is_relayed_between_nodes_and_only_the_origin_node_repo
     assert!(heard.windows(2).all(|pair| *pair[1].seq_no == *pair[0].seq_no + 1), "a pause is no loss");
     let reports = |world: &World| world.seen.iter().any(|event| matches!(event, Event::Speakers(..)));
     assert!(reports(&origin) && !reports(&edge));
+}
+
+#[test]
+fn microphones_of_two_shards_compete_for_being_forwarded_and_each_shard_reports_its_own_speakers() {
+    let shards = Shard::group(2);
+    let mut far = World::on_shard(shards[0].clone(), &[Some((1, 1)); 3]);
+    let mut near = World::on_shard(shards[1].clone(), &[&[Some((1, 1)); 3][..], &[None; 6]].concat());
+    for client in 0..3 {
+        far.sfu.add_microphone(far.section(client), "garden", &format!("far{client}"), far.now);
+        near.sfu.add_microphone(near.section(client), "garden", &format!("near{client}"), near.now);
+        near.sfu.subscribe(far.section(client), near.section(3 + client), near.now);
+        near.sfu.subscribe(near.section(client), near.section(6 + client), near.now);
+    }
+    for (far_level, near_level, unheard) in [(-70, -20, 3), (-20, -70, 6)] {
+        (far.clients[0].level, near.clients[0].level) = (far_level, near_level);
+        go_on_together([&mut far, &mut near], 3_000);
+        near.clients.iter_mut().for_each(|client| client.heard.clear());
+        go_on_together([&mut far, &mut near], 400);
+        assert_eq!((3..9).filter(|&client| near.heard(client).len() < 15).collect::<Vec<_>>(), [unheard]);
+    }
+    let is_reported = |prefix| {
+        near.seen.iter().any(
+            |event| matches!(event, Event::Speakers(_, all) if all.iter().any(|(name, _)| name.starts_with(prefix))),
+        )
+    };
+    assert!(is_reported("near") && !is_reported("far"));
+}
+
+#[test]
+fn shards_charge_the_sender_of_a_data_message_once_for_all_its_receivers() {
+    let receivers: Vec<PeerId> = (0..64).collect();
+    let send = |shard| {
+        let (mut world, data) = (World::on_shard(shard, &[]), DataMessage { is_text: false, bytes: vec![0; 1024] });
+        let penalty = world.sfu.send(Some(0), &receivers, "chat", data, world.now);
+        (penalty, world.sfu.take_messages().map(|message| message.to).collect::<Vec<_>>())
+    };
+    assert_eq!(send(Shard::default()), (6144, vec![]));
+    assert_eq!(Shard::group(2).into_iter().map(send).collect::<Vec<_>>(), [(3072, vec![]), (3072, vec![0])]);
+}
+
+#[test]
+fn a_receiver_of_audio_alone_is_not_asked_for_transport_feedback() {
+    let mut world = World::new(&[Some((1, 1)), None]);
+    world.subscribe(0, &[1]);
+    world.go_on(Duration::from_secs(2));
+    let heard = world.heard(1);
+    assert!(heard.len() > 45 && heard.iter().all(|packet| packet.header.ext_vals.transport_cc.is_none()));
 }

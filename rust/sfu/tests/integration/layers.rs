@@ -225,10 +225,9 @@ fn no_srtp_nonce_is_used_twice_across_renegotiations() {
         ("retransmissions", |_| {}),
         ("a lower layer with fewer frames", |studio| studio.wish(0, 0)),
         ("probes for a higher layer", |studio| studio.wish(2, 2)),
-        ("padded frames from other threads", |studio| {
+        ("padded frames", |studio| {
             studio.add_absent_subscribers(8);
             studio.encodings.iter_mut().for_each(|encoding| encoding.first_packet_shorter_by = 9);
-            studio.has_help = true;
         }),
         ("an inactive section", |studio| {
             let mid = studio.outlet().mid;

@@ -74,15 +74,6 @@ fn packet_loss_without_queueing_delay_lowers_the_simulcast_layer() {
 }
 
 #[test]
-fn paced_packets_are_also_sent_by_helper_threads() {
-    let mut studio = Studio::settled(SIZES);
-    (studio.has_help, studio.alone) = (true, 0);
-    let seen = studio.go_on(5.0);
-    assert_eq!((layers(&seen), studio.alone), (vec![2], 0));
-    assert!(longest_freeze(&seen) < millis(50), "{:?}", longest_freeze(&seen));
-}
-
-#[test]
 fn lost_packets_are_retransmitted_without_lowering_the_simulcast_layer() {
     let mut studio = Studio::new(SIZES);
     studio.go_on(3.0);

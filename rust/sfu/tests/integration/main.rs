@@ -6,4 +6,5 @@ mod frames;
 mod layers;
 mod lines;
 mod pipes;
+mod shards;
 mod studio;

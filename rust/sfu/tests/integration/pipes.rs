@@ -8,7 +8,7 @@ use palaver_sfu::Event;
 use crate::studio::origin::{RECEIVER, SENDER, receiving_end, sending_end};
 use crate::studio::{Picture, Studio, SvcMode, layers, longest_freeze};
 
-const SIZES: [usize; 3] = [300, 1_000, 3_000];
+pub(crate) const SIZES: [usize; 3] = [300, 1_000, 3_000];
 /// Time between two frames of the camera, in seconds.
 const FRAME: f64 = 0.03;
 
@@ -22,12 +22,12 @@ fn settled(delay_millis: u64) -> Studio {
     studio
 }
 
-fn keyframe_requests(studio: &Studio) -> u32 {
+pub(crate) fn keyframe_requests(studio: &Studio) -> u32 {
     studio.encodings.iter().map(|encoding| encoding.asked).sum()
 }
 
 /// Check that the frames are consecutive ones of the highest layer, for about this number of seconds.
-fn assert_uninterrupted(seen: &[Picture], seconds: f64) {
+pub(crate) fn assert_uninterrupted(seen: &[Picture], seconds: f64) {
     assert!(seen.len() as f64 > 0.8 * seconds / FRAME, "{} frames", seen.len());
     assert_eq!(layers(seen), [2]);
     for pair in seen.windows(2) {

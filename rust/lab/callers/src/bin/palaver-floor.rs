@@ -3,12 +3,18 @@
 //! `palaver-floor PACKET_BYTES PORT…` prints its own port on loopback. Each datagram that arrives there is a frame. The program splits the
 //! frame into packets of `PACKET_BYTES`, encrypts them for each receiver with AES-128-GCM, and sends them to the receiver's port as one
 //! message (UDP GSO). It has no sequence numbers, pacing or feedback.
+//!
+//! `palaver-floor calls INTERVAL_MICROS PORT…` serves calls of two. A datagram begins with the position of its receiver among the ports,
+//! in two bytes. The program runs the cipher twice, for the sender and for the receiver, and starts a batch at most once in the interval.
 
 use std::error::Error;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
+use std::time::{Duration, Instant};
 
+use mio::{Events, Interest, Poll, Token};
+use palaver_datagrams::{DatagramSocket, Inbox, OutgoingDatagram};
 use socket2::SockAddr;
 use str0m::crypto::{AeadAes128Gcm, from_feature_flags};
 
@@ -18,8 +24,48 @@ const HEADER: usize = 12;
 const BATCH: usize = 64;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let numbers: Vec<u16> = std::env::args().skip(1).map(|text| text.parse()).collect::<Result<_, _>>()?;
-    let (&packet_bytes, ports) = numbers.split_first().ok_or("usage: palaver-floor PACKET_BYTES PORT…")?;
+    let mut arguments = std::env::args().skip(1).peekable();
+    let is_calls = arguments.next_if_eq("calls").is_some();
+    let numbers: Vec<u16> = arguments.map(|text| text.parse()).collect::<Result<_, _>>()?;
+    let (&first, ports) =
+        numbers.split_first().ok_or("usage: palaver-floor PACKET_BYTES|calls INTERVAL_MICROS PORT…")?;
+    if is_calls { serve_calls(Duration::from_micros(first.into()), ports) } else { serve_audience(first, ports) }
+}
+
+fn serve_calls(interval: Duration, ports: &[u16]) -> Result<(), Box<dyn Error>> {
+    let mut udp = DatagramSocket::new(mio::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0).into())?)?;
+    let (mut poll, mut events, mut inbox) = (Poll::new()?, Events::with_capacity(1), Inbox::default());
+    poll.registry().register(&mut udp.socket, Token(0), Interest::READABLE)?;
+    let provider = from_feature_flags().srtp_provider.aead_aes_128_gcm();
+    let mut ciphers: Vec<_> = ports.iter().map(|_| [1, 2].map(|key| provider.create_cipher([key; 16], true))).collect();
+    let mut outputs = vec![(0, Vec::new()); BATCH];
+    println!("{}", udp.bound().port());
+    loop {
+        poll.poll(&mut events, None)?;
+        let (started_at, mut has_more) = (Instant::now(), true);
+        while has_more && udp.receive(&mut inbox).is_ok() {
+            for (datagram, (port, output)) in inbox.iter().zip(&mut outputs) {
+                let (header, payload) = datagram.bytes.split_at(HEADER);
+                let receiver = usize::from(u16::from_be_bytes([header[0], header[1]]));
+                *port = ports[receiver];
+                output.resize(datagram.bytes.len() + AeadAes128Gcm::TAG_LEN, 0);
+                for cipher in &mut ciphers[receiver] {
+                    cipher.encrypt(&[0; 12], header, payload, &mut output[HEADER..])?;
+                }
+            }
+            let batch = outputs[..inbox.iter().len()].iter();
+            udp.send(batch.map(|(port, bytes)| OutgoingDatagram {
+                from: None,
+                to: (Ipv4Addr::LOCALHOST, *port).into(),
+                bytes,
+            }));
+            has_more = inbox.is_full();
+        }
+        std::thread::sleep(interval.saturating_sub(started_at.elapsed()));
+    }
+}
+
+fn serve_audience(packet_bytes: u16, ports: &[u16]) -> Result<(), Box<dyn Error>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     set_segment_size(&socket, usize::from(packet_bytes) + AeadAes128Gcm::TAG_LEN)?;
     let provider = from_feature_flags().srtp_provider.aead_aes_128_gcm();

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
 use palaver_sfu::{
-    Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, Outbox, PipeId, Protocol, Section, Sfu, piped_source,
+    Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, PipeId, Protocol, Section, Sfu, Shard, piped_source,
 };
 use str0m::bwe::Bitrate;
 use str0m::change::{SdpAnswer, SdpApi, SdpOffer};
@@ -116,10 +116,6 @@ pub(crate) struct Studio {
     begin: Instant,
     /// Whether the viewer sends only STUN, and no feedback.
     pub(crate) is_silent: bool,
-    /// Whether queued packets are sent in batches, as by other threads.
-    pub(crate) has_help: bool,
-    /// Number of media packets that the unit has sent itself, outside of batches.
-    pub(crate) alone: u32,
     /// Screens for the two sections of the viewer.
     screens: [Screen; 2],
     pub(crate) events: Vec<Event>,
@@ -244,6 +240,13 @@ impl Line {
     }
 }
 
+/// Unit to which the camera publishes.
+enum CameraAt {
+    Viewer,
+    OtherShard,
+    OtherNode,
+}
+
 fn camera_unit<'a>(origin: &'a mut Option<Origin>, sfu: &'a mut Sfu) -> &'a mut Sfu {
     origin.as_mut().map_or(sfu, |origin| &mut origin.sfu)
 }
@@ -264,17 +267,17 @@ fn next_arrival(under_way: &mut BTreeMap<(Instant, u32), Vec<u8>>, now: Instant)
 impl Studio {
     /// Create a studio. `sizes` are the bytes of a frame for each layer.
     pub(crate) fn new(sizes: [usize; 3]) -> Self {
-        Self::build(sizes, false, None, None, false)
+        Self::build(sizes, false, None, None, CameraAt::Viewer)
     }
 
     /// Create a studio whose viewer sends receiver reports but no transport-wide feedback.
     pub(crate) fn with_plain_viewer(sizes: [usize; 3]) -> Self {
-        Self::build(sizes, true, None, None, false)
+        Self::build(sizes, true, None, None, CameraAt::Viewer)
     }
 
     /// Create a studio whose camera sends VP9 with three spatial layers, and whose viewer already receives the highest one.
     pub(crate) fn with_svc(sizes: [usize; 3], mode: SvcMode) -> Self {
-        let mut studio = Self::build(sizes, false, Some(SvcEncoder::new(mode)), None, false);
+        let mut studio = Self::build(sizes, false, Some(SvcEncoder::new(mode)), None, CameraAt::Viewer);
         studio.go_on(4.0);
         studio.events.clear();
         studio
@@ -283,12 +286,17 @@ impl Studio {
     /// Create a studio whose camera is like OBS: it sends one layer with a key frame every `key_interval` frames, has no congestion control
     /// and ignores key frame requests. The viewer is connected, but not subscribed.
     pub(crate) fn with_encoder(size: usize, key_interval: u16, is_viewer_plain: bool) -> Self {
-        Self::build([size, 0, 0], is_viewer_plain, None, Some(key_interval), false)
+        Self::build([size, 0, 0], is_viewer_plain, None, Some(key_interval), CameraAt::Viewer)
     }
 
     /// Create a studio whose camera publishes to a second unit. The viewer is connected, but there is no pipe yet.
     pub(crate) fn piped(sizes: [usize; 3], svc: Option<SvcMode>, key_interval: Option<u16>) -> Self {
-        Self::build(sizes, false, svc.map(SvcEncoder::new), key_interval, true)
+        Self::build(sizes, false, svc.map(SvcEncoder::new), key_interval, CameraAt::OtherNode)
+    }
+
+    /// Create a studio whose camera publishes to another shard. The viewer is connected, but not subscribed.
+    pub(crate) fn sharded(sizes: [usize; 3], svc: Option<SvcMode>, key_interval: Option<u16>) -> Self {
+        Self::build(sizes, false, svc.map(SvcEncoder::new), key_interval, CameraAt::OtherShard)
     }
 
     pub(crate) fn origin(&mut self) -> &mut Origin {
@@ -315,12 +323,17 @@ impl Studio {
         is_plain: bool,
         svc: Option<SvcEncoder>,
         key_interval: Option<u16>,
-        is_piped: bool,
+        camera_at: CameraAt,
     ) -> Self {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
-        let new_sfu = || Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let (mut sfu, mut origin) = (new_sfu(), is_piped.then(|| Origin::new(new_sfu(), now)));
+        let new_sfu = |shard: &Shard| Sfu::new(vec![Candidate::host(node, "udp").unwrap()], shard.clone()).unwrap();
+        let shards = match camera_at {
+            CameraAt::Viewer => Shard::group(1),
+            CameraAt::OtherShard => Shard::group(2),
+            CameraAt::OtherNode => vec![Shard::default(), Shard::default()],
+        };
+        let (mut sfu, mut origin) = (new_sfu(&shards[0]), shards.get(1).map(|shard| Origin::new(new_sfu(shard), now)));
         let camera = Client::new(
             1,
             camera_unit(&mut origin, &mut sfu),
@@ -356,15 +369,13 @@ impl Studio {
             from_camera: BTreeMap::new(),
             begin: now,
             is_silent: false,
-            has_help: false,
-            alone: 0,
             screens: Default::default(),
             events: Vec::new(),
             next_frame: now,
             nonces: Nonces::default(),
         };
         studio.go_on(1.0);
-        if key_interval.is_none() && !is_piped {
+        if key_interval.is_none() && studio.origin.is_none() {
             studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
         }
         studio
@@ -536,17 +547,6 @@ impl Studio {
         self.hear(None, true);
         self.hear(None, false);
         loop {
-            let batches = if self.has_help { self.sfu.split_for_threads(2, self.now) } else { Vec::new() };
-            for mut batch in batches {
-                batch.run(self.now, &mut Outbox::default(), |outbox| {
-                    for (route, bytes) in outbox.iter() {
-                        self.nonces.observe(route.to, bytes);
-                        self.line.carry(bytes, self.now);
-                    }
-                    outbox.clear();
-                });
-                self.sfu.return_batch(batch, self.now);
-            }
             let for_camera = self.origin.as_mut().map(|origin| origin.run(&mut self.sfu, self.camera.at, self.now));
             for bytes in for_camera.into_iter().flatten() {
                 self.hear(Some(&bytes), true);
@@ -561,7 +561,6 @@ impl Studio {
                 } else if route.to != self.viewer.at {
                     self.origin.as_mut().unwrap().carry_back(route.to, bytes, self.now);
                 } else {
-                    self.alone += u32::from(is_rtp(bytes));
                     self.line.carry(bytes, self.now);
                 }
             }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use palaver_sfu::{Datagram, Event, PeerId, PipeEnd, PipeId, Protocol, Sfu};
+use palaver_sfu::{Datagram, Event, PeerId, PipeEnd, PipeId, Protocol, Sfu, ShardMessage};
 
 use super::{Line, next_arrival};
 
@@ -23,6 +23,9 @@ pub(crate) struct Origin {
     /// All datagrams of pipes that the camera's unit has sent.
     pub(crate) sent: Vec<Vec<u8>>,
     pub(crate) events: Vec<Event>,
+    /// Messages for the viewer's shard, which stay here while `holds_messages` is set.
+    pub(crate) messages: Vec<ShardMessage>,
+    pub(crate) holds_messages: bool,
 }
 
 fn origin_address() -> SocketAddr {
@@ -50,7 +53,17 @@ pub(crate) fn receiving_end(id: PipeId) -> PipeEnd {
 impl Origin {
     pub(crate) fn new(sfu: Sfu, now: Instant) -> Self {
         let (there, back) = (Line::new(now), Line::new(now));
-        Self { sfu, there, back, edge_outside: edge_address(), is_noisy: false, sent: Vec::new(), events: Vec::new() }
+        Self {
+            sfu,
+            there,
+            back,
+            edge_outside: edge_address(),
+            is_noisy: false,
+            sent: Vec::new(),
+            events: Vec::new(),
+            messages: Vec::new(),
+            holds_messages: false,
+        }
     }
 
     /// Set the delay, the jitter and the interval of losses in both directions.
@@ -73,7 +86,12 @@ impl Origin {
         while let Some(bytes) = next_arrival(&mut self.back.under_way, now) {
             deliver(&mut self.sfu, (self.edge_outside, origin_address()), &bytes, self.is_noisy, now);
         }
+        edge.take_messages().for_each(|message| self.sfu.receive_message(message, now));
         self.sfu.wake(now);
+        self.messages.extend(self.sfu.take_messages());
+        if !self.holds_messages {
+            self.messages.drain(..).for_each(|message| edge.receive_message(message, now));
+        }
         let mut for_camera = Vec::new();
         for (route, bytes) in std::mem::take(&mut self.sfu.outbox).iter() {
             if route.to == camera {
