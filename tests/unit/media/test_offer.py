@@ -218,6 +218,16 @@ def test_the_dependency_descriptor_is_negotiated_with_receivers_and_with_senders
     assert (extension in answer) == is_negotiated
 
 
+@pytest.mark.parametrize(
+    ("audio", "video", "sections"),
+    [("sendonly", "recvonly", 1), ("sendonly", "sendonly", 2), ("recvonly", "recvonly", 2)],
+)
+def test_sent_audio_gets_transport_feedback_only_beside_sent_video(audio: str, video: str, sections: int) -> None:
+    extension = "a=extmap:3 http://www.ietf.org/id/draft-holmer-rmcat-transport-wide-cc-extensions-01"
+    answer, _ = negotiate(offer(media("opus", extension, f"a={audio}"), media("VP8", extension, f"a={video}")))
+    assert answer.count(extension) == sections
+
+
 def test_sdp_offer_without_a_common_codec_is_refused_with_the_supported_codecs() -> None:
     with pytest.raises(NoUsableMedia) as caught:
         negotiate(offer(VP9, data_channel()))
