@@ -39,6 +39,7 @@ DURATIONS: Final = {
     "bench-regions": Duration(3, 15),
     "bench-rooms": Duration(3, 25),
     "bench-signaling": Duration(3, 15),
+    "bench-small-calls": Duration(3, 15),
     "bench-start": Duration(2, 20),
 }
 PAGE_MINUTES: Final = sum(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import ssl
 import sys
 from collections.abc import Collection
 from contextlib import ExitStack
@@ -50,8 +51,10 @@ class LoadedNode:
         program: Path = PROGRAM,
     ) -> None:
         self._trust = None
+        self.client_tls: ssl.SSLContext | None = None
         if tls:
-            file, self._trust, _ = issue_certificate(stack)
+            file, self._trust, authority = issue_certificate(stack)
+            self.client_tls = ssl.create_default_context(cadata=authority.decode())
             flags = ("--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}", *flags)
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")

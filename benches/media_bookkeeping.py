@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
@@ -69,12 +70,17 @@ async def media_room(program: Path) -> AsyncIterator[MediaRoom]:
 
 def engine_seconds() -> float:
     """Return the processor time that the threads of all media engines of this process have used."""
-    nanoseconds = 0
-    for thread in Path("/proc/self/task").iterdir():
+    return sum(media_thread_seconds(os.getpid()))
+
+
+def media_thread_seconds(pid: int) -> list[float]:
+    """Return the processor time that each media thread of a process has used."""
+    seconds = []
+    for thread in sorted(Path(f"/proc/{pid}/task").iterdir()):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # an unrelated thread has ended
             if (thread / "comm").read_text().startswith("palaver-media"):
-                nanoseconds += int((thread / "schedstat").read_text().split()[0])
-    return nanoseconds / 1e9
+                seconds.append(int((thread / "schedstat").read_text().split()[0]) / 1e9)
+    return seconds
 
 
 async def packet_cost(program: Path, people: int, watched: int, seconds: float) -> float:

@@ -27,6 +27,9 @@ class PacketCounts(Struct, frozen=True):
     """Number of video packets that arrived."""
     voices: int
     """Number of audio packets that arrived. A server may forward only the loudest of many participants."""
+    bytes_up: int
+    bytes_down: int
+    """Size of the received datagrams with their IPv4 and UDP headers. `bytes_up` is that of the sent ones."""
     p99: float
     """99th percentile of the latency between callers, in seconds."""
 

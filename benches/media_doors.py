@@ -6,6 +6,7 @@ Git ignores the directory .peers, which has the other servers. Servers that this
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from itertools import count
@@ -33,6 +34,8 @@ NATIVE: Final = (
 
 
 LOOPBACK: Final = "127.0.0.1"
+ENCODINGS: Final = [{"rid": rid, "scaleResolutionDownBy": scale} for rid, scale in (("q", 4), ("h", 2), ("f", 1))]
+"""Simulcast layers that the callers send."""
 
 
 def own_address() -> str:
@@ -66,13 +69,16 @@ class PalaverSignaling:
         self.pid = pid
         self._url, self._token, self._room = url, token, room
         self._people: dict[int, Client] = {}
+        self.tls: ssl.SSLContext | None = None
+        self._layers: dict[int, dict[str, int]] = {}
+        """Simulcast layer that each video consumer receives, by caller and consumer id. -1: none was reported."""
 
     async def participant(self, caller: int) -> Client:
         """Return the client of the participant with this connection. The first call joins the room."""
         number = caller // 2
         if number not in self._people:
             token = self._token(f"person-{number}")
-            client = await self._stack.enter_async_context(connect(self._url, token, timeout=60))
+            client = await self._stack.enter_async_context(connect(self._url, token, timeout=60, tls=self.tls))
             await client.join(self._room, call="node")
             self._people[number] = client
         return self._people[number]
@@ -81,18 +87,30 @@ class PalaverSignaling:
         person = await self.participant(caller)
         offer = self._callers.ask("offer", caller, "send", *kinds)
         await self._negotiate(person, caller, "send", offer)
-        for section in Description.parse(offer).sections:
+        for kind, section in zip(kinds, Description.parse(offer).sections, strict=True):
             source = "camera" if section.kind == "video" else "microphone"
-            await person.call("createProducer", transport="send", kind=section.kind, source=source, mid=section.mid)
+            track = {"kind": section.kind, "source": source, "encodings": ENCODINGS if kind == "layers" else []}
+            await person.call("createProducer", transport="send", mid=section.mid, **track)
 
     async def receive(self, caller: int) -> None:
         person = await self.participant(caller)
         wanted = [each for each in person.room.producers.values() if each.peer != person.room.you.id]
         items = [{"producer": each.id} for each in wanted]
         made = await person.call("createConsumer", transport="receive", items=items)
+        videos = [item["id"] for item, each in zip(made["items"], wanted, strict=True) if each.kind == "video"]
+        layers = self._layers[caller] = dict.fromkeys(videos, -1)
+        person.on("consumerLayers", lambda event: layers.update({event["id"]: event["spatial"]}))
         offer = self._callers.ask("offer", caller, "receive", *(each.kind for each in wanted))
         await self._negotiate(person, caller, "recv", offer)
         await person.call("resumeConsumer", ids=[each["id"] for each in made["items"]])
+
+    async def prefer_layer(self, caller: int, layer: int) -> None:
+        """Ask for a simulcast layer of all videos that a caller receives."""
+        for consumer in self._layers[caller]:
+            await self._people[caller // 2].call("preferredLayers", id=consumer, spatial=layer)
+
+    def received_layers(self, caller: int) -> set[int]:
+        return {*self._layers[caller].values()}
 
     async def leave(self, caller: int) -> None:
         """Let the participant with this connection leave the room."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import math
 import socket
+import time
+from abc import ABC, abstractmethod
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Final
@@ -19,17 +21,15 @@ MAX_PAYLOAD_BYTES: Final = 1_100
 """Size up to which the callers fill a packet, in bytes."""
 HEADER_BYTES: Final = 20
 """Size of an RTP header with a transport-wide sequence number, in bytes."""
+AUDIO_BYTES: Final = 80
+AUDIO_PACKETS_PER_SECOND: Final = 50
 
 
-class KernelFloor:
-    """Process that only encrypts and sends a video of `bitrate` bits per second, and its receivers in this process."""
+class FloorProcess(ABC):
+    """Process that only encrypts and sends packets, and its receivers in this process."""
 
-    def __init__(self, stack: AsyncExitStack, callers: Path, receivers: int, bitrate: int) -> None:
-        """`callers` is the path of the callers' program, which is built together with `palaver-floor`."""
-        frame_bytes = bitrate // 8 // FRAMES
-        packets = math.ceil(frame_bytes / MAX_PAYLOAD_BYTES)
-        packet_bytes = HEADER_BYTES + frame_bytes // packets
-        self._frame = bytes(packets * packet_bytes)
+    def __init__(self, stack: AsyncExitStack, callers: Path, receivers: int, *arguments: str) -> None:
+        """Start the process. `callers` is the path of the callers' program, which is built together with `palaver-floor`."""
         self._arrived = 0
         loop, ports = asyncio.get_running_loop(), []
         for _ in range(receivers):
@@ -37,21 +37,22 @@ class KernelFloor:
             loop.add_reader(receiver, self._read, receiver)
             stack.callback(loop.remove_reader, receiver)
             ports.append(str(receiver.getsockname()[1]))
-        server = stack.enter_context(Server((callers.with_name("palaver-floor"), str(packet_bytes), *ports)))
+        server = stack.enter_context(Server((callers.with_name("palaver-floor"), *arguments, *ports)))
         self._process = ServerProcess(server.pid)
         self._sender = stack.enter_context(_open_socket())
         self._sender.connect(("127.0.0.1", int(server.first_line())))
 
     async def burst(self, seconds: float) -> float:
-        """Send the video for some seconds, and return the microseconds of processor time for each packet that arrived."""
+        """Send for some seconds, and return the microseconds of processor time for each packet that arrived."""
         arrived, used = self._arrived, self._process.cpu_seconds()
-        for _ in range(max(1, round(seconds * FRAMES))):
-            self._sender.send(self._frame)
-            await asyncio.sleep(1 / FRAMES)
+        await self._send(seconds)
         used_later = self._process.cpu_seconds()
         if used is None or used_later is None or self._arrived == arrived:
             raise OSError("no packet of palaver-floor arrived")
         return (used_later - used) / (self._arrived - arrived) * 1e6
+
+    @abstractmethod
+    async def _send(self, seconds: float) -> None: ...
 
     def _read(self, receiver: socket.socket) -> None:
         try:
@@ -59,6 +60,38 @@ class KernelFloor:
                 self._arrived += 1
         except BlockingIOError:
             return
+
+
+class KernelFloor(FloorProcess):
+    """Floor for one video of `bitrate` bits per second with many receivers."""
+
+    def __init__(self, stack: AsyncExitStack, callers: Path, receivers: int, bitrate: int) -> None:
+        frame_bytes = bitrate // 8 // FRAMES
+        packets = math.ceil(frame_bytes / MAX_PAYLOAD_BYTES)
+        packet_bytes = HEADER_BYTES + frame_bytes // packets
+        self._frame = bytes(packets * packet_bytes)
+        super().__init__(stack, callers, receivers, str(packet_bytes))
+
+    async def _send(self, seconds: float) -> None:
+        for _ in range(max(1, round(seconds * FRAMES))):
+            self._sender.send(self._frame)
+            await asyncio.sleep(1 / FRAMES)
+
+
+class AudioCallsFloor(FloorProcess):
+    """Floor for audio calls of two. The process starts a batch at most once in `interval_micros`."""
+
+    def __init__(self, stack: AsyncExitStack, callers: Path, people: int, interval_micros: int) -> None:
+        self._packets = [person.to_bytes(2).ljust(HEADER_BYTES + AUDIO_BYTES) for person in range(people)]
+        super().__init__(stack, callers, people, "calls", str(interval_micros))
+
+    async def _send(self, seconds: float) -> None:
+        began, sent = time.monotonic(), 0
+        while (elapsed := time.monotonic() - began) < seconds:
+            while sent < elapsed * AUDIO_PACKETS_PER_SECOND * len(self._packets):
+                self._sender.send(self._packets[sent % len(self._packets)])
+                sent += 1
+            await asyncio.sleep(0.001)  # the resolution of the callers' timers
 
 
 def _open_socket() -> socket.socket:

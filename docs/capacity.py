@@ -1,4 +1,4 @@
-"""Calculation of the table in docs/load-testing.md from measured figures on other pages, so that no figure is stored twice."""
+"""Calculation of the tables in docs/load-testing.md from measured figures on other pages, so that no figure is stored twice."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from math import ceil
 from pathlib import Path
 
 DOCS = Path(__file__).parent
-PEOPLE = (1_000, 100_000, 10_000_000)
+PEOPLE = (1_000, 100_000)
 AT_ONE_PROCESS = 15_000
 """Participants per process, the number for which the preset `people-15k` measures the cost."""
 STAY_SECONDS = 1800
 HEAD = ["people", "processes", "joins a second", "at most", "cores busy", "memory", "source"]
+VIDEO_HEAD = ["received video", "cores busy", "cores to plan", "memory", "incoming", "outgoing"]
+PLANNED_LOAD = 0.6
 
 
 def figure(page: str, row: str, column: int, index: int = 0) -> float:
@@ -48,4 +50,22 @@ def table() -> str:
         source = "measured with `people-1k`" if people == PEOPLE[0] else "extrapolated from `people-15k`"
         sizes = [rounded(joins), rounded(most), rounded(cores), f"{rounded(memory)} GiB"]
         lines.append([f"{people:,}", f"{processes:,.0f}", *sizes, source])
+    return markdown(lines)
+
+
+def video_table() -> str:
+    lines, people = [VIDEO_HEAD, ["---"] * len(VIDEO_HEAD)], PEOPLE[0]
+    empty = figure("internals/benchmarks.md", "memory of a node without calls", 1)
+    for layer in ("360p", "720p"):
+        measured = f"person in a video call of four, {layer}"
+        percent, memory, *megabits = (
+            people * figure("internals/benchmarks.md", measured, 1, index) for index in range(4)
+        )
+        cores = [rounded(percent / 100), str(ceil(percent / 100 / PLANNED_LOAD))]
+        rates = [f"{rounded(rate / 1000)} Gbit/s" for rate in megabits]
+        lines.append([f"three tiles of {layer}", *cores, f"{rounded((empty + memory) / 1024)} GiB", *rates])
+    return markdown(lines)
+
+
+def markdown(lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)

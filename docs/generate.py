@@ -92,6 +92,7 @@ def livekit_features() -> str:
 GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "table"): capacity.table,
+    ("load-testing.md", "video"): capacity.video_table,
     ("internals/benchmarks.md", "headlines"): headlines.table,
     ("../README.md", "figures"): headlines.readme_table,
     ("settings.md", "live"): live_settings,

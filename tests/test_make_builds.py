@@ -35,6 +35,7 @@ WITH_MEDIA = {
     "bench-media",
     "bench-networks",
     "bench-regions",
+    "bench-small-calls",
 }
 
 

@@ -48,6 +48,7 @@ BENCHMARKS: Final = {
     "bench-regions": ("benches/regions.py", "--quick", *CALLERS),
     "bench-rooms": ("benches/compare_rooms.py", "--quick"),
     "bench-signaling": ("-m", "pytest", "benches", "--ignore=benches/test_media.py", "--benchmark-disable"),
+    "bench-small-calls": ("benches/small_calls.py", "--quick", *CALLERS),
     "bench-start": ("benches/first_start.py", "--quick"),
     "rolling-restart": ("benches/rolling_restart.py", "--quick"),
     "sim": ("benches/simulate.py", "--quick"),
