@@ -270,6 +270,12 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
         _labelled_counter(
             "rooms_given_up", "Rooms that this node has handed over to others.", router.takeovers.releases, "why"
         ),
+        _labelled_counter(
+            "rooms_claims",
+            "Claims of rooms, which have asked one member or all.",
+            router.ownership.claim_counts,
+            "asked",
+        ),
         *gauges("links", open_links),
         *gauges("cluster", {"clock_skew_seconds": (router.clock_skew, skew)}),
         *counters("links", transferred),

@@ -901,9 +901,9 @@ class SessionManager:
         room.dispatcher.close_audience()
         del self.rooms[room.id]
         self.index.close(room)
+        self.raise_epoch(max(room.log.epoch, room.leases.last))  # before `_on_closed` sends the epoch to other nodes
         self._on_closed(room.id)
         self._version = max(self._version, room.version)
-        self.raise_epoch(room.leases.last)
         actor, note = (None, "") if cause is None else (cause.by, cause.note)
         room.observe("room_finished", reason=room.last_leave_reason, by=actor, note=note)
 

@@ -1,19 +1,20 @@
 """Ownership of rooms: which node owns a room, how it is found, and who keeps a room after a partition.
 
-There is no directory. A node that looks for a room's owner asks the member that should get the room if it is new (`placement`).
+A node that looks for a room's owner asks the member that should get the room if it is new (`placement`).
 The asked member *claims* the room: it asks all others, and becomes the owner if there is none. A claimant that turns out to be
 unsuitable *passes* the room on to a node that claims it in turn. Of two simultaneous claimants one yields, so nodes need not
 agree on whom to ask. An owner keeps the room whoever joins the cluster, so participants never move because of a new node.
 
 The *first member* for a room is the first of all nodes in the order of `rendezvous`, whatever their region and load. Earlier
-releases ask only the first member, and claim only as the first member.
+releases ask only the first member, and claim only as the first member. The first member knows from the `census` which of its
+names are unused, so the claim of a new room asks no other member.
 
 tests/soak/rooms.py checks the rules with thousands of random histories of nodes that are killed, frozen or isolated.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -22,6 +23,7 @@ from msgspec import Struct
 from palaver.core import rendezvous
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.sharing import placement, wire
+from palaver.sharing.census import EpochCounter, RoomCensus
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import NodeRoster
 
@@ -39,18 +41,8 @@ MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
 
-class OwnershipCallbacks(Protocol):
+class OwnershipCallbacks(EpochCounter, Protocol):
     """Interface through which Ownership opens, merges and gives up the rooms of this node."""
-
-    @property
-    def epoch(self) -> int:
-        """Highest room epoch that this node has assigned or that another member has reported.
-
-        The epoch is a number that tells a room from earlier rooms with the same name.
-        """
-
-    def raise_epoch(self, epoch: int) -> None:
-        """Give all rooms opened from now on an epoch above the given one, to tell them from earlier rooms with the same names."""
 
     def announce_space(self) -> None:
         """Bring `spare_sessions` in this node's status up to date."""
@@ -100,6 +92,7 @@ class _Claim(Struct):
 
     number: int
     unanswered: set[NodeIncarnation]
+    scope: wire.ClaimScope
     newest_version: tuple[int, int] = (0, 0)
     """Ownership term and last event number of the newest replica of the claimed room that a member has reported."""
     holder: NodeIncarnation | None = None
@@ -150,6 +143,16 @@ class Ownership:
         self._searches: dict[str, _Search] = {}
         self._candidates: tuple[placement.Statuses, str, placement.Candidates] = {}, "", {}
         """Arguments and result of the last call of `placement.owner_candidates`."""
+        self.census = RoomCensus(
+            links=self.links,
+            roster=self.roster,
+            epochs=self.rooms,
+            clock=self.clock,
+            used_names=lambda: [*self._owned_terms, *self.replicas, *self._claims],
+            first_member=self._first_member,
+        )
+        self.claim_counts = {"one": 0, "all": 0}
+        """Number of this node's claims, by whether they have asked one member or all."""
 
     def __len__(self) -> int:
         """Return the number of this node's rooms, including unopened ones."""
@@ -194,6 +197,17 @@ class Ownership:
         elif self._join_search(room, on_owner, is_wanted, self.roster.own_status.region):
             self._search_owner(room)
 
+    def claim_locally(self, room: str) -> bool:
+        """Become the owner of a new room if that needs no message to another node. Return whether this node got the room."""
+        if room in self._cached_owners or not (self.census.is_unused(room) and self.is_first(room)):
+            return False
+        self.rooms.announce_space()
+        if room in self._searches or self._me.node not in self._owner_candidates(self.roster.own_status.region):
+            return False
+        self.claim_counts["one"] += 1
+        self._become_owner(room, None)
+        return True
+
     def opened(self, room: str) -> None:
         """Record that a room was opened here, and announce it to all members.
 
@@ -202,24 +216,27 @@ class Ownership:
         self._unopened.pop(room, None)
         if room not in self._owned_terms:
             self._owned_terms[room] = 1
+            self.census.record(room)
             for member in self._members:
                 self._announce_rooms(member, [room])
 
-    def closed(self, room: str) -> None:
+    def closed(self, room: str, successor: NodeIncarnation | None = None) -> None:
         """Give up a room that has closed or was never opened, and notify the members that must not keep this node in their cache.
 
         The first member answers queries from its cache. Members in other regions would open the next room of this name here.
+        The room's `successor` is notified so that the room's epoch outlives this node.
         """
         self._owned_terms.pop(room, None)
         self._unopened.pop(room, None)
         first, region = self._first_member(room), self.roster.own_status.region
         for member in self._members:
-            if member == first or self.roster.region_of(member) != region:
-                self._send(member, wire.NotOwner(room))
+            if member in (first, successor) or self.roster.region_of(member) != region:
+                self._send(member, wire.NotOwner(room, self.rooms.epoch))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
+        self.census.record(room)
         for member in self._members:
             self._send(member, wire.Handover(room) if member == successor else wire.NotOwner(room))
         self._handovers[room] = successor
@@ -270,6 +287,9 @@ class Ownership:
         before, self._members = self._members, members
         self._weights, self._is_settled, self.is_cut_off = weights, is_settled, is_cut_off
         self._members_by_node = {member.node: member for member in (*members, self._me)}
+        if self.census.set_view(members, weights, is_settled and not is_cut_off):
+            # A first member's answer only holds for the view in which it was asked. The searches continue below.
+            self._claims = {room: claim for room, claim in self._claims.items() if claim.scope == "all"}
         departed = before - self._members
         if departed:
             self._cached_owners = {room: owner for room, owner in self._cached_owners.items() if owner not in departed}
@@ -339,8 +359,18 @@ class Ownership:
             self._search_again_later(room)
 
     def handle_claim(self, member: NodeIncarnation, claim: wire.OwnershipClaim) -> None:
+        is_unused = claim.scope != "all" and all(map(self.census.is_unused, claim.rooms))
+        # Every member records a claim, because after its answer it must not get the same room by asking only the first member.
+        for room in claim.rooms if claim.scope != "query" else ():
+            self.census.record(room)
         known = {room: self._answer_claim(member, room) for room in claim.rooms}
-        self._send(member, wire.ClaimReply(known, self.rooms.epoch, claim.number))
+        self._send(member, wire.ClaimReply(known, self.rooms.epoch, claim.number, is_unused))
+
+    def handle_not_owner(self, member: NodeIncarnation, message: wire.NotOwner) -> None:
+        self.forget_owner(message.room, member)
+        self.rooms.raise_epoch(message.epoch)
+        # During a handover, neither the former nor the next owner may have the room when it reports its names.
+        self.census.record(message.room)
 
     def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.RoomOwnershipInfo:
         if room in self._owned_terms:
@@ -382,6 +412,12 @@ class Ownership:
                 del self._claims[room]
                 self._set_owner(room, member)
                 continue
+            if claim.scope != "all" and not reply.is_unused:
+                self._start_claim(room, "all", self._members)
+                continue
+            if claim.scope == "query" and self._is_wanted(room):
+                self._start_claim(room, "reserve", {member})
+                continue
             claim.unanswered.discard(member)
             if known.has_handed_over:
                 claim.former_owner = member
@@ -417,6 +453,7 @@ class Ownership:
         The side with connected participants wins, then the higher ownership term. If this node keeps a room, it announces the
         room again, because participants may have joined or left since the last announcement.
         """
+        self.census.record_announced(member, theirs.rooms)
         kept = []
         for room, term in theirs.rooms.items():
             replica = self.replicas.get(room)
@@ -511,11 +548,18 @@ class Ownership:
         claimant = self._choose_claimant(room, search, first)
         if claimant != self._me:
             self._send(claimant, wire.OwnerQuery(room, search.is_wanted, claimant != first, search.region))
-            return
+        elif self.census.is_unused(room):
+            self._start_claim(room, "reserve" if search.is_wanted else "query", {first} - {self._me})
+        else:
+            self._start_claim(room, "all", self._members)
+
+    def _start_claim(self, room: str, scope: wire.ClaimScope, members: Collection[NodeIncarnation]) -> None:
+        """Send a claim to `members`, in place of any pending claim of the room."""
+        self.claim_counts["all" if scope == "all" else "one"] += 1
         self._last_claim_number = number = self._last_claim_number % MAX_CLAIM_NUMBER + 1
-        self._claims[room] = _Claim(number, set(self._members))
-        claim = wire.encode(wire.OwnershipClaim([room], number))
-        for member in self._members:
+        self._claims[room] = _Claim(number, set(members), scope)
+        claim = wire.encode(wire.OwnershipClaim([room], number, scope))
+        for member in members:
             self.links.send(member, claim)
         self._complete_claim(room)
 
@@ -523,7 +567,7 @@ class Ownership:
         self.later(RETRY_SECONDS, lambda: self._search_owner(room))
 
     def _complete_claim(self, room: str) -> None:
-        """Decide a claim once all members have answered: pass the room on, or own it as soon as the newest replica is here."""
+        """Decide a claim when all asked members have answered: pass the room on, or own it once the newest replica is here."""
         claim = self._claims[room]
         if claim.unanswered or not self._is_settled:
             return
@@ -578,6 +622,7 @@ class Ownership:
         """
         self._owned_terms[room] = max(term, 0 if replica is None else replica.term) + 1
         self._unopened[room] = self.clock()
+        self.census.record(room)
         self._handovers.pop(room, None)
         self._cached_owners.pop(room, None)
         if replica is not None:

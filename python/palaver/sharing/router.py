@@ -196,6 +196,7 @@ class RoomRouter:
         self.roster.settle_if_complete()
         self.proxies.update_slow_clients()
         self.ownership.release_unopened()
+        self.ownership.census.tick()
         self.announce_space()
         self.replica_sender.send_changes()
         self.bans.tick()
@@ -295,7 +296,7 @@ class RoomRouter:
         self.replica_sender.opened(room)
 
     def closed(self, room: str) -> None:
-        self.ownership.closed(room)
+        self.ownership.closed(room, self.replica_sender.successor(room))
         self.replica_sender.drop_replicas(room)
 
     # --- interface for Ownership ---
@@ -572,7 +573,9 @@ class RoomRouter:
             wire.OwnerReply: ownership.handle_reply,
             wire.OwnershipClaim: ownership.handle_claim,
             wire.ClaimReply: ownership.handle_claim_reply,
-            wire.NotOwner: lambda member, message: ownership.forget_owner(message.room, member),
+            wire.NotOwner: ownership.handle_not_owner,
+            wire.CensusMarker: ownership.census.handle_marker,
+            wire.CensusReport: ownership.census.handle_report,
             wire.OwnedRooms: ownership.resolve_conflicts,
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
@@ -684,6 +687,9 @@ class DeferredRoomRouter:
 
     def has_successor(self, room: str) -> bool:
         return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+
+    def claim_locally(self, room: str) -> bool:
+        return self.router is not None and self.router.ownership.claim_locally(room)
 
     def can_relocate(self, room: str) -> bool:
         return self.router is not None and self.router.find_space(room) is not None

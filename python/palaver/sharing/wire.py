@@ -6,7 +6,7 @@ Later releases may append fields with default values. Unknown messages are skipp
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import ClassVar, Final, Union
+from typing import ClassVar, Final, Literal, Union
 
 import msgspec
 from msgspec import Struct
@@ -27,9 +27,18 @@ SHARED_FRAMES: Final = "shared-frames"
 """Feature of a node that understands `FramesToClients`."""
 PLACEMENT: Final = "placement"
 """Feature of a node that obeys `OwnerQuery.may_claim`, and announces `NodeStatus.spare_sessions`."""
-FEATURES: Final = frozenset({AUDIENCE, PLACEMENT, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
+CENSUS: Final = "census"
+"""Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
+FEATURES: Final = frozenset({AUDIENCE, CENSUS, PLACEMENT, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
 """Additions to this protocol that this release understands. A node must use one only with members that announce it, because
 earlier releases skip unknown messages silently."""
+
+RoundNumber = tuple[int, int]
+"""Number of a round of the census: a generation, which increases when any member's view changes, and the number of earlier rounds
+in that generation."""
+ClaimScope = Literal["all", "reserve", "query"]
+"""Receivers and purpose of a claim. "all" goes to all members. The other scopes only ask the room's first member whether the name
+is unused; "reserve" also marks the name as used."""
 
 
 class Message(Struct, frozen=True, tag=True, array_like=True):
@@ -208,6 +217,8 @@ class NotOwner(Message, frozen=True, tag="Over"):
 
     route = "member", "member"
     room: str
+    epoch: int = 0
+    """Sender's highest epoch if the room has closed. The next room of this name needs a higher one, even if the sender fails."""
 
 
 class OwnerQuery(Message, frozen=True, tag="Where", omit_defaults=True):
@@ -241,6 +252,7 @@ class OwnershipClaim(Message, frozen=True, tag="Claim"):
     rooms: list[str]
     number: int = 0
     """Number that the `ClaimReply` repeats, so that a late answer to a cancelled claim does not count for the next one."""
+    scope: ClaimScope = "all"
 
 
 class RoomOwnershipInfo(Struct, frozen=True, array_like=True, omit_defaults=True):
@@ -273,6 +285,28 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
     number: int = 0
     """`OwnershipClaim.number` of the claim; 0 from earlier releases."""
+    is_unused: bool = False
+    """Whether the sender, as the first member, confirms that no member uses the claimed name."""
+
+
+class CensusMarker(Message, frozen=True):
+    """Start of a round of the census of room names, with the sender's view of the cluster."""
+
+    route = "member", "member"
+    round: RoundNumber
+    digest: bytes
+    """Digest of the members and their weights; empty if the sender cannot complete a round."""
+
+
+class CensusReport(Message, frozen=True):
+    """Names of the sender's rooms, replicas and pending claims for which the receiver is the first member."""
+
+    route = "member", "member"
+    round: RoundNumber
+    rooms: list[str]
+    epoch: int
+    """Sender's highest epoch, which covers the closed rooms that the report leaves out."""
+    is_last: bool
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):

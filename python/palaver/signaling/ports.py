@@ -387,6 +387,9 @@ class ClientForwarder(Protocol):
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 
+    def claim_locally(self, room: str) -> bool:
+        """Become the owner of a new room if that needs no message to another node. Return whether this node got the room."""
+
     def can_relocate(self, room: str) -> bool:
         """Return whether another node has places for all participants of a room and one more. The room need not be open."""
 

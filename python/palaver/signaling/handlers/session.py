@@ -127,7 +127,7 @@ class SessionHandler:
         session = message.session
         claims = self.auth.claims_of(message, params.token)
         claims.grants.check_room(params.room)
-        if session.state != "joined" and not self.is_here(params.room):
+        if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
             raise RoomOwnedByOtherNode(params.room)
         open_room = self.sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
@@ -253,6 +253,9 @@ class SessionHandler:
         except NodeFullError:
             if self.forwarding is None or not self.forwarding.can_relocate(room):
                 raise
+
+    def _claim_locally(self, room: str) -> bool:
+        return self.forwarding is not None and self.forwarding.claim_locally(room)
 
     def _check_place(self, request: JoinRequest) -> None:
         """Raise the errors of `SessionManager.check_join`, or RoomOwnedByOtherNode if this node is full and gave the room up."""

@@ -1,0 +1,190 @@
+"""Census of the room names that are in use, which lets one node confirm that a room is new.
+
+A *round* of the census is a claim for all names in advance, taken like a snapshot of Chandy and Lamport:
+
+1. A node that starts a round, or learns of one, records every name that is claimed or handed over from then on. The node sends
+   all members a marker with the digest of its *view*: the members and their weights.
+2. A node that has the markers of all members, each with its own digest, reports the names that it uses to their first members.
+3. A node that has the reports of all members knows every name in use for which it is the first member.
+
+The result may have too many names, but never too few. Only a later round removes names.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Final, Protocol
+
+from palaver.links.port import Links, NodeIncarnation
+from palaver.sharing import wire
+from palaver.sharing.roster import STALL_SECONDS, NodeRoster
+
+NAMES_PER_TICK: Final = 1000
+"""Number of names that a node reports in one tick: a few milliseconds of work."""
+REFRESH_SECONDS: Final = 60.0
+"""Minimum interval between the rounds that remove the names of closed rooms, in seconds."""
+REFRESH_SECONDS_PER_NAME: Final = 0.003
+"""Minimum interval between rounds for each name in use, in seconds. Bounds the share of the CPU that rounds take."""
+
+
+class EpochCounter(Protocol):
+    """Source of epochs, the numbers that tell a room from earlier rooms with the same name."""
+
+    @property
+    def epoch(self) -> int:
+        """Highest room epoch that this node has assigned or that another member has reported."""
+
+    def raise_epoch(self, epoch: int) -> None:
+        """Give all rooms opened from now on an epoch above the given one."""
+
+
+@dataclass(eq=False, repr=False)
+class _Round:
+    """This node's progress in one round of the census."""
+
+    number: wire.RoundNumber
+    names: set[str] = field(default_factory=set)
+    """Names that were reported to this node, or that this node has recorded since the round began."""
+    is_announced: bool = False
+    agreed: set[NodeIncarnation] = field(default_factory=set)
+    """Other members whose marker has this node's digest."""
+    unreported: list[str] | None = None
+    """Names that this node still has to report; None until all members have agreed."""
+    reported: set[NodeIncarnation] = field(default_factory=set)
+    """Members whose report is complete, including this node."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class RoomCensus:
+    """Set of the room names that may be in use, and the protocol that completes the set.
+
+    The caller must `record` each room that this node wins or hands over, and each name in another member's claim or handover.
+    Otherwise a room can get two owners.
+    """
+
+    links: Links
+    roster: NodeRoster
+    epochs: EpochCounter
+    clock: Callable[[], float]
+    used_names: Callable[[], list[str]]
+    """Function that returns a new list with the names of this node's rooms, replicas and pending claims."""
+    first_member: Callable[[str], NodeIncarnation]
+
+    def __post_init__(self) -> None:
+        self._members: frozenset[NodeIncarnation] = frozenset()
+        self._digest = b""
+        """Digest of this node's view; empty while no round may complete."""
+        self._round = _Round((0, 0))
+        self._names: set[str] | None = None
+        """Names of the last complete round and all names recorded since; None if a member's view has changed since that round."""
+        self._marker_senders: set[NodeIncarnation] = set()
+        """Members that have sent a marker over their current link."""
+        self._refresh_at = math.inf
+        self._ticked_at = -math.inf
+
+    def __len__(self) -> int:
+        """Return the number of names that this node keeps."""
+        return len(self._names or self._round.names)
+
+    @property
+    def is_complete(self) -> bool:
+        # A timer may run after a stall, before the router has noticed that other nodes may have opened rooms without this one.
+        return self._names is not None and self.clock() - self._ticked_at < STALL_SECONDS
+
+    def is_unused(self, room: str) -> bool:
+        """Return whether the census is complete and lacks a name. Only at the room's first member is that a proof."""
+        return self.is_complete and room not in (self._names or ())
+
+    def record(self, room: str) -> None:
+        self._round.names.add(room)
+        if self._names is not None:
+            self._names.add(room)
+
+    def record_announced(self, member: NodeIncarnation, rooms: Collection[str]) -> None:
+        """Record the rooms that a member announces, except for the long list on a new link, which the next round covers."""
+        for room in rooms if member in self._marker_senders else ():
+            self.record(room)
+
+    def set_view(self, members: frozenset[NodeIncarnation], weights: Mapping[str, int], may_own: bool) -> bool:
+        """Discard the census and start a round if the view has changed. Return whether the view has changed."""
+        # Without weights, every node is its own first member.
+        can_complete = may_own and weights and all(self.roster.supports(member, wire.CENSUS) for member in members)
+        digest = _digest(members | {self.links.me}, weights) if can_complete else b""
+        if (members, digest) == (self._members, self._digest):
+            return False
+        self._members, self._digest = members, digest
+        self._marker_senders &= members
+        generation, _ = self._round.number
+        self._start_round((generation + 1, 0))
+        return True
+
+    def tick(self) -> None:
+        """Advance the round. Call this regularly, after the check for a stall.
+
+        Only a tick sends messages, so that a burst of membership changes causes few rounds.
+        """
+        self._ticked_at = self.clock()
+        if self._ticked_at >= self._refresh_at and self._round.names:
+            generation, refreshes = self._round.number
+            self._start_round((generation, refreshes + 1))
+        current = self._round
+        if not current.is_announced:
+            self._send_markers()
+        if self.links.me not in current.reported and self._digest and current.agreed >= self._members:
+            self._report_slice()
+
+    def handle_marker(self, member: NodeIncarnation, marker: wire.CensusMarker) -> None:
+        self._marker_senders.add(member)
+        if marker.round > self._round.number:
+            self._start_round(marker.round)
+        if marker.round == self._round.number and marker.digest == self._digest:
+            self._round.agreed.add(member)
+
+    def handle_report(self, member: NodeIncarnation, report: wire.CensusReport) -> None:
+        self.epochs.raise_epoch(report.epoch)
+        current = self._round
+        if report.round != current.number:
+            return
+        current.names.update(report.rooms)
+        if report.is_last:
+            current.reported.add(member)
+        if len(current.reported) > len(self._members):
+            self._names = current.names
+            self._refresh_at = self.clock() + max(REFRESH_SECONDS, REFRESH_SECONDS_PER_NAME * len(current.names))
+
+    def _start_round(self, number: wire.RoundNumber) -> None:
+        if number[0] != self._round.number[0]:
+            self._names = None
+        self._round = _Round(number)
+        # A round on which the members never agree must not collect names forever.
+        self._refresh_at = self.clock() + REFRESH_SECONDS
+
+    def _send_markers(self) -> None:
+        self._round.is_announced = True
+        marker = wire.encode(wire.CensusMarker(self._round.number, self._digest))
+        for member in self._members:
+            if self.roster.supports(member, wire.CENSUS):
+                self.links.send(member, marker)
+
+    def _report_slice(self) -> None:
+        current, me = self._round, self.links.me
+        if current.unreported is None:
+            current.unreported, self._refresh_at = self.used_names(), math.inf
+        by_member: dict[NodeIncarnation, list[str]] = {member: [] for member in (*self._members, me)}
+        for room in current.unreported[-NAMES_PER_TICK:]:
+            by_member[self.first_member(room)].append(room)
+        del current.unreported[-NAMES_PER_TICK:]
+        for member, rooms in by_member.items():
+            report = wire.CensusReport(current.number, rooms, self.epochs.epoch, is_last=not current.unreported)
+            if member == me:
+                self.handle_report(me, report)
+            elif rooms or report.is_last:
+                wire.send(self.links, member, report)
+
+
+def _digest(members: Collection[NodeIncarnation], weights: Mapping[str, int]) -> bytes:
+    view = sorted((member.node, member.life, weights.get(member.node, 0)) for member in members)
+    return hashlib.blake2b(wire.encode(view), digest_size=16).digest()
