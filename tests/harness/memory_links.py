@@ -50,7 +50,10 @@ class MemoryNetwork:
         self._later = later
         self._chance = chance
         self._delay = delay
+        self.fixed_delays: dict[tuple[str, str], float] = {}
+        """Packet delays that replace the random ones, in seconds, by the node ids of sender and receiver."""
         self.max_waiting = max_waiting
+        self.sent_messages = 0
         self._processes: dict[str, MemoryLinks] = {}
         """Latest process of each node."""
         self._heard: dict[_Direction, None] = {}
@@ -231,7 +234,8 @@ class MemoryNetwork:
                 parcel.has_arrived = True
                 self._deliver(way)
 
-        self._later(self._chance.uniform(*self._delay), arrive)
+        delay = self.fixed_delays.get((way.source.me.node, way.target.me.node))
+        self._later(self._chance.uniform(*self._delay) if delay is None else delay, arrive)
 
     def _deliver(self, way: _Direction) -> None:
         """Deliver the parcels that have arrived in order."""
@@ -306,6 +310,7 @@ class MemoryLinks:
         if way.is_linked:
             if not way.waiting:
                 self._network.push_soon(way)
+            self._network.sent_messages += 1
             way.waiting.append(message)
             way.waiting_bytes += len(message)
             if way.waiting_bytes > self._network.max_waiting:

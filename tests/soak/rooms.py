@@ -1,8 +1,8 @@
 """Soak test of rooms that span nodes: thousands of random histories with killed, frozen, drained and isolated nodes.
 
-Time is simulated. Each seed has four histories. In the first, clients send any request that the protocol allows. In the next two,
-clients exchange messages and must not miss one, without and with zones that fail. In the last, many rooms open at once in a
-cluster with regions and full nodes.
+Time is simulated. Each seed has five histories. In the first, clients send any request that the protocol allows. In the next two,
+clients exchange messages and must not miss one, without and with zones that fail. In the fourth, many rooms open at once in a
+cluster with regions and full nodes. In the last, rooms open, move and close during rounds of the census.
 
     make soak-rooms                          # ten thousand of them
     make soak-rooms SEEDS=100 FIRST=5000
@@ -21,7 +21,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from properties import test_cluster_machine, test_no_message_loss, test_placement_histories
+from properties import test_census_histories, test_cluster_machine, test_no_message_loss, test_placement_histories
 
 
 def broken(seed: int) -> tuple[int, str]:
@@ -31,6 +31,7 @@ def broken(seed: int) -> tuple[int, str]:
         test_no_message_loss.history(seed)
         test_no_message_loss.regional_history(seed)
         test_placement_histories.history(seed)
+        test_census_histories.history(seed)
     except Exception:
         return seed, traceback.format_exc()
     return seed, ""
