@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -154,7 +154,7 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := gateway people rooms media networks regions calls livekit agents broadcasts cluster core start
+PAGE_BENCHES := gateway people rooms claims media networks regions calls livekit agents broadcasts cluster core start
 
 bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
@@ -182,6 +182,9 @@ bench-cluster: $(VENV)/.release-core ## compare delivery of broadcasts and detec
 
 bench-rooms: $(VENV)/.release-core ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
+
+bench-claims: $(VENV)/.release-core ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/internals/benchmarks.md
+	$(MEASURE) $(BIN)/python benches/new_rooms.py $(ARGS)
 
 bench-people: $(VENV)/.release-core ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)

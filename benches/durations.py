@@ -29,6 +29,7 @@ DURATIONS: Final = {
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
     "bench-calls": Duration(2, 30),
+    "bench-claims": Duration(2, 10),
     "bench-cluster": Duration(11, 30),
     "bench-core": Duration(7, 25),
     "bench-gateway": Duration(12, 55),

@@ -38,6 +38,7 @@ BENCHMARKS: Final = {
     "bench-agents": ("benches/voice_takeover.py", "--quick"),
     "bench-broadcasts": ("benches/broadcasts.py", "--quick"),
     "bench-calls": ("benches/call_setup.py", "--quick"),
+    "bench-claims": ("benches/new_rooms.py", "--quick"),
     "bench-cluster": ("benches/compare_cluster.py", "--quick"),
     "bench-core": ("benches/compare_core.py", "--quick"),
     "bench-gateway": ("benches/compare_gateway.py", "--quick"),
