@@ -54,6 +54,7 @@ async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended
                             await asyncio.sleep(0.001)
                         await alice.call("leave")
                         break
+            await wait_until(lambda: told(other.node))
             while (last := (await told(other.node))[-1])["event"] != "room_finished":
                 await asyncio.sleep(0.001)
             async with member(after, other.node.cluster.address) as again:
