@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.node.membership import InterNodeLinks, Membership, links_of
+from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
 from palaver.settings import GatewaySettings
@@ -176,9 +176,8 @@ class RoomRouterDriver:
 
     def _update_members(self) -> None:
         """Pass the current members and their machines to the router."""
-        members = self._cluster.members()
-        machines = {member.node_id: _host(member.address) for member in members if member.address}
-        self.router.set_machines(machines, _host(self._cluster.advertised))
+        members, machines = self._cluster.members(), machines_of(self._cluster)
+        self.router.set_machines(machines, machines[self._cluster.node_id])
         if not self._knows_all_members:
             return
         others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]
@@ -214,13 +213,9 @@ def client_url(gateway: GatewaySettings, port: int, gossip: str) -> str:
     """
     if gateway.url or not gossip:
         return gateway.url
-    host = _host(gossip)
+    host = host_of(gossip)
     if ipaddress.ip_address(host).is_loopback:
         return gateway.url_at(f"{{host}}:{port}")
     if gateway.tls_certificate or ipaddress.ip_address(gateway.host).is_loopback:
         return ""  # certificates and proxies need a host name, which is unknown here
     return gateway.url_at(f"{url_host(host)}:{port}")
-
-
-def _host(address: str) -> str:
-    return address.rpartition(":")[0].strip("[]")

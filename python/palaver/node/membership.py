@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
@@ -14,6 +14,9 @@ from palaver.links.port import Links, LinkTrafficStats
 from palaver.links.tcp import ClusterLinks
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
+
+if TYPE_CHECKING:
+    from palaver.links.nats.member import NatsMembership
 
 
 class Membership(Protocol):
@@ -88,7 +91,24 @@ def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
         return ClusterLinks(membership)
+    return _over_nats(membership).open_links()
+
+
+def machines_of(membership: Membership) -> dict[str, str]:
+    """Return an id of the machine of this node and of each member whose machine is known, by node id."""
+    if not isinstance(membership, ClusterMember):
+        return _over_nats(membership).machines()
+    hosts = {member.node_id: host_of(member.address) for member in membership.members() if member.address}
+    return hosts | {membership.node_id: host_of(membership.advertised)}
+
+
+def host_of(address: str) -> str:
+    """Return the host of `host:port`, without the brackets of an IPv6 address."""
+    return address.rpartition(":")[0].strip("[]")
+
+
+def _over_nats(membership: Membership) -> NatsMembership:
     from palaver.links.nats.member import NatsMembership
 
     assert isinstance(membership, NatsMembership), "a membership uses either gossip or NATS"
-    return membership.open_links()
+    return membership

@@ -44,16 +44,20 @@ def relocation_candidates(others: Statuses, region: str, sessions: int) -> Candi
     return _best(spacious, lambda _, node: (node.region != region, node.is_full))
 
 
-def successor_candidates(others: Statuses, owner: NodeStatus, same_machine: Collection[str]) -> Candidates:
+def successor_candidates(
+    others: Statuses, owner: NodeStatus, same_machine: Collection[str], siblings: Collection[str] = ()
+) -> Candidates:
     """Return the best nodes for the replicas of an owner's rooms. `same_machine` has the ids of those that may share its machine.
 
     A replica must outlive the owner's machine and zone. Beyond that it stays in the region, because joins wait for the successor.
     The successors of a draining owner are about to own its rooms, so the region comes before the zone.
+    The `siblings`, the other workers of the owner's supervisor, come last because they also stop together with the owner.
     """
 
     def rank(id: str, node: NodeStatus) -> tuple[int, ...]:
         risk, is_abroad = _zone_risk(owner, node), node.region != owner.region
-        return (id in same_machine, risk, is_abroad) if owner.weight else (id in same_machine, is_abroad, risk)
+        location = (risk, is_abroad) if owner.weight else (is_abroad, risk)
+        return id in siblings, id in same_machine, *location
 
     return _best(others, rank)
 

@@ -106,6 +106,7 @@ class RoomRouter:
         self._clock = clock
         self._read = read
         self._write = write
+        self._is_sibling = is_sibling
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -436,6 +437,11 @@ class RoomRouter:
     def _eligible_members(self) -> placement.Statuses:
         return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
 
+    def _successor_candidates(self) -> placement.Candidates:
+        others, own = self._eligible_members(), self.roster.own_status
+        siblings = {member.node for member in self.roster.members if self._is_sibling(member)}
+        return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
+
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
         self.takeovers.record_release(room, participants, owner, reason)
@@ -447,9 +453,7 @@ class RoomRouter:
     ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        others = self._eligible_members()
-        successors = placement.successor_candidates(others, self.roster.own_status, others.keys() - self._remote_nodes)
-        self.replica_sender.set_members(members, successors, self.roster.legacy_members)
+        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)

@@ -19,6 +19,7 @@ from palaver.links.nats.handshake import (
     HandshakeProof,
     LinkRequest,
     MemberAdmission,
+    machine_id,
 )
 from palaver.links.port import NodeIncarnation
 
@@ -163,7 +164,8 @@ class NatsDiscovery:
         self._links.connection.publish(self.subjects.of(member, "call"), encode(request))
 
     def _sealed_proof(self, member: NodeIncarnation, link: int) -> bytes:
-        return self.pairwise.seal(member.node, encode(HandshakeProof(link, self._name)), type=HANDSHAKE_PROOF)
+        proof = HandshakeProof(link, self._name, machine_id())
+        return self.pairwise.seal(member.node, encode(proof), type=HANDSHAKE_PROOF)
 
     def handle_request(self, request: LinkRequest) -> None:
         member = self._admit(request.greeting)

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Container
+from functools import cache
+from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
@@ -50,6 +52,17 @@ class HandshakeProof(Struct, frozen=True):
     link: int
     """Random id of the new link, chosen by the node that requests the link. Packets with another link id are ignored."""
     name: str = ""
+    machine: str = ""
+    """Sender's `machine_id`; empty from release 0.3 and earlier."""
+
+
+@cache
+def machine_id() -> str:
+    """Return the kernel's boot id, which all processes and containers of this machine share (random(4)), or "" if unknown."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except OSError:
+        return ""
 
 
 class MemberAdmission:

@@ -198,7 +198,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         log.info("opened a link to a member", extra={"member": member.node, "life": member.life})
         for ban in self._banned.values():
             self._send(member, AUTHORITY_NOTICE, ban)
-        self._roster.linked(member, proof.name)
+        self._roster.linked(member, proof.name, proof.machine)
         self._notify(self._listener.linked, member)
 
     # --- notices of an authority ---

@@ -15,6 +15,7 @@ from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.notice import NoticeError, is_notice
+from palaver.links.nats.handshake import machine_id
 from palaver.links.nats.links import NatsLinks
 from palaver.links.nats.roster import NatsMemberList, as_gossip_member
 from palaver.settings.groups import ClusterSettings
@@ -157,6 +158,10 @@ class NatsMembership:
 
     def member(self, node: str) -> events.Member | None:
         return next((member for member in self.members() if member.node_id == node), None)
+
+    def machines(self) -> dict[str, str]:
+        """Return an id of the machine of each member, including this node, by node id."""
+        return self._roster.machines() | {self.node_id: machine_id() or self.node_id}
 
     def why_alone(self) -> str | None:
         """Return why the node is isolated (no connection, or banned), or None. The node serves clients in any case."""

@@ -27,6 +27,7 @@ FORGET_HEARTBEATS: Final = round(60.0 / HEARTBEAT_SECONDS)
 class _KnownMember(Struct):
     member: NodeIncarnation
     name: str
+    machine: str
     is_linked: bool = True
     missing_heartbeats: int = 0
 
@@ -48,12 +49,16 @@ class NatsMemberList:
         """Return all members except this node."""
         return [as_gossip_member(known.member, known.name, known.is_linked) for known in self._known.values()]
 
+    def machines(self) -> dict[str, str]:
+        """Return the machine of each other member, by node id. A member that names none counts as a machine of its own."""
+        return {node: known.machine or node for node, known in self._known.items()}
+
     def connected(self) -> None:
         if self._heartbeats_left is None:
             self._heartbeats_left = FIRST_REPORT_HEARTBEATS
 
-    def linked(self, member: NodeIncarnation, name: str) -> None:
-        self._known[member.node] = _KnownMember(member, name)
+    def linked(self, member: NodeIncarnation, name: str, machine: str = "") -> None:
+        self._known[member.node] = _KnownMember(member, name, machine)
         member_names.set_name(member.node, name)
         self._report()
 
