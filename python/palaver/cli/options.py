@@ -65,7 +65,7 @@ GossipPort = Annotated[
 ]
 Workers = Annotated[
     int | None,
-    typer.Option(help="Number of processes that serve the port together, as one cluster with replicated rooms."),
+    typer.Option(help="Number of processes that serve the port together, as one cluster."),
 ]
 HttpPort = Annotated[
     int | None, typer.Option(help="Port for health, metrics and the admin API (7881); 0 picks a free one.")

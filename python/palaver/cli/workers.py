@@ -290,7 +290,7 @@ class _Supervisor:
             if loop.time() - began >= STABLE_SECONDS:
                 backoff = MIN_RESTART_SECONDS
             fields = {"worker": worker.number, "code": code, "againInSeconds": backoff}
-            log.error("a worker has ended; the other workers continue its rooms", extra=fields)
+            log.error("a worker has ended; the other workers continue its rooms that have a replica", extra=fields)
             try:
                 async with asyncio.timeout(backoff):
                     await self._stopping.wait()

@@ -16,7 +16,7 @@ from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
-from palaver.settings import GatewaySettings
+from palaver.settings import GatewaySettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.media.media_placement import media_capacity
@@ -35,18 +35,16 @@ RETRY_SECONDS: Final = 1.0
 class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
-    def __init__(
-        self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int, region: str, zone: str
-    ) -> None:
-        """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
+    def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, settings: Settings) -> None:
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
         self.hosted_media = MediaRpcServer(_call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
-        self._weight = weight
-        self._location = region, zone
+        self._weight = settings.cluster.weight
+        self._location = settings.node.region, settings.cluster.zone
+        self._has_worker_replicas = settings.gateway.worker_replicas
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -119,6 +117,8 @@ class RoomRouterDriver:
         if not self.has_started:
             return
         load, takes_media = self._load, self.hosted_media.engine is not None and not self._is_draining
+        # A room is handed over through its replica.
+        self.router.replicates_to_siblings = self._has_worker_replicas or self._is_draining
         self.router.roster.set_status(
             weight=0 if self._is_draining else self._weight,
             media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,

@@ -202,9 +202,7 @@ class NodeComponents(NodeParts):
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = RoomRouterDriver(
-                create_engine, handoff, settings.cluster.weight, settings.node.region, settings.cluster.zone
-            )
+            rooms = RoomRouterDriver(create_engine, handoff, settings)
             media_nodes = rooms.media_nodes
             directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(

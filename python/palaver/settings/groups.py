@@ -126,9 +126,8 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 2.0
     workers: Annotated[
         Workers,
-        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). Workers replicate "
-        "their rooms, so a join costs about twice as much CPU as in one process, and a relay three times. Measure with "
-        "`palaver bench` whether workers add capacity.",
+        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). How much "
+        "capacity they add depends on gateway.worker_replicas.",
     ] = 1
     worker_url: Annotated[
         str,
@@ -151,6 +150,11 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Length of the IPv6 prefix that counts as one address in all limits per address, in bits. One host can use all "
         "addresses of its /64, and many providers assign a /56 or /48. 128: each address counts alone.",
     ] = 64
+    worker_replicas: Annotated[
+        bool,
+        "Whether workers keep replicas of each other's rooms while the cluster has no other node. With false, joins and relays "
+        "cost less CPU, but the rooms of a worker that crashes start again empty.",
+    ] = True
 
     def url_at(self, place: str) -> str:
         """Return the URL of the gateway at `host:port`."""

@@ -29,6 +29,8 @@ def remarks(settings: Settings) -> Iterator[str]:
     """Yield warnings about valid but probably unintended settings, for `palaver check-config` and the log at startup."""
     if not (settings.auth.keys or settings.auth.jwks):
         yield "auth.keys is empty, so no client could join"
+    if not settings.gateway.worker_replicas and settings.gateway.workers == 1:
+        yield "gateway.worker_replicas has no effect while gateway.workers is 1"
     yield from _cluster_remarks(settings.cluster)
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())

@@ -107,6 +107,8 @@ class RoomRouter:
         self._read = read
         self._write = write
         self._is_sibling = is_sibling
+        self.replicates_to_siblings = True
+        """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -440,6 +442,8 @@ class RoomRouter:
     def _successor_candidates(self) -> placement.Candidates:
         others, own = self._eligible_members(), self.roster.own_status
         siblings = {member.node for member in self.roster.members if self._is_sibling(member)}
+        if not self.replicates_to_siblings:
+            others = {node: status for node, status in others.items() if node not in siblings}
         return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
 
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
@@ -687,7 +691,8 @@ class DeferredRoomRouter:
             self.router.replica_sender.confirm_join(room, confirmed)
 
     def has_successor(self, room: str) -> bool:
-        return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+        router = self.router
+        return router is not None and any(node != router.links.me.node for node in router.roster.eligible)
 
     def can_relocate(self, room: str) -> bool:
         return self.router is not None and self.router.find_space(room) is not None
