@@ -15,7 +15,7 @@ from palaver.admin.event_log import EventLog, read_new_events
 from palaver.admin.event_schemas import EventPage, EventPollReply, EventQuery, RoomLog, RoomLogQuery, StreamQuery
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
-from palaver.admin.schemas import NodeRef
+from palaver.admin.schemas import NodeRef, RoomView
 from palaver.admin.stream_position import SINGLE_NODE
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.webhooks import WebhookEvent
@@ -108,6 +108,16 @@ class EventsApi:
         if not bodies and room not in self._rooms:
             raise ProtocolError("not_found", "there are no stored events of this room")
         return _page([msgspec.json.decode(body, type=WebhookEvent) for body in bodies], query.limit)
+
+    async def is_replaced(self, incarnation: RoomIncarnation) -> bool:
+        """Return whether another node has opened a new room with the name of this incarnation, instead of continuing it."""
+        assert self._nodes is not None, "callers check for a cluster"
+        request = AdminRequest("getRoom", {"room": incarnation.room}, {})
+        try:
+            room = decode_response(await self._nodes.ask_owner(incarnation.room, request.encode()), RoomView)
+        except ProtocolError:  # the end of a room that may continue must not be reported
+            return False
+        return room is not None and room.epoch != incarnation.epoch
 
     async def has_newer_events_elsewhere(self, incarnation: RoomIncarnation) -> bool:
         """Return whether another node has stored later events of a room incarnation than this one."""

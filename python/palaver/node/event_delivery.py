@@ -47,7 +47,8 @@ async def start_event_delivery(webhooks: WebhookService, events: EventsApi, room
         return
 
     async def is_elsewhere(incarnation: RoomIncarnation) -> bool:
-        return await rooms.is_elsewhere(incarnation.room) or await events.has_newer_events_elsewhere(incarnation)
+        is_open = await rooms.is_elsewhere(incarnation.room) and not await events.is_replaced(incarnation)
+        return is_open or await events.has_newer_events_elsewhere(incarnation)
 
     await webhooks.start(is_elsewhere, events.event_ids_elsewhere)
 
