@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from palaver.admin.operation import Operation, OperationCall
@@ -21,9 +21,18 @@ class DrainControl(Protocol):
 
 
 class DrainApi:
-    """Admin operations /v1/drain and /v1/undrain. `sessions()` returns the number of sessions on this node."""
+    """Admin operations /v1/drain and /v1/undrain. `sessions()` returns the number of sessions in this process.
 
-    def __init__(self, drain: DrainControl, sessions: Callable[[], int]) -> None:
+    With workers, `wait_for_workers()` returns the number of sessions at the others, once they have applied the change.
+    """
+
+    def __init__(
+        self,
+        drain: DrainControl,
+        sessions: Callable[[], int],
+        wait_for_workers: Callable[[], Awaitable[int]] | None = None,
+    ) -> None:
+        self._wait_for_workers = wait_for_workers
         self._drain = drain
         self._sessions = sessions
         self.operations = (
@@ -33,13 +42,18 @@ class DrainApi:
                       self.undrain, DrainState, body=EmptyBody),
         )  # fmt: skip
 
-    def drain(self, call: OperationCall) -> DrainState:
+    def drain(self, call: OperationCall) -> DrainState | Awaitable[DrainState]:
         self._drain.begin(call.body.deadline_s)
         return self._state()
 
-    def undrain(self, call: OperationCall) -> DrainState:
+    def undrain(self, call: OperationCall) -> DrainState | Awaitable[DrainState]:
         self._drain.undrain()
         return self._state()
 
-    def _state(self) -> DrainState:
-        return DrainState(self._drain.is_on, self._sessions())
+    def _state(self) -> DrainState | Awaitable[DrainState]:
+        own = DrainState(self._drain.is_on, self._sessions())
+        return own if self._wait_for_workers is None else _add_sessions(own, self._wait_for_workers())
+
+
+async def _add_sessions(state: DrainState, sessions: Awaitable[int]) -> DrainState:
+    return DrainState(state.draining, state.sessions + await sessions)

@@ -86,10 +86,12 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     door_api: AdminApi = AdminApi(door_operations, room_api.notify_participants, nodes)
     if webhooks is None:
         return NodeAdminService(None, handle_request, events, nodes, door_api)
+    machine = node.machine_drain
+    drain = DrainApi(machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None)
     table = [
         *room_api.operations,
         *BansApi(administration).operations,
-        *DrainApi(node.drain, lambda: len(sessions.sessions)).operations,
+        *drain.operations,
         *events.operations,
         refusals.list_operation,
         *feature_operations,

@@ -44,7 +44,7 @@ class RoomRouterDriver:
         self._worker_handoff = worker_handoff
         self._weight = settings.cluster.weight
         self._location = settings.node.region, settings.cluster.zone
-        self._has_worker_replicas = settings.gateway.worker_replicas
+        self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -101,9 +101,14 @@ class RoomRouterDriver:
         """Return the latest statuses of this node and of the linked members, by node id. Empty before `start`."""
         return self.router.roster.statuses if self.has_started else {}
 
-    def set_draining(self, draining: bool) -> None:
-        """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media."""
+    def set_draining(self, draining: bool, *, with_siblings: bool = False) -> None:
+        """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media.
+
+        `with_siblings`: the other workers drain too, even if they have not announced that yet.
+        """
         self._is_draining = draining
+        # A worker that drains alone needs replicas to hand its rooms over.
+        self._replicates_to_siblings = not with_siblings if draining else self._has_worker_replicas
         self.announce_capacity()
 
     def set_load(self, load: Load) -> None:
@@ -117,8 +122,7 @@ class RoomRouterDriver:
         if not self.has_started:
             return
         load, takes_media = self._load, self.hosted_media.engine is not None and not self._is_draining
-        # A room is handed over through its replica.
-        self.router.replicates_to_siblings = self._has_worker_replicas or self._is_draining
+        self.router.replicates_to_siblings = self._replicates_to_siblings
         self.router.roster.set_status(
             weight=0 if self._is_draining else self._weight,
             media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,

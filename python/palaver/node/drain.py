@@ -34,7 +34,9 @@ class NodeDrain:
         self._rooms = rooms
         self._spawn = spawn
         self._drain_task: asyncio.Task[None] | None = None
-        self._is_shutting_down = False
+        self.is_stopping = False
+        """Whether the drain precedes a shutdown, and cannot be cancelled."""
+        self._with_siblings = False
         self._failing_until = 0.0
 
     @property
@@ -48,32 +50,31 @@ class NodeDrain:
 
     async def drain(self, seconds: float | None = None) -> bool:
         """Disconnect all clients, spread over `seconds` (gateway.drain_seconds). Return False if another call interrupts."""
+        return await _has_completed(self._start(seconds))
+
+    def begin(self, seconds: float | None, *, with_siblings: bool = False) -> None:
+        """Start a drain without waiting for its end. `with_siblings`: the other workers drain too, and must get no rooms."""
+        self._with_siblings = with_siblings
+        self._spawn(_has_completed(self._start(seconds)))
+
+    def _start(self, seconds: float | None) -> asyncio.Task[None]:
         if seconds is None:
             seconds = self._settings.gateway.drain_seconds
         self._cancel()
         self._set_draining(True)
         log.info("draining", extra={"connections": len(self._gateway.table.sockets), "seconds": seconds})
-        task = self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
-        await asyncio.wait({task})
-        if task.cancelled():
-            return False
-        task.result()
-        return True
-
-    def begin(self, seconds: float | None) -> None:
-        """Start a drain without waiting for its end (admin API)."""
-        self.is_on = True
-        self._spawn(self.drain(seconds))
+        self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
+        return self._drain_task
 
     async def drain_before_shutdown(self) -> None:
         """Drain before a shutdown. If another drain with a different deadline starts meanwhile, wait for that one as well."""
-        self._is_shutting_down = True
+        self.is_stopping = True
         try:
             await self.drain()
             while self._drain_task is not None and not self._drain_task.done():
                 await asyncio.wait({self._drain_task})
         finally:
-            self._is_shutting_down = False
+            self.is_stopping = False
 
     async def _move_rooms_and_clients(self, seconds: float) -> None:
         """Move rooms first. Their participants move with them and then need not reconnect twice."""
@@ -83,9 +84,10 @@ class NodeDrain:
 
     def undrain(self) -> None:
         """Abort the drain and accept clients again. Raises ProtocolError wrong_state during a shutdown."""
-        if self._is_shutting_down:
+        if self.is_stopping:
             raise ProtocolError("wrong_state", "the node is stopping and accepts no clients any more")
         self._cancel()
+        self._with_siblings = False
         if self.is_on:
             self._set_draining(False)
             log.info("the drain was cancelled", extra={"connections": len(self._gateway.table.sockets)})
@@ -106,4 +108,13 @@ class NodeDrain:
         self._sessions.set_draining(is_on)
         self._gateway.set_draining(is_on)
         if self._rooms is not None:
-            self._rooms.set_draining(is_on)
+            self._rooms.set_draining(is_on, with_siblings=self._with_siblings)
+
+
+async def _has_completed(task: asyncio.Task[None]) -> bool:
+    """Wait for a task, and return False if the task was cancelled. Raises the task's exception."""
+    await asyncio.wait({task})
+    if task.cancelled():
+        return False
+    task.result()
+    return True

@@ -10,6 +10,7 @@ from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineSwitch
+from palaver.node.machine_drain import MachineDrain
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.observe import BackgroundSpanExporter, LoopLag
@@ -39,6 +40,7 @@ class NodeParts(ReloadableParts, Protocol):
     engine_switch: EngineSwitch
     doors: ProtocolAdapters
     drain: NodeDrain
+    machine_drain: MachineDrain | None
     recorders: RecorderManager
     agents: AgentDispatcher
     reloader: SettingsReloader

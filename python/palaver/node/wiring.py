@@ -30,6 +30,7 @@ from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
+from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
 from palaver.node.page_config import page_config
@@ -198,6 +199,7 @@ class NodeComponents(NodeParts):
                 return await answer
 
         rooms: RoomRouterDriver | None = None
+        handoff: WorkerHandoff | None = None
         media_nodes: dict[str, MediaNode] = {}
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
@@ -262,6 +264,10 @@ class NodeComponents(NodeParts):
             ask_owner=lambda room, request: self.admin.ask_owner(room, request),
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        self.machine_drain = None
+        if handoff is not None:
+            self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
+            handoff.drain = self.machine_drain
         self.recorders = RecorderManager(
             live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
         )

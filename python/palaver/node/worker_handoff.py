@@ -17,7 +17,7 @@ import logging
 import socket
 from array import array
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -39,18 +39,45 @@ MAX_CLIENT_BYTES: Final = 64 * 1024
 MAX_CLIENTS_PER_TURN: Final = 64
 """Maximum number of clients accepted in one turn of the event loop, as in the gateway. Also the maximum number of sockets
 in one message, of which Linux allows 253."""
+ANNOUNCE_RETRY_SECONDS: Final = 0.1
+"""Delay before an announcement is repeated that did not fit into a worker's inbox, in seconds."""
 _ANCILLARY_BYTES: Final = socket.CMSG_SPACE(array("i").itemsize * MAX_CLIENTS_PER_TURN)
 _CLOSE_ON_EXEC: Final = int(socket.MSG_CMSG_CLOEXEC)
 
 
+class DrainOrder(Struct, frozen=True, array_like=True):
+    """Operator's order to all workers to start or cancel a drain."""
+
+    issued_ns: int
+    """Time of the order on the monotonic clock, which all processes of a machine share, in nanoseconds."""
+    seconds: float | None
+    """Duration of the drain. None cancels the drain."""
+
+
+class DrainReport(Struct, frozen=True, array_like=True):
+    """Latest order that a worker has applied, and the number of sessions at that worker."""
+
+    order: DrainOrder
+    sessions: int
+
+
+class SharedDrain(Protocol):
+    """Source and receiver of the `DrainReport` in announcements."""
+
+    def report(self) -> DrainReport: ...
+    def handle_report(self, worker: int, report: DrainReport) -> None: ...
+
+
 class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
-    """Message by which a worker tells the others its number and its identity in the cluster."""
+    """Message by which a worker tells the others its number, its identity in the cluster, and the state of its drain."""
 
     number: int
     member: NodeIncarnation
     is_answer: bool
     accepts_steered: bool = False
     """Whether the worker understands `SteeredSockets`. During an upgrade, a restarted worker is newer than the rest."""
+    drain: DrainReport | None = None
+    """State of the worker's drain; None from release 0.3 and earlier."""
 
 
 class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
@@ -83,6 +110,12 @@ class WorkerHandoff:
         }
         for inbox in self._inboxes.values():
             inbox.setblocking(False)
+        self.other_workers = frozenset(self._inboxes.keys() - {self._number})
+        """Numbers of the other workers, whether they run or not."""
+        self.drain: SharedDrain | None = None
+        self._is_running = False
+        self._unannounced: set[int] = set()
+        """Numbers of the workers for which a repeated announcement is scheduled."""
         self._workers: dict[NodeIncarnation, WorkerAnnouncement] = {}
         self._steered: dict[int, list[tuple[socket.socket, str]]] = {}
         """Sockets and peer addresses that leave at the end of this turn of the event loop, by the number of the receiver."""
@@ -94,11 +127,17 @@ class WorkerHandoff:
     def start(self, member: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
         self._own_member, self._gateway, self._signaling = member, gateway, signaling
         asyncio.get_running_loop().add_reader(self._inboxes[self._number], self._read)
-        for number in self._inboxes.keys() - {self._number}:
+        self._is_running = True
+        self.announce()
+
+    def announce(self) -> None:
+        """Send this worker's current announcement to all others, which answer with their own."""
+        for number in self.other_workers:
             self._announce(number, is_answer=False)
 
     def stop(self) -> None:
         """Stop receiving clients from other workers. Sockets that are already queued wait until this worker is restarted."""
+        self._is_running = False
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
 
     def is_sibling(self, member: NodeIncarnation) -> bool:
@@ -111,6 +150,8 @@ class WorkerHandoff:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
         if owner not in self._workers or not isinstance(connection, WebSocketConnection):
             return False
+        if self.drain is not None and self.drain.report().order.seconds is not None:
+            return False  # the owner's drain only disconnects the clients that it had at its start
         number = self._workers[owner].number
         if connection.is_secure and self._settings.worker_url:
             url = worker_url(self._settings, self._worker, number, connection.host)
@@ -145,8 +186,17 @@ class WorkerHandoff:
                         self._gateway.accept_steered(client, peer)
 
     def _announce(self, number: int, is_answer: bool) -> None:
-        announcement = WorkerAnnouncement(self._number, self._own_member, is_answer, accepts_steered=True)
-        self._send(number, _encode(announcement), [])
+        if not self._is_running or number in self._unannounced:
+            return
+        drain = None if self.drain is None else self.drain.report()
+        announcement = WorkerAnnouncement(self._number, self._own_member, is_answer, accepts_steered=True, drain=drain)
+        if not self._send(number, _encode(announcement), []):
+            self._unannounced.add(number)
+            asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._announce_again, number)
+
+    def _announce_again(self, number: int) -> None:
+        self._unannounced.remove(number)
+        self._announce(number, is_answer=False)
 
     def _send(self, number: int, message: bytes, descriptors: list[int]) -> bool:
         try:
@@ -185,6 +235,8 @@ class WorkerHandoff:
     def _register(self, worker: WorkerAnnouncement) -> None:
         self._workers = {member: other for member, other in self._workers.items() if other.number != worker.number}
         self._workers[worker.member] = worker
+        if self.drain is not None and worker.drain is not None:
+            self.drain.handle_report(worker.number, worker.drain)
         if not worker.is_answer:
             self._announce(worker.number, is_answer=True)
 
