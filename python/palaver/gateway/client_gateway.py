@@ -172,6 +172,7 @@ class ClientGateway:
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(self._accepted)
         self._steering: Steering | None = None
+        self._divert: Callable[[socket.socket, str], bool] = lambda client, peer: False
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
 
@@ -352,12 +353,16 @@ class ClientGateway:
         """Offer each new socket without TLS whose URL has `?room=` to `steering`, before anything is read."""
         self._steering = steering
 
+    def divert_while_draining(self, divert: Callable[[socket.socket, str], bool]) -> None:
+        """Offer each new socket to `divert(socket, peer address)` during a drain. The function returns False if the socket stays."""
+        self._divert = divert
+
     def accept_steered(self, client: socket.socket, peer: str) -> None:
         """Start the handshake on an unread socket that has been steered, and do not steer the socket again."""
         if self.table.closing:
             client.close()
         else:
-            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client)
+            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client, self._tls)
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
@@ -390,6 +395,8 @@ class ClientGateway:
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         peer, steering = address[0], self._steering
+        if self.table.draining and self._divert(client, peer):
+            return
         upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
         if steering is None or self._tls is not None:
             upgrade.open(client, self._tls)

@@ -94,12 +94,12 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         elif not self._is_steered(start, steer):
             self.open(client, None)
 
-    def open_steered(self, client: socket.socket) -> None:
+    def open_steered(self, client: socket.socket, tls: GatewayTls | None) -> None:
         """Start the handshake on a socket that another process has accepted, within the limits of this process."""
         if client.fileno() >= lowest_reserved_descriptor(RESERVED_DESCRIPTORS):
             self._close_refused(client, "descriptors", handshake_advice.NO_FILE_DESCRIPTORS)
         else:
-            self.open(client, None)
+            self.open(client, tls)
 
     def _first_bytes_arrived(self, steer: Callable[[str], bool]) -> None:
         client = self._take_silent_socket()

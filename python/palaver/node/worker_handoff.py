@@ -5,6 +5,7 @@ sockets from the supervisor, which no other process can write to.
 
 A socket whose URL has `?room=` is *steered*: it moves unread, before any work is done. The name is only a hint from a client that
 is not authenticated, so it neither creates nor claims a room. A client without a correct hint moves when it joins.
+A worker that stops while others serve passes all new sockets on unread, because the kernel still gives it a share of the port.
 
 TLS state cannot be moved between processes. Clients with TLS are redirected to the other worker if gateway.worker_url is set.
 Otherwise they stay, and a link connects them to their room.
@@ -14,9 +15,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import random
 import socket
 from array import array
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final, Protocol
 
 import msgspec
@@ -78,6 +80,8 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     """Whether the worker understands `SteeredSockets`. During an upgrade, a restarted worker is newer than the rest."""
     drain: DrainReport | None = None
     """State of the worker's drain; None from release 0.3 and earlier."""
+    accepts_tls: bool = False
+    """Whether the worker starts TLS on `SteeredSockets` if its gateway has a certificate."""
 
 
 class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
@@ -167,10 +171,20 @@ class WorkerHandoff:
         worker = self._workers.get(owner_of(room))
         if worker is None or not worker.accepts_steered:
             return False
+        self._queue_steered(worker, client, peer)
+        return True
+
+    def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
+        """Pass an unread socket to any worker whose node id is in `serving()`. Return False if there is no such worker."""
+        workers = [worker for member, worker in self._workers.items() if worker.accepts_tls and member.node in serving()]
+        if workers:
+            self._queue_steered(random.choice(workers), client, peer)
+        return bool(workers)
+
+    def _queue_steered(self, worker: WorkerAnnouncement, client: socket.socket, peer: str) -> None:
         if not self._steered:
             asyncio.get_running_loop().call_soon(self._send_steered)
         self._steered.setdefault(worker.number, []).append((client, peer))
-        return True
 
     def _send_steered(self) -> None:
         steered, self._steered = self._steered, {}
@@ -189,7 +203,7 @@ class WorkerHandoff:
         if not self._is_running or number in self._unannounced:
             return
         drain = None if self.drain is None else self.drain.report()
-        announcement = WorkerAnnouncement(self._number, self._own_member, is_answer, accepts_steered=True, drain=drain)
+        announcement = WorkerAnnouncement(self._number, self._own_member, is_answer, accepts_steered=True, drain=drain, accepts_tls=True)
         if not self._send(number, _encode(announcement), []):
             self._unannounced.add(number)
             asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._announce_again, number)
