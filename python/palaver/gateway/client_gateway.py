@@ -354,7 +354,7 @@ class ClientGateway:
         self._steering = steering
 
     def divert_while_draining(self, divert: Callable[[socket.socket, str], bool]) -> None:
-        """Offer each new socket to `divert(socket, peer address)` during a drain. The function returns False if the socket stays."""
+        """During a drain, offer each new socket to `divert(socket, peer address)`, which returns False if the socket stays."""
         self._divert = divert
 
     def accept_steered(self, client: socket.socket, peer: str) -> None:

@@ -87,7 +87,9 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     if webhooks is None:
         return NodeAdminService(None, handle_request, events, nodes, door_api)
     machine = node.machine_drain
-    drain = DrainApi(machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None)
+    drain = DrainApi(
+        machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None
+    )
     table = [
         *room_api.operations,
         *BansApi(administration).operations,

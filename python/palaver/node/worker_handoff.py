@@ -176,7 +176,9 @@ class WorkerHandoff:
 
     def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
         """Pass an unread socket to any worker whose node id is in `serving()`. Return False if there is no such worker."""
-        workers = [worker for member, worker in self._workers.items() if worker.accepts_tls and member.node in serving()]
+        workers = [
+            worker for member, worker in self._workers.items() if worker.accepts_tls and member.node in serving()
+        ]
         if workers:
             self._queue_steered(random.choice(workers), client, peer)
         return bool(workers)
@@ -203,7 +205,9 @@ class WorkerHandoff:
         if not self._is_running or number in self._unannounced:
             return
         drain = None if self.drain is None else self.drain.report()
-        announcement = WorkerAnnouncement(self._number, self._own_member, is_answer, accepts_steered=True, drain=drain, accepts_tls=True)
+        announcement = WorkerAnnouncement(
+            self._number, self._own_member, is_answer, accepts_steered=True, drain=drain, accepts_tls=True
+        )
         if not self._send(number, _encode(announcement), []):
             self._unannounced.add(number)
             asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._announce_again, number)
