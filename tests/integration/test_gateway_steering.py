@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import select
 import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -137,3 +138,16 @@ async def test_no_client_socket_is_passed_to_a_worker_process_of_an_earlier_rele
         await wait_until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)
         async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
             assert workers.upgrades == [1, 0]
+
+
+async def test_announcement_is_repeated_until_it_fits_into_the_inbox_of_a_stalled_worker() -> None:
+    async with two_workers() as workers:
+        first, second = workers.handoffs
+        with suppress(BlockingIOError):
+            while True:  # outdated announcements
+                first._inboxes[2].send(msgspec.msgpack.encode(["Hello", 1, NodeIncarnation("first", 0), True]))
+        first.announce()
+        while select.select([second._inboxes[2]], [], [], 0)[0]:
+            second._read()
+        assert not second.is_sibling(FIRST)
+        await wait_until(lambda: second.is_sibling(FIRST))

@@ -10,17 +10,21 @@ import socket
 import ssl
 import time
 from contextlib import AsyncExitStack
+from functools import partial
+from itertools import count, cycle
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trustme
+from aiohttp import WSServerHandshakeError
 
 from harness.command import palaver
 from harness.operator import ADMIN_SETTINGS, ask, metrics
 from harness.process import NodeProcess, serving_process
+from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate
+from harness.tls import certificate, trusting_anybody
 from harness.waiting import poll_until, wait_until
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.signaling.tokens import mint
@@ -220,6 +224,113 @@ async def test_rooms_and_sessions_survive_the_loss_of_their_worker_process(tmp_p
                 await asyncio.to_thread(poll_until, lambda: are_copied(node))
             assert {event.name for event in heard} == {"producerAdded"}, "nobody was seen to leave"
             assert seats == {room: [one.room.you.id for one in pair] for room, pair in pairs.items()}
+
+
+async def restart_worker(node: NodeProcess, worker: dict[str, Any], signal_number: int) -> None:
+    """End a worker, wait for its replacement, and update the process id in `worker`."""
+    restarts = len(node.logged(AGAIN))
+    os.kill(worker["pid"], signal_number)
+    worker["pid"] = (await wait_until(lambda: node.logged(AGAIN)[restarts:]))[0]["pid"]
+
+
+async def wait_until_both_workers_own_rooms(node: NodeProcess) -> None:
+    """Open and close rooms until each of two workers has placed one at the other."""
+    names = (f"probe-{number}" for number in count())
+
+    def is_placed_elsewhere(worker: dict[str, Any]) -> bool:
+        path = f"/v1/rooms/{next(names)}"
+        ask(worker["http"], f"{path}/open", "POST", {})
+        room = ask(worker["http"], path)
+        ask(worker["http"], path, "DELETE")
+        return room.status == 200 and not room.json["node"]["name"].endswith(f"-{worker['worker']}")
+
+    for worker in node.where["workers"]:
+        await asyncio.to_thread(poll_until, partial(is_placed_elsewhere, worker))
+
+
+async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_crash_restarts_them(
+    tmp_path: Path,
+) -> None:
+    flags = ("--workers", "2", "--set", "gateway.worker_replicas=false", "--set", "gateway.drain_seconds=0.2")
+    with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
+        async with AsyncExitStack() as stack:
+            workers = node.where["workers"]
+            await wait_until_both_workers_own_rooms(node)
+            host = await joined(stack, node, "room", "host", role="owner")
+            peer, lease = host.room.you.id, await host.call("claim", name="floor")
+            await host.call("kickUser", identity="guest", ban={"scope": "room", "ttlS": 600})
+            assert [metrics(worker["http"])["palaver_rooms_copies"] for worker in workers] == [0, 0]
+
+            owner = homes(node, ["room"])["room"]
+            await restart_worker(node, workers[owner], signal.SIGTERM)
+            await wait_until_both_workers_own_rooms(node)
+            assert (await host.call("claim", name="floor"), host.room.you.id) == (lease, peer)
+            assert homes(node, ["room"]) == {"room": 1 - owner}
+            assert [metrics(worker["http"])["palaver_rooms_copies"] for worker in workers] == [0, 0]
+
+            await host.call("lockRoom")
+            sid = ask(node.http, "/v1/rooms/room/log").json["events"][-1]["room"]["sid"]
+            node.process.send_signal(signal.SIGSTOP)  # so that the room opens again before the worker is back
+            os.kill(workers[1 - owner]["pid"], signal.SIGKILL)
+            await wait_until(lambda: host.state == "joined" and host.room.you.id != peer, "the host joins again")
+            node.process.send_signal(signal.SIGCONT)
+            assert (await host.call("claim", name="floor"))["number"] > lease["number"]
+            assert await refusal(stack, node, "room", "guest", workers[owner]["ownGateway"]) == "banned"
+            old_log = partial(ask, workers[owner]["http"], f"/v1/rooms/room/log?life={sid}")
+            await asyncio.to_thread(poll_until, lambda: old_log().json["events"][-1]["event"] == "room_finished")
+
+
+async def test_shared_port_refuses_all_clients_during_a_drain_and_none_while_one_worker_stops(tmp_path: Path) -> None:
+    tls = trusting_anybody()
+    flags = [f"--set=gateway.{name}={path}" for name, path in certificate(tmp_path, trustme.CA()).items()]
+    with serving_process(
+        tmp_path, ADMIN_SETTINGS, "--workers", "2", "--set=gateway.drain_seconds=3600", *flags
+    ) as node:
+        first, second = workers = node.where["workers"]
+        own_urls = [worker["ownGateway"] for worker in workers]
+
+        async def handshake(url: str) -> int:
+            try:
+                async with connected_client(url, ssl=tls):
+                    return 101
+            except WSServerHandshakeError as error:
+                return error.status
+
+        async def statuses() -> set[int]:
+            return {await handshake(url) for url in (*own_urls, *[node.url] * 8)}
+
+        def readiness() -> list[int]:
+            return [ask(worker["http"], "/readyz").status for worker in workers]
+
+        async with AsyncExitStack() as stack:
+
+            async def join(url: str, room: str) -> RawClient:
+                client = await stack.enter_async_context(connected_client(url, ssl=tls))
+                await client.call("join", room=room, token=node.token(room))
+                return client
+
+            await wait_until_both_workers_own_rooms(node)
+            clients = [await join(url, room) for url, room in zip(cycle(own_urls), ROOMS)]
+            drained = ask(node.http, "/v1/drain", "POST", {"deadlineS": 0.1})
+            assert drained.json == {"draining": True, "sessions": len(ROOMS)}
+            assert (readiness(), await statuses()) == ([503, 503], {503})
+            assert {await client.closed() for client in clients} == {4001}
+
+            await restart_worker(node, first, signal.SIGKILL)
+            await asyncio.to_thread(poll_until, lambda: readiness() == [503, 503])
+            assert ask(second["http"], "/v1/undrain", "POST").json["draining"] is False
+            assert (readiness(), await statuses()) == ([200, 200], {101})
+
+            await wait_until_both_workers_own_rooms(node)
+            for room in ROOMS[:2]:  # two clients make the drain last
+                await join(second["ownGateway"], room)
+            os.kill(second["pid"], signal.SIGTERM)
+            stack.callback(os.kill, second["pid"], signal.SIGKILL)
+            stack.callback(os.kill, first["pid"], signal.SIGKILL)
+            await asyncio.to_thread(poll_until, lambda: readiness() == [200, 503])
+            assert await statuses() == {101}
+            assert ask(first["http"], "/v1/undrain", "POST").status == 200
+            assert readiness() == [200, 503]
 
 
 def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_after_shutdown(tmp_path: Path) -> None:

@@ -55,3 +55,11 @@ def test_ice_server_port_that_firefox_blocks_gets_a_warning() -> None:
     servers = "stun:a.example:3478,TURN:b.example:110?transport=tcp,turns:[2001:db8::1]:5061,stun:c.example"
     (remark,) = remarks(load(environ={**KEY, "PALAVER_MEDIA__ICE_SERVERS": servers}))
     assert "blocks (TURN:b.example:110?transport=tcp, turns:[2001:db8::1]:5061), so Firefox users cannot" in remark
+
+
+@pytest.mark.parametrize(
+    ("workers", "expected"), [("1", ["gateway.worker_replicas has no effect while gateway.workers is 1"]), ("2", [])]
+)
+def test_disabled_worker_replicas_get_a_warning_only_without_workers(workers: str, expected: list[str]) -> None:
+    settings = load(environ={**KEY, "PALAVER_GATEWAY__WORKER_REPLICAS": "false", "PALAVER_GATEWAY__WORKERS": workers})
+    assert list(remarks(settings)) == expected
