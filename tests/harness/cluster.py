@@ -104,7 +104,7 @@ class ProcessCluster:
         release.
         """
         others = [node for node in self.alive if node.name != name]
-        seeds = ("--join", others[0].gossip) if join and others else ()
+        seeds = ("--join", others[0].gossip) if join and others and others[0].gossip else ()
         directory = self.directory / (state or name)
         directory.mkdir(exist_ok=True)
         process = self._stack.enter_context(
@@ -166,7 +166,7 @@ def process_cluster(
         yield cluster
 
 
-async def _wait_for_node_list(node: NodeProcess, urls: set[str], tls: ssl.SSLContext | None) -> None:
+async def wait_for_node_list(node: NodeProcess, urls: set[str], tls: ssl.SSLContext | None = None) -> None:
     """Join a room again and again until the reply names exactly these URLs."""
     async with connect(node.url, token := node.token("visitor"), tls=tls) as visitor:
 
@@ -193,4 +193,4 @@ async def wait_until_clients_know_all_nodes(cluster: ProcessCluster, tls: ssl.SS
     await asyncio.to_thread(poll_until, lambda: all(names <= alive_members(node) for node in cluster.alive))
     urls = {node.running.url for node in cluster.alive}
     for node in cluster.alive:
-        await _wait_for_node_list(node.running, urls, tls)
+        await wait_for_node_list(node.running, urls, tls)

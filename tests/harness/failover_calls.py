@@ -25,9 +25,11 @@ CLIENT_HOST: Final = 4
 
 
 @asynccontextmanager
-async def room_on_loopback(directory: Path) -> AsyncIterator[tuple[ProcessCluster, ClusterNode, list[ClusterNode]]]:
+async def room_on_loopback(
+    directory: Path, *flags: str
+) -> AsyncIterator[tuple[ProcessCluster, ClusterNode, list[ClusterNode]]]:
     """Start three nodes and a room with one participant. Yield the cluster, the room's owner and the other nodes."""
-    with process_cluster(directory, "abc", *NATIVE) as cluster:
+    with process_cluster(directory, "abc", *NATIVE, *flags) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with joined_client(cluster.nodes["a"], "visitor"):
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)

@@ -18,6 +18,14 @@ needs_nats = pytest.mark.skipif(
     shutil.which("nats-server") is None, reason="nats-server is not installed (Debian: nats-server)"
 )
 
+NATS_LINK_TIMEOUT_SECONDS = 3
+"""Link timeout of test clusters over NATS, where nothing else reveals a killed node."""
+
+also_over_nats = pytest.mark.parametrize("transport", ["gossip", pytest.param("nats", marks=needs_nats)], indirect=True)
+also_over_nats_for_release = pytest.mark.parametrize(
+    "transport", ["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])], indirect=True
+)
+
 
 class NatsServer:
     """A nats-server process. `url` stays the same after a restart."""

@@ -40,7 +40,7 @@ ALONE = (
     # Large clusters, in which no healthy member may be suspected.
     "tests/integration/test_cluster_hosts.py",
     "tests/integration/test_cluster_processes.py",
-    # Nodes with the default link timeout, which a busy machine would exceed.
+    # Nodes with a short link timeout, which a busy machine would exceed.
     "tests/integration/test_client_failover.py",
     "tests/integration/test_livekit_agents.py",
     "tests/integration/test_nats_nodes.py::test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed",
@@ -49,6 +49,7 @@ ALONE = (
     "tests/integration/test_room_ownership_faults.py",
     "tests/integration/test_room_recording.py::test_recording_continues_during_and_after_a_partition",
     "tests/integration/test_room_recording.py::test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node",
+    "tests/integration/test_worker_machines.py",
     # Media in real time: these tests count lost frames, measure gaps, or depend on a bandwidth estimate.
     "tests/integration/test_media_across_nodes.py",
     "tests/integration/test_recorder_after_drain.py",

@@ -12,6 +12,7 @@ import pytest
 import uvloop
 
 from harness.doctor import DoctorSetup
+from harness.nats import NATS_LINK_TIMEOUT_SECONDS, nats_server
 
 NEWEST = Path(__file__).parents[2] / "target/newest/bin"
 
@@ -31,6 +32,16 @@ def programs(request: pytest.FixtureRequest) -> Iterator[str]:
                 pytest.skip(f"{NEWEST.parent} is not there: make newest")
             patch.setenv("PATH", f"{NEWEST}:{os.environ['PATH']}")
         yield request.param
+
+
+@pytest.fixture
+def transport(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, ...]]:
+    """Yield the flags with which nodes form a cluster, for the indirect parameter "gossip" or "nats"."""
+    if request.param == "gossip":
+        yield ()
+        return
+    with nats_server(tmp_path) as server:
+        yield f"--set=cluster.nats={server.url}", f"--set=cluster.link_timeout_seconds={NATS_LINK_TIMEOUT_SECONDS}"
 
 
 @pytest.fixture

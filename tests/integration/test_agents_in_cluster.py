@@ -14,6 +14,7 @@ from pathlib import Path
 
 from harness.agent_worker import Caller, agent_worker, list_workers
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.nats import also_over_nats_for_release
 from harness.waiting import poll_until
 from palaver.client import connect
 
@@ -59,10 +60,12 @@ async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expir
                 assert len(caller.client.room.peers) == 1
 
 
+@also_over_nats_for_release
 async def test_agent_is_replaced_if_its_worker_its_node_and_the_room_owner_node_are_killed_together(
     tmp_path: Path,
+    transport: tuple[str, ...],
 ) -> None:
-    with process_cluster(tmp_path, "abc") as cluster:
+    with process_cluster(tmp_path, "abc", *transport) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             caller_node = cluster.nodes["a"].running

@@ -18,6 +18,7 @@ from harness.cluster import ClusterNode, process_cluster, wait_until_clients_kno
 from harness.documented_client import DocumentedClient
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
+from harness.nats import also_over_nats_for_release
 from harness.npm import node_command
 from harness.waiting import poll_until, wait_until
 from palaver.client import connect
@@ -226,8 +227,11 @@ async def talking(people: list[Person]) -> AsyncIterator[None]:
         assert len({*each.peers}) == 1, f"{each.identity} lost its seat"
 
 
-async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_network_change(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "abc", tolerates_stalls=False) as cluster:
+@also_over_nats_for_release
+async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_network_change(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
+    with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as uplinks:
             people = [

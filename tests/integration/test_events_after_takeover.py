@@ -9,6 +9,7 @@ from typing import Any
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.media import LOOPBACK
+from harness.nats import also_over_nats_for_release
 from harness.replayed_room import ReplayedRoom
 from harness.settings import KEY_ID
 from harness.waiting import wait_until
@@ -25,11 +26,14 @@ async def taken(hook: WebhookReceiver, count: int) -> list[dict[str, Any]]:
     return told
 
 
-async def test_killing_the_room_owner_node_neither_loses_nor_duplicates_webhook_events(tmp_path: Path) -> None:
+@also_over_nats_for_release
+async def test_killing_the_room_owner_node_neither_loses_nor_duplicates_webhook_events(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
     """The receiver is away then, and the moderator at the other node. Nothing comes twice when the owner is back."""
     async with webhook_receiver() as hook:
         flags = ("--set", f"webhooks.urls={hook.url}", "--set", f"webhooks.key={KEY_ID}")
-        with process_cluster(tmp_path, "ab", *flags, "--set", "events.messages=chat") as cluster:
+        with process_cluster(tmp_path, "ab", *transport, *flags, "--set", "events.messages=chat") as cluster:
             await wait_until_clients_know_all_nodes(cluster)
             first = cluster.nodes["a"].running
             async with connect(first.url, first.token("anna", "owner"), addresses=LOOPBACK) as anna:

@@ -10,6 +10,7 @@ import pytest
 
 from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
+from harness.nats import also_over_nats_for_release
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.waiting import poll_until
@@ -25,8 +26,11 @@ async def come(node: ClusterNode, code: str) -> str:
         return (await guest.join(ROOM, name="Anna")).you.identity
 
 
-async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_the_whole_cluster(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "ab") as cluster:
+@also_over_nats_for_release
+async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_the_whole_cluster(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
+    with process_cluster(tmp_path, "ab", *transport) as cluster:
         first, second = cluster.nodes["a"], cluster.nodes["b"]
         state = str(tmp_path / "a" / "state")
         made = json.loads(palaver("invite", ROOM, "--uses", "5", "--state-dir", state, "--json"))

@@ -69,7 +69,7 @@ async def test_rooms_bans_and_admin_views_span_nodes_connected_only_by_nats(tmp_
             await bob.call("roomInfo")
 
 
-async def test_nats_cluster_lists_members_and_refuses_gossip_only_commands(tmp_path: Path) -> None:
+async def test_nats_cluster_lists_members_with_their_machines_and_refuses_gossip_only_commands(tmp_path: Path) -> None:
     with nats_server(tmp_path) as server:
         async with two_nodes(server) as (a, b):
             members = (await a.ask("/v1/cluster/members")).json["members"]
@@ -84,6 +84,8 @@ async def test_nats_cluster_lists_members_and_refuses_gossip_only_commands(tmp_p
             assert found == ["all 2 members can be reached"]
             traffic = await asyncio.to_thread(metrics, a.http)
             assert (traffic["palaver_cluster_size"], traffic["palaver_links_open"]) == (2, 1)
+            machines = b.node.rooms.router.media.placement.machines
+            assert [*machines.values()] == 2 * [Path("/proc/sys/kernel/random/boot_id").read_text().strip()]
             refused = await a.ask("/v1/cluster/leave", "POST", {})
             assert refused.status >= 400 and "this command needs gossip" in refused.text
 

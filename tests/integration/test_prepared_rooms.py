@@ -12,6 +12,7 @@ import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.command import palaver
+from harness.nats import also_over_nats_for_release
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
 from harness.process import serving_process
 from harness.waiting import poll_until
@@ -30,8 +31,9 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
         return await client.join(room)
 
 
-async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "abc") as cluster:
+@also_over_nats_for_release
+async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path, transport: tuple[str, ...]) -> None:
+    with process_cluster(tmp_path, "abc", *transport) as cluster:
         # A node only counts the participants at nodes to which it has a link.
         await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.nats import also_over_nats_for_release
 from harness.video_measurements import NATIVE
 from harness.waiting import poll_until, wait_until
 from harness.whip import ENCODER, ask, endpoint_url
@@ -15,8 +16,11 @@ from palaver.client import connect
 LOCATIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}
 
 
-async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_a_zone(tmp_path: Path) -> None:
-    with process_cluster(tmp_path) as cluster:
+@also_over_nats_for_release
+async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_a_zone(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
+    with process_cluster(tmp_path, "", *transport) as cluster:
         for name, (region, zone) in LOCATIONS.items():
             cluster.start(name, "--set", f"node.region={region}", "--set", f"cluster.zone=zone-{zone}")
         await wait_until_clients_know_all_nodes(cluster)

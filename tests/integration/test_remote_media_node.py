@@ -14,6 +14,7 @@ from typing import Any
 
 from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
 from harness.media import LOOPBACK, Sink
+from harness.nats import also_over_nats, also_over_nats_for_release
 from harness.operator import ADMIN_SETTINGS, ask
 from harness.process import serving_process
 from harness.video_measurements import (
@@ -31,9 +32,12 @@ from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
-async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(tmp_path: Path) -> None:
+@also_over_nats
+async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
     async with (
-        room_on_loopback(tmp_path) as (cluster, owner, (one, other)),
+        room_on_loopback(tmp_path, *transport) as (cluster, owner, (one, other)),
         joined_client(one, "alice") as alice,
         joined_client(other, "bob") as bob,
     ):
@@ -82,9 +86,12 @@ async def test_data_channels_continue_after_the_room_owner_node_was_killed(tmp_p
 
 
 @without_ice_timeout
-async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(tmp_path: Path) -> None:
+@also_over_nats_for_release
+async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
     async with (
-        room_on_loopback(tmp_path) as (_, owner, (one, other)),
+        room_on_loopback(tmp_path, *transport) as (_, owner, (one, other)),
         select_media_node(one),
         joined_client(other, "alice") as alice,
         joined_client(owner, "bob") as bob,

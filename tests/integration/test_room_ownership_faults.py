@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
-from harness.nats import nats_server, needs_nats
+from harness.nats import also_over_nats, also_over_nats_for_release, nats_server, needs_nats
 from harness.operator import ask
 from harness.raw_client import connected_client
 from harness.video_measurements import ROOM, joined_client
@@ -21,8 +21,13 @@ from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings
 
 
-async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "abc", "--set", "rooms.partition=refuse", tolerates_stalls=False) as cluster:
+@also_over_nats_for_release
+async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(
+    tmp_path: Path, transport: tuple[str, ...]
+) -> None:
+    with process_cluster(
+        tmp_path, "abc", *transport, "--set", "rooms.partition=refuse", tolerates_stalls=False
+    ) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         alone, *others = cluster.nodes.values()
         for each in others:
@@ -46,10 +51,12 @@ def ready(node: ClusterNode) -> bool:
     return status == 200
 
 
+@also_over_nats
 async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
     tmp_path: Path,
+    transport: tuple[str, ...],
 ) -> None:
-    with process_cluster(tmp_path, "abc", tolerates_stalls=False) as cluster:
+    with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
         async with joined_client(a, "alice"), joined_client(b, "bob"), joined_client(c, "carol"):

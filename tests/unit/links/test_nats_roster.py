@@ -63,3 +63,9 @@ def test_only_the_majority_side_of_a_partitioned_nats_cluster_forgets_unreachabl
         roll.wait(1)
     assert larger.standing() == {"a": "alive"}
     assert smaller.standing() == {"a": "unreachable", "b": "unreachable"}
+
+
+def test_nats_member_of_an_earlier_release_counts_as_a_machine_of_its_own() -> None:
+    roll = roll_with("ab")
+    roll.linked(NodeIncarnation("c", 1), "c", "machine")
+    assert roll.machines() == {"a": "a", "b": "b", "c": "machine"}
