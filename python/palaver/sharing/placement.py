@@ -22,7 +22,7 @@ def choose(room: str, candidates: Candidates, *preferred: str) -> str | None:
     for node in preferred:
         if node in candidates:
             return node
-    return rendezvous(room, candidates)[0] if candidates else None
+    return rendezvous(room, candidates)[0] if len(candidates) > 1 else next(iter(candidates), None)
 
 
 def owner_candidates(nodes: Statuses, region: str) -> Candidates:

@@ -306,7 +306,8 @@ class ReplicaSender:
 
     def opened(self, room: str) -> None:
         """Schedule the replication of a room that is about to be opened."""
-        self._changed.append(room)
+        if self._candidates:  # otherwise `set_members` begins when there is one
+            self._changed.append(room)
 
     def stop(self, room: str) -> None:
         """Stop replicating a room that was handed over to its successor."""
@@ -416,6 +417,9 @@ class ReplicaSender:
         The kernel delivers written data even if this process is killed, and both workers end with their machine. Other decisions
         need the acknowledgement, because it also stops an owner that has stalled and was replaced.
         """
+        if not self._candidates and room not in self._states:
+            confirmed()
+            return
         if room not in self._states and room in self._sessions.rooms:
             self.begin(self._sessions.rooms[room])
         if not self._has_sibling_successor(room):
