@@ -64,6 +64,9 @@ class PreparedRooms:
 
     def get(self, id: str) -> PreparedRoom | None:
         self.store.catch_up()
+        return self._get_loaded(id)
+
+    def _get_loaded(self, id: str) -> PreparedRoom | None:
         entry = self.store.get(ENTRY_KIND, id)
         return _prepared(entry) if entry is not None and entry.is_active(self.wall()) else None
 
@@ -183,7 +186,10 @@ class PreparedRooms:
         return plan
 
     def apply_to_new_room(self, room: Room) -> None:
-        """Apply the settings that were prepared for a room, if any, when the room opens."""
+        """Apply the settings that were prepared for a room, if any, when the room opens.
+
+        `check_opening_hours` must have run before, which loads the settings that other workers have stored.
+        """
         prepared = self._prepared_for(room)
         if prepared is not None:
             room.plan = plan = prepared.plan
@@ -217,7 +223,7 @@ class PreparedRooms:
 
     def _prepared_for(self, room: Room) -> PreparedRoom | None:
         """Return the prepared settings of a room. Those that an earlier release has stored for a registry never apply."""
-        return None if room.id.startswith(REGISTRY) else self.get(room.id)
+        return None if room.id.startswith(REGISTRY) else self._get_loaded(room.id)
 
     def _on_entry_changed(self, entry: VersionedEntry) -> None:
         if (room := self.sessions.rooms.get(entry.id)) is not None:
