@@ -3,6 +3,7 @@
     make bench-rooms                     # some minutes; prints the table
     make bench-rooms ARGS="--write"      # and puts it into docs/internals/benchmarks.md
     make bench-rooms ARGS="--only relay" # one row
+    make bench-rooms ARGS="--only workers --write"   # the table of workers, in two minutes
 
 Real processes communicate over loopback: the nodes share core 0, and all clients are on core 1.
 """
@@ -26,7 +27,7 @@ import uvloop
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
 from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
-from pairs import FULL, LOAD_CORE, Effort, MeasuredServer, Outcome, measure
+from pairs import FULL, LOAD_CORE, MIN_QUIET_PAIRS, Effort, MeasuredServer, Outcome, measure
 from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
@@ -55,9 +56,10 @@ class WorkAmount(NamedTuple):
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
+    worker_effort: Effort = Effort(pairs=MIN_QUIET_PAIRS, warm_up=3)
 
 
-QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0, QUICK_EFFORT)
 
 
 # --- a node is killed ---
@@ -177,15 +179,23 @@ def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float
 
 # --- workers and large rooms ---
 
-WORKER_BARS = {2: {"join": (1.5, 1.3), "relay": (1.6, 1.3)}, 4: {"join": (1.7, 1.3), "relay": (1.9, 1.5)}}
-"""Bar and goal of the CPU time of workers over that of one process, by number of workers and workload."""
+WORKER_BARS = {
+    (2, False): {"join": (1.35, 1.1), "relay": (1.3, 1.1)},
+    (2, True): {"join": (1.6, 1.5), "relay": (1.8, 1.5)},
+    (4, True): {"join": (1.7, 1.3), "relay": (1.9, 1.5)},
+}
+"""Bar and goal of the CPU time of workers over that of one process, by number of workers, use of replicas, and workload."""
 LARGE_ROOM_BARS = (2.0, 1.2)
 
 
 def measure_workers(amount: WorkAmount) -> Iterator[Row]:
-    for workers in amount.workers:
-        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.effort):
-            yield cost_row(f"{name} at {workers} workers", "one process", Outcome(pairs), *WORKER_BARS[workers][name])
+    for (workers, has_replicas), bars in WORKER_BARS.items():
+        if workers not in amount.workers:
+            continue
+        flag = f"--set=gateway.worker_replicas={str(has_replicas).lower()}"
+        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.worker_effort, flag):
+            what = f"{name} at {workers} workers, {'with' if has_replicas else 'without'} replicas"
+            yield cost_row(what, "one process", Outcome(pairs), *bars[name])
 
 
 def measure_large_room(amount: WorkAmount) -> Iterator[Row]:
@@ -207,7 +217,6 @@ def measure_link_floor(amount: WorkAmount) -> Iterator[Row]:
 PARTS: dict[str, Callable[[WorkAmount], Iterator[Row]]] = {
     "killed": measure_killed_node,
     "compared": partial(compare_costs, WORKS.values()),
-    "workers": measure_workers,
     "large": measure_large_room,
     "least": measure_link_floor,
 }
@@ -221,17 +230,26 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 def main() -> int:
     parser = options("Measure rooms that span nodes.")
-    parser.add_argument("--only", choices=[*PARTS, *ROWS], help="measure one part of the table")
+    parser.add_argument("--only", choices=[*PARTS, *ROWS, "workers"], help="measure one part")
     chosen = parser.parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
     amount = QUICK if chosen.quick else WorkAmount()
     raise_file_limit(2 * amount.seats + 100)
-    rows = []
-    for part in [chosen.only] if chosen.only else PARTS:
-        for row in (PARTS | ROWS)[part](amount):
-            print_progress(" | ".join(row.cells))
-            rows.append(row)
-    return report(Section("rooms", describe_origin("bench-rooms"), rows), chosen, is_complete=not chosen.only)
+
+    def report_table(name: str, parts: Iterable[Callable[[WorkAmount], Iterator[Row]]]) -> int:
+        rows = []
+        for part in parts:
+            for row in part(amount):
+                print_progress(" | ".join(row.cells))
+                rows.append(row)
+        section = Section(name, describe_origin("bench-rooms"), rows)
+        return report(section, chosen, is_complete=chosen.only in (None, name))
+
+    if chosen.only == "workers":
+        return report_table("workers", [measure_workers])
+    if chosen.only:
+        return report_table("rooms", [(PARTS | ROWS)[chosen.only]])
+    return max(report_table("rooms", PARTS.values()), report_table("workers", [measure_workers]))
 
 
 if __name__ == "__main__":

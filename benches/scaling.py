@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 from loaded_node import LoadedNode
 from msgspec.structs import replace
-from pairs import TIMING, Effort, MeasuredServer, Pair, measure
+from pairs import TIMING, Effort, MeasuredServer, NoMessages, Pair, measure
 from server import PEERS
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations
 from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
 from palaver.bench.server_process import select_node
+from palaver.settings import LimitSettings
 
 CLIENTS_PER_PROCESS = 64
 """Number of joining clients, or of relaying pairs, that saturates one process."""
@@ -31,19 +32,34 @@ def workloads(processes: int) -> Mapping[str, Scenario]:
     return {"join": Scenario([JoinsStage(clients=clients)]), "relay": Scenario([RelayStage(pairs=clients)])}
 
 
-def compare_workers(workers: int, seconds: float, effort: Effort) -> Iterator[tuple[str, list[Pair]]]:
+def compare_workers(workers: int, seconds: float, effort: Effort, *flags: str) -> Iterator[tuple[str, list[Pair]]]:
     """Yield the name of each workload, with its cost at a node with workers (`ours`) and at one process. All share one core."""
     timing = replace(ROUNDS, measure=seconds)
     with ExitStack() as stack:
-        node = LoadedNode(stack, "--workers", str(workers), log=PEERS / "palaver-workers.log")
+        node = LoadedNode(stack, "--workers", str(workers), *flags, log=PEERS / "palaver-workers.log")
         single = LoadedNode(stack)
         for name, scenario in workloads(workers).items():
             with (
                 closing(_connect(node, scenario, timing, effort)) as ours,
                 closing(_connect(single, workloads(1)[name], timing, effort)) as baseline,
             ):
+                if name == "relay" and effort.warm_up:
+                    _fill_logs(ours, CLIENTS_PER_PROCESS * workers, timing)
+                    _fill_logs(baseline, CLIENTS_PER_PROCESS, timing)
                 pairs = measure(ours, baseline, lambda pair: None, effort)
             yield name, pairs
+
+
+def _fill_logs(server: MeasuredServer, rooms: int, timing: PhaseDurations) -> None:
+    """Relay until the rooms' logs have their full size.
+
+    A growing log costs page faults. Workers have more rooms on the same core, so their logs would still grow when those of
+    the single process are full.
+    """
+    remaining = float(rooms * LimitSettings().log_events)
+    while remaining > 0:
+        with suppress(NoMessages):
+            remaining -= server.burst()[0].rate * (timing.warm_up + timing.measure)
 
 
 def compare_room_sizes(large: int, small: int, effort: Effort, seconds: float = AUDIENCE_SIZE_SECONDS) -> list[Pair]:
