@@ -277,7 +277,7 @@ class ClientGateway:
         """
         table = self.table
         table.set_draining(True)
-        oldest_first = sorted(table.sockets, key=lambda socket: socket.id)
+        oldest_first = sorted((socket for socket in table.sockets if socket.is_open), key=lambda socket: socket.id)
         alternatives = self.settings.alternatives
 
         def disconnect(socket: Socket) -> None:
