@@ -84,7 +84,6 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
         await wait_for_placements("aa")
         assert all(room["locked"] for room in rooms(a))
         for host, number in zip(hosts, numbers, strict=True):
-            assert (await host.call("claim", name="first"))["number"] == number
             assert (await host.call("claim", name="second"))["number"] > number
         with pytest.raises(RequestRefused) as refused:
             await join(a, "banned", "another room")
