@@ -13,10 +13,10 @@ from typing import Final, TypeVar
 from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.node.membership import InterNodeLinks, Membership, links_of
+from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
-from palaver.settings import GatewaySettings
+from palaver.settings import GatewaySettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.media.media_placement import media_capacity
@@ -35,18 +35,16 @@ RETRY_SECONDS: Final = 1.0
 class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
-    def __init__(
-        self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int, region: str, zone: str
-    ) -> None:
-        """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
+    def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, settings: Settings) -> None:
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
         self.hosted_media = MediaRpcServer(_call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
-        self._weight = weight
-        self._location = region, zone
+        self._weight = settings.cluster.weight
+        self._location = settings.node.region, settings.cluster.zone
+        self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -85,6 +83,7 @@ class RoomRouterDriver:
         gateway.table.may_read = router.native_may_read
         if self._worker_handoff is not None:
             gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner))
+            gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))
         self.announce_capacity()
         cluster.on_event(self._handle_event)
         self._knows_all_members = not cluster.may_know_others
@@ -103,9 +102,14 @@ class RoomRouterDriver:
         """Return the latest statuses of this node and of the linked members, by node id. Empty before `start`."""
         return self.router.roster.statuses if self.has_started else {}
 
-    def set_draining(self, draining: bool) -> None:
-        """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media."""
+    def set_draining(self, draining: bool, *, with_siblings: bool = False) -> None:
+        """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media.
+
+        `with_siblings`: the other workers drain too, even if they have not announced that yet.
+        """
         self._is_draining = draining
+        # A worker that drains alone needs replicas to hand its rooms over.
+        self._replicates_to_siblings = not with_siblings if draining else self._has_worker_replicas
         self.announce_capacity()
 
     def set_load(self, load: Load) -> None:
@@ -119,6 +123,7 @@ class RoomRouterDriver:
         if not self.has_started:
             return
         load, takes_media = self._load, self.hosted_media.engine is not None and not self._is_draining
+        self.router.replicates_to_siblings = self._replicates_to_siblings
         self.router.roster.set_status(
             weight=0 if self._is_draining else self._weight,
             media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,
@@ -176,9 +181,8 @@ class RoomRouterDriver:
 
     def _update_members(self) -> None:
         """Pass the current members and their machines to the router."""
-        members = self._cluster.members()
-        machines = {member.node_id: _host(member.address) for member in members if member.address}
-        self.router.set_machines(machines, _host(self._cluster.advertised))
+        members, machines = self._cluster.members(), machines_of(self._cluster)
+        self.router.set_machines(machines, machines[self._cluster.node_id])
         if not self._knows_all_members:
             return
         others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]
@@ -214,13 +218,9 @@ def client_url(gateway: GatewaySettings, port: int, gossip: str) -> str:
     """
     if gateway.url or not gossip:
         return gateway.url
-    host = _host(gossip)
+    host = host_of(gossip)
     if ipaddress.ip_address(host).is_loopback:
         return gateway.url_at(f"{{host}}:{port}")
     if gateway.tls_certificate or ipaddress.ip_address(gateway.host).is_loopback:
         return ""  # certificates and proxies need a host name, which is unknown here
     return gateway.url_at(f"{url_host(host)}:{port}")
-
-
-def _host(address: str) -> str:
-    return address.rpartition(":")[0].strip("[]")

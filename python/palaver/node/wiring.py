@@ -30,6 +30,7 @@ from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
+from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
 from palaver.node.page_config import page_config
@@ -198,13 +199,12 @@ class NodeComponents(NodeParts):
                 return await answer
 
         rooms: RoomRouterDriver | None = None
+        handoff: WorkerHandoff | None = None
         media_nodes: dict[str, MediaNode] = {}
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = RoomRouterDriver(
-                create_engine, handoff, settings.cluster.weight, settings.node.region, settings.cluster.zone
-            )
+            rooms = RoomRouterDriver(create_engine, handoff, settings)
             media_nodes = rooms.media_nodes
             directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(
@@ -264,6 +264,10 @@ class NodeComponents(NodeParts):
             ask_owner=lambda room, request: self.admin.ask_owner(room, request),
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        self.machine_drain = None
+        if handoff is not None:
+            self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
+            handoff.drain = self.machine_drain
         self.recorders = RecorderManager(
             live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
         )

@@ -106,6 +106,9 @@ class RoomRouter:
         self._clock = clock
         self._read = read
         self._write = write
+        self._is_sibling = is_sibling
+        self.replicates_to_siblings = True
+        """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -437,6 +440,13 @@ class RoomRouter:
     def _eligible_members(self) -> placement.Statuses:
         return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
 
+    def _successor_candidates(self) -> placement.Candidates:
+        others, own = self._eligible_members(), self.roster.own_status
+        siblings = {member.node for member in self.roster.members if self._is_sibling(member)}
+        if not self.replicates_to_siblings:
+            others = {node: status for node, status in others.items() if node not in siblings}
+        return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
+
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
         self.takeovers.record_release(room, participants, owner, reason)
@@ -448,9 +458,7 @@ class RoomRouter:
     ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        others = self._eligible_members()
-        successors = placement.successor_candidates(others, self.roster.own_status, others.keys() - self._remote_nodes)
-        self.replica_sender.set_members(members, successors, self.roster.legacy_members)
+        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)
@@ -686,7 +694,8 @@ class DeferredRoomRouter:
             self.router.replica_sender.confirm_join(room, confirmed)
 
     def has_successor(self, room: str) -> bool:
-        return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+        router = self.router
+        return router is not None and any(node != router.links.me.node for node in router.roster.eligible)
 
     def claim_locally(self, room: str) -> bool:
         return self.router is not None and self.router.ownership.claim_locally(room)
