@@ -3,7 +3,7 @@
 
 import { $ } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
-import { showNotice } from "./demo-notice.js";
+import { dropStaleNotices, showNotice } from "./demo-notice.js";
 
 /** @param {import("./palaver-call.js").Call} call @param {boolean} isPossible whether the server records calls */
 export function setUpRecording(call, isPossible) {
@@ -34,5 +34,19 @@ export function setUpRecording(call, isPossible) {
     $("recorded").hidden = !recorded;
     drawButton();
   });
-  call.listen({ recordingEnded: ({ reason }) => reportStop("recording.ended", reason) });
+
+  let hasProblem = false;
+  /** @param {string} [detail] message of the server; none when the problem is over */
+  function showProblem(detail) {
+    hasProblem = Boolean(detail);
+    if (!detail) return dropStaleNotices();
+    const text = translate("withDetail", { sentence: translate("recording.problem"), detail });
+    showNotice(text, { topic: "recording problem", isSticky: true, isRelevant: () => hasProblem });
+  }
+  call.listen({
+    recordingEnded: ({ reason }) => reportStop("recording.ended", reason),
+    recordingProblem: ({ problem }) => showProblem(problem),
+    resumed: () => showProblem(), // the node repeats a problem that lasts
+    rejoined: () => showProblem(),
+  });
 }

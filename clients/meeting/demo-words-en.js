@@ -147,6 +147,7 @@ export default {
   "recording.coming": "The recording begins…",
   "recording.begun": "This call is recorded.",
   "recording.ended": "The recording has ended.",
+  "recording.problem": "The recording is missing audio or video.",
   "recording.cannot": "The server cannot record this call.",
 
   // Lock and waiting guests

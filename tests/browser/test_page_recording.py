@@ -46,6 +46,11 @@ async def test_a_meeting_host_records_the_call_and_all_participants_see_the_reco
         for one in olga, ben:
             await expect(one.page.locator("#recorded")).to_be_visible()
             await expect(one.page.locator("#notice")).to_contain_text("This call is recorded.")
+        async with connect(node.url, node.token("eve")) as eve:
+            await eve.join(next(iter(node.node.plane.sessions.rooms)))
+            await eve.call("createProducer", transport="t", kind="audio", source="microphone", encrypted=True)
+            await expect(olga.page.locator("#notice")).to_contain_text("eve's microphone is end-to-end encrypted")
+        await expect(olga.page.locator("#notice")).not_to_contain_text("The recording is missing")
         async with participant(browser, join_url(node, "cleo"), "cleo") as cleo:
             await cleo.wait_until_connected(3)
             await expect(cleo.page.locator("#recorded")).to_have_text("Recording")

@@ -201,6 +201,7 @@ class CrowdedRoom(Stage):
             "kickUser": {"identity": "guest0", "ban": {"scope": "all"}},
             "setRole": {"peer": first, "role": "observer"},
             "startRecording": {},
+            "reportRecording": {},
             "stopRecording": {},
             "createInvitation": {"name": "somebody"},
             "listInvitations": {},

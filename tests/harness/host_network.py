@@ -176,17 +176,26 @@ class HostNetwork:
         self._rule([*arrives, f'iifname "{_port(host)}" ether type != arp drop'])
 
     def map_ports(
-        self, outside: int, inside: int, ports: Collection[int], *, address: str | None = None, to_port: int = 0
+        self,
+        outside: int,
+        inside: int,
+        ports: Collection[int],
+        *,
+        address: str | None = None,
+        to_port: int = 0,
+        only_from: int = 0,
     ) -> None:
         """Forward ports of one host to another, like the NAT of a router.
 
-        `address` defaults to the first one of `inside`. Without `to_port`, the ports keep their numbers.
+        `address` defaults to the first one of `inside`. Without `to_port`, the ports keep their numbers. With
+        `only_from`, only that host gets through, as at a router without hairpinning.
         """
         target = (address or self.address(inside)) + (f":{to_port}" if to_port else "")
+        source = f"ip saddr {self.address(only_from)} " if only_from else ""
         numbers = ", ".join(map(str, ports))
         rules = f"""table ip nat {{
             chain before {{ type nat hook prerouting priority dstnat;
-                meta l4proto {{ tcp, udp }} th dport {{ {numbers} }} dnat to {target}\n}}
+                {source}meta l4proto {{ tcp, udp }} th dport {{ {numbers} }} dnat to {target}\n}}
             chain after {{ type nat hook postrouting priority srcnat; masquerade\n}}
         }}"""
         there = ("ip", "netns", "exec", self._name(outside))

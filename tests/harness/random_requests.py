@@ -136,6 +136,7 @@ class RandomRequests:
             "kickUser": lambda who: pick([{"peer": peer()}, {"identity": pick([*ROLES])}]) | some(ban={"ttlS": 1}),
             "setRole": lambda who: {"peer": peer(), "role": pick(["observer", "participant", "moderator"])},
             "startRecording": lambda who: {},
+            "reportRecording": lambda who: some(problem="why"),
             "stopRecording": lambda who: some(reason="why"),
             "createInvitation": lambda who: some(key="k", uses=1, knock=True, ttlS=1),
             "listInvitations": lambda who: {},

@@ -52,6 +52,7 @@ ALONE = (
     # Media in real time: these tests count lost frames, measure gaps, or depend on a bandwidth estimate.
     "tests/integration/test_media_across_nodes.py",
     "tests/integration/test_recorder_after_drain.py",
+    "tests/integration/test_recording_restart.py",
     "tests/integration/test_remote_media_node.py",
     "tests/integration/test_remote_media_partitions.py",
     "tests/browser/test_high_latency.py",

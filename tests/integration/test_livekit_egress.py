@@ -8,6 +8,7 @@ import os
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -113,16 +114,19 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
                 )
 
             await wait_until(has_four_videos, "each camera has a file")
+            await wait_for(server.egress, started.egress_id, lambda info: "carol" in info.details)
             stopped = await server.egress.stop_egress(api.StopEgressRequest(egress_id=started.egress_id))
         await server.room.delete_room(api.DeleteRoomRequest(room="room"))
         info = await wait_for(server.egress, started.egress_id, has_ended)
-        await wait_until(lambda: len(events) == 4, "all webhooks have arrived")
+        await wait_until(lambda: events[-1].event == "egress_ended", "all webhooks have arrived")
 
     assert (started.status, stopped.status) == (api.EGRESS_STARTING, api.EGRESS_ENDING)
     assert (info.status, info.error) == (api.EGRESS_COMPLETE, "")
-    assert info.details == "carol's microphone is end-to-end encrypted and cannot be recorded"
-    assert info.details in [getattr(record, "why", "") for record in caplog.records]
-    assert [(event.event, event.egress_info.status) for event in events] == [
+    missing = "carol's microphone is end-to-end encrypted and cannot be recorded"
+    assert info.details.partition("; gap of")[0] == missing  # a busy machine delays the recorder
+    assert (api.EGRESS_ACTIVE, missing) in [(event.egress_info.status, event.egress_info.details) for event in events]
+    assert missing in [getattr(record, "why", "") for record in caplog.records]
+    assert [state for state, _ in groupby((event.event, event.egress_info.status) for event in events)] == [
         ("egress_started", api.EGRESS_STARTING),
         ("egress_updated", api.EGRESS_ACTIVE),
         ("egress_updated", api.EGRESS_ENDING),

@@ -1,4 +1,4 @@
-"""A node's recorder follows its room between nodes that have their own TLS certificates, and a stop is final."""
+"""A node's recorder depends on no TLS certificate while its node lives, and a stop is final."""
 
 from __future__ import annotations
 
@@ -102,7 +102,6 @@ async def recorded_call(directory: Path, *authorities: trustme.CA) -> AsyncItera
 
 
 async def test_stopped_egress_stays_stopped_when_the_drain_of_its_recorders_node_is_cancelled(tmp_path: Path) -> None:
-    """The recorder does not trust the other node's certificate, so it has no connection when the egress is stopped."""
     async with recorded_call(tmp_path, trustme.CA()) as call:
         (recorder,) = call.recorder_pids()
         await call.drain(call.first_owner, call.other)
@@ -116,22 +115,22 @@ async def test_stopped_egress_stays_stopped_when_the_drain_of_its_recorders_node
         assert not call.alice.room.recorded
 
 
-async def test_recorder_follows_its_room_to_another_certificate_and_back_to_a_renewed_one(
+async def test_recorder_stays_at_its_drained_node_and_follows_its_room_to_a_trusted_certificate_after_a_crash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    trusted, unknown = trustme.CA(), trustme.CA()
+    trusted = trustme.CA()
     trusted.cert_pem.write_to_path(tmp_path / "authority.pem")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "authority.pem"))
-    async with recorded_call(tmp_path, trusted, unknown) as call:
+    async with recorded_call(tmp_path, trusted) as call:
         first, recorders = call.first_owner, call.recorder_pids()
-        certificate(tmp_path / first.name, unknown)
-        await asyncio.to_thread(first.running.reload)
-        for node, target in (first, call.other), (call.other, first):
-            await call.drain(node, target)
-            await wait_until(partial(is_recorder_connected_to, target), "the recorder follows")
-            assert call.recorder_pids() == recorders, "no recorder was replaced"
-            node.post("/v1/undrain")
+        await call.drain(first, call.other)
         await call.wait_for_more_audio()
+        assert is_recorder_connected_to(first)
+        first.running.kill()
+        await wait_until(partial(is_recorder_connected_to, call.other), "the recorder follows")
+        assert call.recorder_pids() == recorders, "no recorder was replaced"
+        await call.wait_for_more_audio()
+        call.other.delete("/v1/rooms/r/recording")
 
 
 def is_recorder_connected_to(node: ClusterNode) -> bool:
@@ -164,7 +163,7 @@ async def test_recorder_verifies_issuer_and_name_of_another_nodes_certificate(
     authorities["own"].issue_cert("own.example").private_key_and_cert_chain_pem.write_to_path(own)
     async with running_node(gateway=certificate(tmp_path, authorities[issuer], name)) as node:
         url = node.url.replace("ws:", "wss:")
-        client = connect(url, node.token("recorder"), tls=partial(node_tls_contexts, url, own, ""))
+        client = connect(url, node.token("recorder"), tls=partial(node_tls_contexts, own))
         if is_accepted:
             async with client:
                 assert client.state == "open"

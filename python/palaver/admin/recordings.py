@@ -13,12 +13,14 @@ from palaver.admin.views import page
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
 from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
     mp4: Mp4Options | None = None
+    s3: Annotated[S3Store | None, Meta(description="Store for the result. Default: `recording.s3_bucket`.")] = None
 
 
 class StartRecordingResult(Result):
@@ -33,6 +35,7 @@ class StopRecordingQuery(QueryParams, frozen=True):
 class MixQuery(ListQuery, frozen=True):
     room: Annotated[str, Meta(max_length=128, description="Only mixes of this room.")] = ""
     id: Annotated[str, Meta(max_length=128, description="Only the mix of this recording.")] = ""
+    unmixed: Annotated[bool, Meta(description="Also list the recordings without a mixed file.")] = False
 
 
 class MixPage(ListPage):
@@ -62,7 +65,7 @@ class RecordingsApi:
 
     def start(self, call: OperationCall) -> StartRecordingResult:
         room = self._administration.find_room(call.path["room"])
-        has_started = self._recordings.start(room, call.body.mix, call.body.mp4)
+        has_started = self._recordings.start(room, call.body.mix, call.body.mp4, call.body.s3)
         return StartRecordingResult(has_started, room.recording.mix if has_started else None)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
@@ -73,5 +76,6 @@ class RecordingsApi:
     def list_mixes(self, call: OperationCall) -> MixPage:
         query = call.query
         mixes = [mix for mix in self._mixes() if query.room in ("", mix.room) and query.id in ("", mix.id)]
+        mixes = [mix for mix in mixes if query.unmixed or mix.layout != "none"]
         items, cursor = page(mixes, lambda mix: mix.id, query)
         return MixPage(items, cursor=cursor, total=len(mixes))

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
-from urllib.parse import urlsplit
 
 import typer
 
@@ -32,6 +31,9 @@ from palaver.text.printable import printable
 
 if TYPE_CHECKING:
     from palaver.client.session import Tls
+
+ORPHAN_SECONDS = 10.0
+"""Time for which a recorder whose node has died looks for another node, in seconds."""
 
 
 def record(
@@ -95,14 +97,13 @@ def record(
     import secrets
 
     from palaver.client import connect
-    from palaver.client.room_recorder import RoomRecorder
-    from palaver.protocol.methods.recording import SERVED_CERTIFICATE_VARIABLE
+    from palaver.client.room_recorder import NO_NODE_SECONDS, RoomRecorder
 
     room = protocol_name("--room", room)
     url = find_gateway(url, state_dir)
     trust: Tls | None = None
     if certificate is not None and for_node:
-        trust = partial(node_tls_contexts, url, certificate, os.environ.get(SERVED_CERTIFICATE_VARIABLE, ""))
+        trust = partial(node_tls_contexts, certificate)
     elif certificate is not None:
         trust = pinned_tls_context(certificate.read_text())
     folder = to or Path(time.strftime("%Y-%m-%d-%H%M%S-") + room.replace("/", "_"))
@@ -118,6 +119,9 @@ def record(
                 recorder.stop, lambda: recorder.request_replacement() if os.getppid() == node_pid else hand_over()
             )
             asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, hand_over)
+            client.uses_ice_servers = False
+            # Without its node, the recorder has been replaced by then, and its lock would keep the restarted node from mixing.
+            recorder.patience = lambda: NO_NODE_SECONDS if os.getppid() == node_pid else ORPHAN_SECONDS
         else:
             handle_signals(recorder.stop)
         await recorder.run(room, seconds)
@@ -127,28 +131,20 @@ def record(
         mix(folder, layout, json=json)
 
 
-def node_tls_contexts(home: str, file: Path, served: str, url: str) -> list[ssl.SSLContext]:
-    """Return the TLS contexts with which a node's recorder verifies the node at `url`, the likeliest first.
+def node_tls_contexts(file: Path, url: str) -> list[ssl.SSLContext]:
+    """Return the TLS contexts with which a recorder whose node has died verifies another node, the likeliest first.
 
-    `home` is the URL of the recorder's own node, `file` that node's certificate chain, and `served` the PEM certificate that the
-    node used when the recorder started. The file is read for each connection, because the certificate may have been renewed.
-
-    The own node's certificate is pinned, since `home` has an address instead of the certificate's name. Any other certificate
-    must be valid for the host of `url`, and come from an authority of the system or of `file`.
+    `file` is the certificate chain of the dead node. The other node's certificate must be the same, or be valid for the host of
+    `url` and come from an authority of the system or of `file`.
     """
     from palaver.settings.tls import read_certificate, read_pem
 
-    by_authority = ssl.create_default_context()
+    contexts = [by_authority := ssl.create_default_context()]
     by_authority.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    own = [served]
     with contextlib.suppress(OSError, ValueError, SettingsError):  # a renewal may be writing the file right now
         by_authority.load_verify_locations(cadata=read_pem(str(file)).decode("ascii", "ignore"))
-        own.append(read_certificate(str(file)))
-    if not any(own):
-        return [by_authority]
-    pinned = pinned_tls_context("\n".join(own))
-    # The order only avoids failed handshakes, which a node reports to its operator.
-    return [pinned, by_authority] if urlsplit(url).hostname == urlsplit(home).hostname else [by_authority, pinned]
+        contexts.append(pinned_tls_context(read_certificate(str(file))))
+    return contexts
 
 
 class RecordingProgressPrinter:

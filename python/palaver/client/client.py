@@ -53,6 +53,8 @@ class Client:
     ) -> None:
         self.addresses = tuple(addresses)
         self.decode = decode
+        self.uses_ice_servers = True
+        """Whether media connections use the room's STUN and TURN servers. Each unreachable one delays them by seconds."""
         self._media: MediaController | None = None
         self._session = Session(
             url,

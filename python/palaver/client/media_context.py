@@ -18,6 +18,7 @@ class SignalingClient(Protocol):
 
     addresses: tuple[str, ...]
     decode: bool
+    uses_ice_servers: bool
 
     @property
     def url(self) -> str: ...

@@ -80,6 +80,8 @@ class RecordingIndex(Struct, rename="camel"):
     """Reason for the end. Empty while the recording continues, or after a crash."""
     missing: list[str] = []
     """Messages about tracks that could not be recorded."""
+    spans: list[tuple[float, float]] = []
+    """Start and end of the periods in which a recorder got the room's media, in seconds since the Unix epoch."""
 
 
 def read_index(folder: Path) -> RecordingIndex:
@@ -189,6 +191,14 @@ class RecordingFolder:
         if message not in self.index.missing:
             self.index.missing.append(message)
 
+    def add_spans(self, spans: list[tuple[float, float]]) -> None:
+        """Add recorded periods to the index, in place of shorter ones with the same start. The next `save` writes them."""
+        offset = self.index.started.timestamp() - self._start
+        self._merge_spans([(round(start + offset, 3), round(end + offset, 3)) for start, end in spans if end > start])
+
+    def _merge_spans(self, spans: list[tuple[float, float]]) -> None:
+        self.index.spans = [*dict(sorted([*self.index.spans, *spans])).items()]
+
     def save(self, now: float) -> dict[str, float]:
         """Write the index and return the recording's size. Raise RecordingError if the disk is nearly full."""
         free = shutil.disk_usage(self.path).free
@@ -216,6 +226,7 @@ class RecordingFolder:
         # A replaced recorder can store its last file after this recorder has begun its first.
         self.index.files = [*heapq.merge(others.values(), own, key=lambda entry: entry.start)]
         self.index.missing = [*dict.fromkeys((*stored.missing, *self.index.missing))]
+        self._merge_spans(stored.spans)
 
     def _unused_path(self, stem: str) -> Path:
         """Return a path without suffix for a new media file: `stem`, numbered if a file with any suffix already has that name."""

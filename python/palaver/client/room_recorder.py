@@ -21,13 +21,14 @@ from palaver.client.client import Client
 from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused, SessionLost
 from palaver.client.file_repair import start_repair
 from palaver.client.media_file import MediaFile
+from palaver.client.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
 from palaver.client.peer_calls import TRANSPORT
 from palaver.client.recording import RecordingError
 from palaver.client.recording_folder import LiveStream, RecordingFolder
 from palaver.client.room import Peer, Producer
 from palaver.client.stream_recorder import StreamRecorder
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.protocol.methods.recording import REPORT_SECONDS, WANTS_REPLACEMENT
 from palaver.tasks import cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]
@@ -49,6 +50,8 @@ MAX_REPLACEMENT_SECONDS: Final = 30.0
 FLUSH_SECONDS: Final = 0.5
 """Minimum time for which audio or video packets are buffered to be interleaved with the other kind, in seconds."""
 SAVE_SECONDS: Final = 5.0
+WATCH_SECONDS: Final = 0.25
+"""Interval at which the recorder checks that media arrive and are written, in seconds."""
 MAX_QUEUED_WRITES: Final = 20_000
 """Maximum number of writes queued for the file thread. Beyond this limit the recording fails: the disk is too slow."""
 
@@ -80,8 +83,14 @@ class RoomRecorder:
         self._continues_elsewhere = False
         self._empty_timer: asyncio.TimerHandle | None = None
         """Timer that ends the recording unless a participant joins."""
-        self._no_node_timer: asyncio.TimerHandle | None = None
-        """Timer that ends the recording unless a node answers."""
+        self.patience: Callable[[], float] = lambda: NO_NODE_SECONDS
+        """Function that returns after how many seconds without a node the recording ends."""
+        self._watch = MediaWatch()
+        self._problem = ""
+        self._unrecordable: dict[str, str] = {}
+        """Reason why a track cannot be recorded, by producer id."""
+        self._written_at = 0.0
+        """Time at which the file thread last finished a write, or had none to do."""
         self._folder: RecordingFolder
         self._repair: asyncio.subprocess.Process | None = None
         """Process that repairs the files of an earlier recorder that has crashed."""
@@ -147,6 +156,8 @@ class RoomRecorder:
             self._spawn(self._follow_session(), "recorder: events")
             self._spawn(self._flush_streams(), "recorder: flush")
             self._spawn(self._save_index(), "recorder: progress")
+            self._spawn(self._watch_media(), "recorder: watch")
+            self._spawn(self._send_reports(), "recorder: reports")
             for producer in list(joined.producers):
                 self._start_recording(producer)
             self._update_scene()
@@ -170,7 +181,9 @@ class RoomRecorder:
             return
         peer = self.client.room.peers[producer.peer]
         if producer.encrypted:
-            self._report_missing(f"{peer.identity}'s {producer.source} is end-to-end encrypted and cannot be recorded")
+            self._report_missing(
+                f"{peer.identity}'s {producer.source} is end-to-end encrypted and cannot be recorded", id
+            )
         else:
             self._spawn(self._record(producer, self._stream_for(peer, producer)), f"recorder: {id}")
 
@@ -182,6 +195,7 @@ class RoomRecorder:
             subscription = await self.client.subscribe(producer.id)
             while True:
                 packet = cast("Packet[Any]", await subscription.track.recv())
+                self._watch.record_packet(producer.id, self._now())
                 self._queue_write(partial(recorder.write, packet, is_video))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
@@ -251,13 +265,8 @@ class RoomRecorder:
                     self.stop(event.get("reason") or "stopped by a moderator")
                 case "reconnecting":
                     self._report(event.name, event.params)
-                    if self._no_node_timer is None:
-                        self._no_node_timer = self._loop.call_later(NO_NODE_SECONDS, self.stop, "no node answers")
                 case "resumed" | "rejoined":
                     self._report(event.name, event.params)
-                    if self._no_node_timer is not None:
-                        self._no_node_timer.cancel()
-                        self._no_node_timer = None
                     self._update_empty_timer()
             if event.name.startswith(("producer", "peer")):
                 self._update_scene()
@@ -267,7 +276,10 @@ class RoomRecorder:
         subscription = self.client.media.subscriptions.get(consumer)
         peer = subscription and self.client.room.peers.get(subscription.producer.peer)
         if subscription and peer and subscription.producer.backup_codec not in ("VP8", "H264"):
-            self._report_missing(f"the codec of {peer.identity}'s {subscription.producer.source} cannot be recorded")
+            self._report_missing(
+                f"the codec of {peer.identity}'s {subscription.producer.source} cannot be recorded",
+                subscription.producer.id,
+            )
 
     def _report_omitted(self) -> None:
         """Report each live track that does not fit within the node's limits, once."""
@@ -279,7 +291,9 @@ class RoomRecorder:
                 self._report_missing(f"{track_name} is missing in whole or in part because of the limit {reason}")
         self._omitted &= room.producers.keys()
 
-    def _report_missing(self, message: str) -> None:
+    def _report_missing(self, message: str, producer: str = "") -> None:
+        if producer:
+            self._unrecordable[producer] = message
         self._report("problem", {"message": message})
         self._queue_write(partial(self._folder.add_missing, message))
 
@@ -310,8 +324,54 @@ class RoomRecorder:
 
     async def _save_index(self) -> None:
         while True:
+            self._queue_write(partial(self._folder.add_spans, [*self._watch.spans]))
             self._report("progress", await self._run_in_thread(self._folder.save, self._now()))
             await asyncio.sleep(SAVE_SECONDS)
+
+    # --- problems ---
+
+    async def _watch_media(self) -> None:
+        joined_at = self._now()
+        while True:
+            await asyncio.sleep(WATCH_SECONDS)
+            if self.client.state == "joined":
+                joined_at = self._now()
+            elif self._now() - joined_at >= self.patience():
+                self.stop("no node answers")
+            problem = self._find_problem()
+            if problem not in ("", self._problem, *self._unrecordable.values()):
+                self._report("problem", {"message": problem})
+            self._problem = problem
+
+    def _find_problem(self) -> str:
+        """Return why published media do not reach the disk at present, or an empty string."""
+        room, now = self.client.room, self._now()
+        self._unrecordable = {id: reason for id, reason in self._unrecordable.items() if id in room.producers}
+        live = {
+            id: LiveTrack(peer.identity, producer.source)
+            for ids in self._producer_ids.values()
+            for id in ids.values()
+            if (producer := room.producers.get(id)) and not producer.paused and id not in self._unrecordable
+            if (peer := room.peers.get(producer.peer))
+        }
+        stalled = self._watch.check(live, self.client.state == "joined", now)
+        if self._queued_writes and now - self._written_at >= STALL_SECONDS:
+            return "the disk does not answer"
+        if stalled and "connected" not in self.client.media.states.values():
+            return "the recorder has no media connection; check that it can reach media.port of the nodes over UDP"
+        return stalled or next(iter(self._unrecordable.values()), "")
+
+    async def _send_reports(self) -> None:
+        """Tell the room's owner regularly whether media reach the disk. The owner also notices when the reports stop."""
+        while True:
+            try:
+                await self.client.call("reportRecording", problem=self._problem)
+            except ClientError as error:
+                if isinstance(error, RequestRefused) and error.reason == "method_not_found":
+                    await asyncio.sleep(
+                        10 * REPORT_SECONDS
+                    )  # a node of release 0.3.0 counts each refusal against the client
+            await asyncio.sleep(REPORT_SECONDS)
 
     # --- internals ---
 
@@ -322,6 +382,8 @@ class RoomRecorder:
         return self._loop.run_in_executor(self._thread, work, *arguments)
 
     def _queue_write(self, work: Callable[[], None]) -> None:
+        if not self._queued_writes:
+            self._written_at = self._now()
         self._queued_writes += 1
         if self._queued_writes > MAX_QUEUED_WRITES:
             self._fail(RecordingError("the disk is too slow for the recording"))
@@ -330,6 +392,7 @@ class RoomRecorder:
 
     def _on_written(self, work: asyncio.Future[None]) -> None:
         self._queued_writes -= 1
+        self._written_at = self._now()
         if not work.cancelled() and (error := work.exception()) is not None:
             self._fail(error)
 
@@ -380,6 +443,7 @@ class RoomRecorder:
         for recorder in self._streams.values():
             recorder.close()
         self._folder.index.ended = reason
+        self._folder.add_spans(self._watch.spans)
         self._folder.save(now)
 
 

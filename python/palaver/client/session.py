@@ -112,6 +112,8 @@ class Session:
             self._use_socket(await self._connect(self.url))
 
     async def _connect(self, url: str) -> SessionSocket:
+        if callable(self._tls) and url.startswith("ws:"):
+            return await self._open_socket(url, None)
         *preferred, last = self._tls(url) if callable(self._tls) else [self._tls]
         for tls in preferred:
             try:

@@ -37,7 +37,7 @@ def new_connection(client: SignalingClient) -> RTCPeerConnection:
     """
     servers = [IceServer(s["urls"], s.get("username"), s.get("credential")) for s in client.room.ice_servers]
     addresses = client.addresses or (addresses_with_loopback() if _is_loopback_url(client.url) else ())
-    return peer_connection(servers, addresses, decode=client.decode)
+    return peer_connection(servers if client.uses_ice_servers else (), addresses, decode=client.decode)
 
 
 async def is_alive(client: SignalingClient, pc: RTCPeerConnection) -> bool:

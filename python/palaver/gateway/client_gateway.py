@@ -21,9 +21,10 @@ from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.tls import GatewayTls
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
 from palaver.net.acceptor import Acceptor, open_transport
-from palaver.net.listening import Address, explain_bind_error
+from palaver.net.listening import Address, explain_bind_error, open_listener
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
+from palaver.settings.addresses import LOOPBACK
 from palaver.settings.tls import read_certificate
 from palaver.signaling.ports import Connection
 
@@ -171,6 +172,8 @@ class ClientGateway:
         )
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(self._accepted)
+        self._local_acceptor = Acceptor(self._accepted_locally)
+        self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
@@ -238,6 +241,16 @@ class ClientGateway:
             self.table.stop()
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
 
+    def local_listener(self) -> socket.socket:
+        """Return the listener for the node's own processes, which the first call opens on loopback. Raises OSError.
+
+        Its clients need a token like all others. They need no TLS, and a drain or a full gateway does not turn them away.
+        """
+        if self._local_listener is None:
+            self._local_listener = open_listener(socket.AF_INET, (LOOPBACK, 0))
+            self._local_acceptor.accept_from([self._local_listener])
+        return self._local_listener
+
     def prepare(self, settings: GatewaySettings, *, token_in_query: bool = False) -> Callable[[], None]:
         """Validate new settings and return a function that applies them, which cannot fail. Raises SettingsError.
 
@@ -276,7 +289,8 @@ class ClientGateway:
         """
         table = self.table
         table.set_draining(True)
-        oldest_first = sorted(table.sockets, key=lambda socket: socket.id)
+        clients = (each for each in table.sockets if not (isinstance(each, WebSocketConnection) and each.is_local))
+        oldest_first = sorted(clients, key=lambda socket: socket.id)
         alternatives = self.settings.alternatives
 
         def disconnect(socket: Socket) -> None:
@@ -307,6 +321,7 @@ class ClientGateway:
             return
         table.closing = True
         self._acceptor.close()
+        self._local_acceptor.close()
         await run_staggered(list(table.sockets), lambda socket: socket.close(code, reason), spread_seconds)
         table.abort_half_open()
         timeout = table.close_seconds + table.linger_seconds if patience_seconds is None else patience_seconds
@@ -395,6 +410,10 @@ class ClientGateway:
             upgrade.open(client, self._tls)
         else:
             upgrade.open_or_steer(client, lambda room: steering(room, client, peer))
+
+    def _accepted_locally(self, client: socket.socket, address: Address) -> None:
+        policy = HandshakePolicy(self.settings.path, is_local=True)
+        PendingUpgrade(self.table, policy, self._connected, address[0]).open(client, None)
 
     def _connected(self, connection: WebSocketConnection) -> None:
         try:

@@ -268,6 +268,7 @@ class WebSocketConnection(Outbox):
         "host",
         "id",
         "inbox",
+        "is_local",
         "is_open",
         "wheel_slot",
     )
@@ -291,6 +292,8 @@ class WebSocketConnection(Outbox):
         self.bearer = bearer
         self.host = host
         self.authenticated = False
+        self.is_local = False
+        """Whether the client is one of the node's own processes, which stays through a drain and with its worker."""
         self.fast_path: FastPathHandler | None = None
         self.wheel_slot = -1
         self.inbox: Inbox | None = None

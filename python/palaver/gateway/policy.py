@@ -35,9 +35,13 @@ class HandshakePolicy:
         trusted_proxies: Iterable[str] = (),
         token_in_query: bool = False,
         page_ports: Iterable[int] = (),
+        *,
+        is_local: bool = False,
     ) -> None:
         """Validate and compile the rules. `page_ports` are the ports at which this node serves its own web pages."""
         self.path = path
+        self.is_local = is_local
+        """Whether the rules are those of the listener for the node's own processes."""
         self.token_in_query = token_in_query
         self._page_ports = frozenset(page_ports)
         origins = tuple(origins)

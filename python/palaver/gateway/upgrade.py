@@ -211,7 +211,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.clean_up)
             return
         answer = answer_request(head, self._peer, self._policy)
-        if isinstance(answer, AcceptedUpgrade):
+        if isinstance(answer, AcceptedUpgrade) and not self._policy.is_local:
             answer = capacity_refusal(self._table, answer.address) or answer
         elif answer is CONNECTION_ALLOWED:
             answer = capacity_refusal(self._table, client_address(head, self._peer, self._policy)) or answer
@@ -232,6 +232,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         connection = WebSocketConnection(
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
+        connection.is_local = self._policy.is_local
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)

@@ -18,7 +18,7 @@ from palaver.media.connection import IncomingSection, LayerLimits, MediaConnecti
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.net.turn_share import TurnShare
 from palaver.rooms.participant import BACKUP_SUFFIX
-from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, reject_all
+from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, local_candidates, reject_all
 from palaver.sdp.text import MAX_SECTIONS
 from palaver.signaling.ports import (
     BadSdp,
@@ -67,6 +67,8 @@ class EmbeddedMediaNode(ABC):
     max_sections = MAX_SECTIONS
     """Maximum number of media sections in an SDP."""
     pipe_addresses: tuple[str, ...] = ()
+    _own_addresses: tuple[str, ...] = ()
+    """Addresses of the media port as `host:port`, including those that clients are not told."""
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
 
@@ -153,6 +155,8 @@ class EmbeddedMediaNode(ABC):
             with self._use_connection(transport, connection):
                 answer = await connection.answer(offer, direction)
             transport.was_answered = True
+            if local_candidates.is_marked(sdp):
+                answer = local_candidates.add_candidates(answer, self._own_addresses)
             described = transport.describe(answer, self.max_sections)
             await self._flush_candidates(transport)
             return described

@@ -121,7 +121,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         )
         self._engine = AsyncEngineWrapper(engine, events)
         self._pipes = self._engine.pipes
-        self.pipe_addresses = pipe_addresses(engine.addresses)
+        self.pipe_addresses = self._own_addresses = pipe_addresses(engine.addresses)
 
     def _new_connection(
         self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged

@@ -46,6 +46,10 @@ class NodeAdminService(NamedTuple):
         """Return the reply of another node to a request, or None without a reply."""
         return None if self.nodes is None else await self.nodes.ask_node(node, request)
 
+    async def ask_others(self, request: bytes) -> list[AdminResponse | None]:
+        """Return the reply of each other node to a request, or None for a node that does not reply."""
+        return [] if self.nodes is None else [response for _, response in await self.nodes.ask_others(request)]
+
     async def ask_owner(self, room: str, request: bytes) -> AdminResponse | None:
         """Return the reply of a room's owner, or None if no other node owns the room. Raise ProtocolError unavailable."""
         return None if self.nodes is None else await self.nodes.ask_owner(room, request)
@@ -57,7 +61,12 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     participants: ParticipantsApi = ParticipantsApi(plane.moves, lambda request: door_api.execute(request))
     # Only other nodes and other protocols may call these operations.
-    internal_operations = (*node.doors.operations, *node.agents.operations, *participants.internal_operations)
+    internal_operations = (
+        *node.doors.operations,
+        *node.agents.operations,
+        *participants.internal_operations,
+        node.recorders.mixes.part_operation,
+    )
     nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)

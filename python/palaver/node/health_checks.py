@@ -214,6 +214,9 @@ def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
     if problem := node.recorders.storage_problem:
         advice = "free some disk space, or set recording.folder to another writable directory"
         yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
+    for id, problem in node.recorders.mixes.problems():
+        # The summary is public, and so names no room and no participant.
+        yield HealthIssue("recording", "a recording has a problem", f"see {id}, where {problem}", subject=id)
 
 
 def check_tracing(node: NodeParts) -> Iterator[HealthIssue]:

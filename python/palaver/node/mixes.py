@@ -1,32 +1,38 @@
-"""Status of the recordings that give an MP4 file, and the processes that mix them.
+"""Status of a node's recordings, from the request to the one final event. The status is a `Mix`, even without a mixed file.
 
-While a room is recorded, the status is part of the room's replicated state. A node that starts a recorder also stores the status
-in the folder of the recording, because a mix outlives its room and must survive a restart of the node. A node mixes a folder
-once the room's owner no longer requests the recording, and no recorder holds LOCK_FILE. That lock also selects one node if
-several share the disk; the others adopt the stored result.
+A recording has one *part* for each disk on which a recorder has run. While the room is recorded, the status with its parts
+is in the room's replicated state. A node also stores the status in the folder of its part, because a recording outlives its room
+and must survive a restart of the node. After the end of the recording:
+
+1. Each node mixes and uploads its part, once no recorder holds LOCK_FILE. That lock selects one node if several share the disk.
+2. Each node asks all others for their status, until one has the final status.
+3. When all parts are done, the node with the lowest part id announces the result. It does so only after the nodes of all parts
+   have answered in one round, since an absent one may have announced the result, and after a node has seen the end, since only
+   that node knows all parts. After `recording.part_wait_seconds`, the node continues without the absent ones.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import json
 import logging
-import sys
 import time
-from asyncio.subprocess import DEVNULL, PIPE, STDOUT
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from copy import copy
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import Final
 
-import msgspec
-from msgspec.structs import replace
+from msgspec import Struct
 
 from palaver.admin import AdminResponse
-from palaver.admin.requests import AdminRequest
-from palaver.protocol.mixes import DEFAULT_FILE, LOCK_FILE, Mix, MixState
+from palaver.admin.operation import Operation, OperationCall
+from palaver.admin.requests import AdminRequest, decode_response
+from palaver.node import part_folder
+from palaver.node.part_processor import PartFailed, PartProcessor, delete_uploaded
+from palaver.node.recording_result import final_status
+from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
+from palaver.protocol.webhooks import EventName
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -35,20 +41,17 @@ from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
-STATUS_FILE: Final = "mix.json"
 CHECK_SECONDS: Final = 0.5
 """Interval at which the end of each recording is checked, in seconds."""
+MAX_POLL_SECONDS: Final = 4.0
+"""Upper limit of the interval at which other nodes are asked for their parts, in seconds. Their work may take hours."""
 JOIN_SECONDS: Final = 10.0
 """Time that a starting node leaves its unfinished mixes alone, in seconds. Until the node has found its cluster, a room that
 another node still records seems to be closed."""
-MAX_MIXERS: Final = 2
-"""Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
 MAX_FINISHED: Final = 1000
-"""Number of finished mixes that a node lists. Older ones keep their files."""
-MAX_MISSING: Final = 20
-"""Maximum number of messages about missing media in a status, which webhooks carry. `recording.json` has all of them."""
-MAX_LINE_BYTES: Final = 16 << 20
-"""Maximum length of a line that a mixer prints. The last line includes all messages about missing media."""
+"""Number of finished recordings that a node lists. Older ones keep their files."""
+FAILURE_REPORT_SECONDS: Final = 3600.0
+"""Time for which a failed recording stays in the node's health report, in seconds."""
 
 
 async def is_requested_at_owner(
@@ -61,8 +64,37 @@ async def is_requested_at_owner(
     return response.status != 404
 
 
+class RecordingCluster(Struct, frozen=True):
+    """Place of a node among the nodes that may have parts of its recordings."""
+
+    name: str = ""
+    ask_others: Callable[[bytes], Awaitable[list[AdminResponse | None]]] | None = None
+    has_other_disks: bool = False
+    """Whether a recording can continue on another machine."""
+
+
+class PartReport(Struct):
+    """One node's knowledge of a recording."""
+
+    mix: Mix
+    part: str = ""
+    """Id of the part on the node's disk, if any."""
+    is_requested: bool = False
+    """Whether the node owns the room, and the room is still recorded."""
+
+
+class _Recording(Struct, eq=False):
+    mix: Mix
+    folder: Path
+    """Folder of the recording, remembered because a reload can change `recording.folder`."""
+    part: str = ""
+    room: Room | None = None
+    """Room of this node that still requests the recording."""
+    task: asyncio.Task[None] | None = None
+
+
 class MixManager:
-    """Tracker of this node's mixes. Keep `run` running as a task while the node serves, then call `close`."""
+    """Tracker of this node's recordings. Keep `run` running as a task while the node serves, then call `close`."""
 
     def __init__(
         self,
@@ -72,235 +104,307 @@ class MixManager:
         has_recorder: Callable[[str], bool],
     ) -> None:
         """`administer` executes an admin operation at a room's owner. `has_recorder(id)` says whether this node runs one."""
+        self.cluster = RecordingCluster()
         self._settings = settings
         self._sessions = sessions
         self._administer = administer
         self._has_recorder = has_recorder
-        self._mixes: dict[str, Mix] = {}
-        """Mixes by recording id, which is also the key of the other collections."""
-        self._rooms: dict[str, Room] = {}
-        """Rooms of this node that still request their recording."""
-        self._folders: dict[str, Path] = {}
-        """Folders of unfinished mixes, remembered because a reload can change `recording.folder`."""
-        self._never_joined: set[str] = set()
-        """Recordings that have ended at this node before a recorder joined, so that no other node has their files."""
-        self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._mixers = asyncio.Semaphore(MAX_MIXERS)
+        self._processor = PartProcessor(settings)
+        self._recordings: dict[str, _Recording] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._is_closed = False
+        self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
+        """Operation with which other nodes ask for this node's part of a recording."""
 
     async def run(self) -> None:
-        """Load the mixes that are stored on the disk, resume the unfinished ones, and follow the rooms."""
+        """Load the recordings that are stored on the disk, resume the unfinished ones, and follow the rooms."""
         if root := self._settings.recording.folder:
-            for mix in await asyncio.to_thread(_read_all, Path(root)):
-                if self._mixes.setdefault(mix.id, mix) is mix and not mix.is_final:
-                    self._follow(mix, JOIN_SECONDS if self._settings.tree.cluster.enabled else 0)
+            for mix in await asyncio.to_thread(part_folder.read_statuses, Path(root), MAX_FINISHED):
+                if mix.id not in self._recordings:
+                    recording = self._recordings[mix.id] = _Recording(mix, self._folder_of(mix.id))
+                    if not mix.is_final:
+                        mix.problem = ""
+                        self._follow(recording, JOIN_SECONDS if self._settings.tree.cluster.enabled else 0)
         while True:
             self._update()
             await asyncio.sleep(CHECK_SECONDS)
 
     async def close(self) -> None:
-        """Stop all mixers. The next start of the node mixes their recordings again."""
-        await cancel_and_wait(*self._tasks.values())
+        """Stop all mixers and uploaders. The next start of the node continues their work."""
+        self._is_closed = True
+        await cancel_and_wait(*self._tasks)
+        self._update()
+        for recording in [*self._recordings.values()]:
+            if recording.part and recording.mix.state == "mixing":  # other nodes may not know of the end yet
+                await self._save(recording)
 
     def current(self) -> list[Mix]:
         self._update()
-        return [*self._mixes.values()]
+        return [recording.mix for recording in self._recordings.values()]
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the id and the problem of each recording that has one, or has failed recently."""
+        self._update()
+        for id, recording in self._recordings.items():
+            mix = recording.mix
+            if mix.problem:
+                yield id, mix.problem
+            elif mix.state == "failed" and time.time() - mix.ended < FAILURE_REPORT_SECONDS:
+                yield id, mix.error
 
     def begin(self, mix: Mix) -> None:
-        """Announce a mix that a room of this node has just requested."""
+        """Announce a recording that a room of this node has just requested."""
         self._announce(mix)
         self._update()
 
     async def store(self, id: str) -> None:
-        """Store the status of a recording, if it has a mix, before this node starts its recorder. Raise OSError."""
+        """Add this node's part to a recording and store the status, before this node starts a recorder. Raise OSError."""
         self._update()
-        if id in self._rooms:
-            folder = self._folders[id] = self._folder_of(id)
-            await asyncio.to_thread(_write, folder, copy(self._mixes[id]))
+        if (recording := self._recordings.get(id)) is None or (room := recording.room) is None:
+            return
+        folder, store = self._folder_of(id), room.recording.store
+        recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
+        part = self._own_part(recording)
+        # A node that was cut off may have processed its part already, which further files make outdated.
+        recording.mix.merge_parts(
+            [RecordingPart(part.id, part.number, part.node, "pending", part.started, time.time())]
+        )
+        room.mark_changed("")
+        if store is not None:
+            await asyncio.to_thread(part_folder.write_store, folder, store)
+        await asyncio.to_thread(part_folder.write_status, folder, copy(recording.mix))
 
     # --- while the room is recorded ---
 
     def _update(self) -> None:
-        """Pick up the mixes of new rooms, and advance those whose recorder has joined or whose recording has ended."""
+        """Pick up the recordings of new rooms, and advance those whose recorder has joined or which have ended."""
         for room in self._sessions.index.recorded.values():
-            mix = room.recording.mix
-            if mix is None:
+            if (mix := room.recording.status) is not None:
+                self._track(room, mix)
+        for id, recording in self._recordings.items():
+            mix, owned = recording.mix, recording.room
+            if owned is None:
                 continue
-            self._mixes[mix.id], self._rooms[mix.id] = mix, room
-            self._follow(mix)
-            if mix.state == "starting" and mix.id in room.peer_of:
-                self._set_state(mix, "recording")
-                room.mark_changed("")
-        for id, room in [*self._rooms.items()]:
-            if room.has_moved:
-                del self._rooms[id]
-            elif self._sessions.rooms.get(room.id) is not room or room.recording.requested_id != id:
-                del self._rooms[id]
-                if self._mixes[id].state == "starting":
-                    self._never_joined.add(id)
-                self._set_state(self._mixes[id], "mixing")
+            if owned.has_moved:
+                recording.room, mix.problem = None, ""
+            elif self._sessions.rooms.get(owned.id) is not owned or owned.recording.requested_id != id:
+                recording.room, mix.problem = None, ""
+                mix.state, mix.stopped = "mixing", time.time()
+                self._announce(mix)
 
-    def _follow(self, mix: Mix, delay: float = 0) -> None:
-        if mix.id not in self._tasks:
-            self._folders[mix.id] = self._folder_of(mix.id)
-            self._tasks[mix.id] = asyncio.create_task(self._finish(mix.id, delay), name=f"mix {mix.id}")
+    def _track(self, room: Room, mix: Mix) -> None:
+        recording = self._recordings.get(mix.id)
+        if recording is None:
+            recording = self._recordings[mix.id] = _Recording(mix, self._folder_of(mix.id))
+        if recording.room is not room or recording.mix is not mix:
+            recording.mix, recording.room = mix, room
+            self._follow(recording)
+        state = "recording" if mix.id in room.peer_of else mix.state
+        if (state, room.recording.problem) != (mix.state, mix.problem):
+            mix.state, mix.problem = state, room.recording.problem
+            self._announce(mix)
+            room.mark_changed("")
+
+    def _follow(self, recording: _Recording, delay: float = 0) -> None:
+        if recording.task is not None:
+            recording.task.cancel()  # the room is back, so any work after its supposed end is void
+        if not self._is_closed:
+            recording.task = asyncio.create_task(self._finish(recording, delay), name=f"mix {recording.mix.id}")
+            self._tasks.add(recording.task)
+            recording.task.add_done_callback(self._tasks.discard)
 
     def _folder_of(self, id: str) -> Path:
         return Path(self._settings.recording.folder, id).absolute()
 
-    async def _is_requested(self, mix: Mix) -> bool:
-        """Return whether the room still requests the recording."""
-        if mix.id in self._rooms or mix.state == "mixing":
-            return mix.id in self._rooms
+    async def _is_requested(self, recording: _Recording) -> bool:
+        mix = recording.mix
+        if recording.room is not None or mix.stopped:
+            return recording.room is not None
         return await is_requested_at_owner(self._administer, mix.room, mix.id)
 
-    # --- after the recording ---
+    # --- this node's part ---
 
-    async def _finish(self, id: str, delay: float) -> None:
-        """Wait `delay` seconds and for the end of a recording, and bring its mix to a final state."""
-        try:
-            await asyncio.sleep(delay)
-            while await self._is_requested(self._mixes[id]) or self._has_recorder(id):  # noqa: ASYNC110 (other nodes)
-                await asyncio.sleep(CHECK_SECONDS)
-            mix, folder = self._mixes[id], self._folders[id]
-            mix.state = "mixing"
-            try:
-                if await asyncio.to_thread(folder.is_dir):
-                    await self._mix_once(mix, folder)
-                elif mix.error or id in self._never_joined:
-                    self._end(mix, "aborted", "the recording was stopped before it began")
-                else:  # the node that has the files reports the result
-                    del self._mixes[id]
-            except OSError as error:
-                self._end(mix, "failed", f"the recording cannot be mixed: {error.strerror or error}")
-        finally:
-            del self._tasks[id], self._folders[id]
-            self._never_joined.discard(id)
-        finished = sorted(id for id, mix in self._mixes.items() if mix.is_final and id not in self._tasks)
+    async def _finish(self, recording: _Recording, delay: float) -> None:
+        """Wait `delay` seconds and for the end of a recording, and bring the recording to a final state."""
+        mix = recording.mix
+        await self._find_part(recording)
+        await asyncio.sleep(delay)
+        while await self._is_requested(recording) or self._has_recorder(mix.id):  # noqa: ASYNC110 (other nodes)
+            await asyncio.sleep(CHECK_SECONDS)
+        await self._find_part(recording)  # a node that shares the disk may have made the folder since
+        if not recording.part and not mix.stopped:  # the nodes that have the files report the result
+            del self._recordings[mix.id]
+            return
+        mix.state = "mixing"
+        await self._exchange(recording)
+        if recording.part:
+            async with self._locked(recording):
+                await self._process_part(recording)
+        await self._conclude(recording)
+        finished = sorted(id for id, other in self._recordings.items() if other.mix.is_final)
         for old in finished[:-MAX_FINISHED]:
-            del self._mixes[old]
+            del self._recordings[old]
 
-    async def _mix_once(self, mix: Mix, folder: Path) -> None:
-        """Mix a folder as soon as no recorder and no other node uses it, unless another node has mixed it by then."""
-        with await asyncio.to_thread((folder / LOCK_FILE).open, "a+b") as lock:
-            while not await asyncio.to_thread(_try_lock, lock):  # noqa: ASYNC110 (other processes hold the lock)
-                await asyncio.sleep(CHECK_SECONDS)
-            stored = await asyncio.to_thread(_read, folder)
-            if stored is not None and stored.is_final:
-                self._mixes[mix.id] = stored
-                return
-            if await asyncio.to_thread((folder / "recording.json").exists):
-                async with self._mixers:
-                    state, problem = await self._run_mixer(mix, folder)
-            else:
-                state, problem = "aborted", "the recording was stopped before it began"
-            result = _ended(mix, state, problem)
-            try:
-                await asyncio.to_thread(_write, folder, result)
-            except OSError as error:  # the next start of the node mixes the recording again
-                log.warning("the status of a mix cannot be stored", extra={"recording": mix.id, "why": str(error)})
-            self._publish_result(result)
+    async def _find_part(self, recording: _Recording) -> None:
+        with contextlib.suppress(OSError):  # the part then counts as lost
+            if not recording.part and await asyncio.to_thread((recording.folder / part_folder.STATUS_FILE).exists):
+                recording.part = await asyncio.to_thread(part_folder.part_id, recording.folder)
 
-    async def _run_mixer(self, mix: Mix, folder: Path) -> tuple[MixState, str]:
-        """Run `palaver mix`, and copy its progress and result into `mix`. Return the final state and the problem, if any."""
-        target = folder.parent / mix.mp4.file if mix.mp4.file else folder / DEFAULT_FILE
-        if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
-            return "failed", f"{mix.mp4.file} leads out of recording.folder through a symbolic link"
-        process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "palaver", "mix", str(folder), "--json", "--layout", mix.layout),
-            *("--to", str(target), "--mp4", msgspec.json.encode(replace(mix.mp4, file="")).decode()),
-            stdin=DEVNULL,
-            stdout=PIPE,
-            stderr=STDOUT,
-            limit=MAX_LINE_BYTES,
-            start_new_session=True,
-        )
-        assert process.stdout is not None, "stdout is a pipe"
-        last_event, last_text = "", ""
+    def _own_part(self, recording: _Recording) -> RecordingPart:
+        """Return a copy of the entry of this node's part, or a new entry if the status has none."""
+        mix, now = recording.mix, time.time()
+        # An owner of release 0.3.0 forgets the list, and a second part with the number 1 would overwrite the first in the store.
+        number = max(len(mix.parts), mix.state != "starting") + 1
+        new = RecordingPart(recording.part, number, self.cluster.name, "pending", now, 0.0)
+        return next((copy(part) for part in mix.parts if part.id == recording.part), new)
+
+    @contextlib.asynccontextmanager
+    async def _locked(self, recording: _Recording) -> AsyncIterator[None]:
+        """Wait until no recorder and no other node uses the folder, and keep them out during the block."""
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(OSError):  # a folder that is gone or broken fails the work in the block
+                lock = stack.enter_context(await asyncio.to_thread((recording.folder / LOCK_FILE).open, "a+b"))
+                while not await asyncio.to_thread(part_folder.try_lock, lock):  # noqa: ASYNC110 (other processes)
+                    await asyncio.sleep(CHECK_SECONDS)
+            yield
+
+    async def _process_part(self, recording: _Recording) -> None:
+        """Mix and upload this node's part, as far as no earlier start or node on the same disk has done so."""
+        mix, folder = recording.mix, recording.folder
+        if await self._save(recording) or (part := self._own_part(recording)).state != "pending":
+            return
         try:
-            async for line in process.stdout:
-                if line.startswith(b'{"event"'):
-                    last_event = _apply_report(mix, json.loads(line))
-                elif line.strip():
-                    last_text = line.decode(errors="replace").strip().removeprefix("palaver: ")[:1000]
-            code = await process.wait()
-        finally:
-            if process.returncode is None:
-                process.kill()
-                await process.wait()
-        if last_event == "mixed":
-            return "complete", ""
-        if code < 0:
-            return "failed", f"the mixer was killed by signal {-code}"
-        return "aborted" if last_event == "empty" else "failed", last_text or f"the mixer exited with {code}"
+            if not part.path:
+                part.node = self.cluster.name
+                await self._processor.prepare(mix, part, folder)
+                await self._save(recording, part)
+            if part.state == "pending":
+                await self._processor.upload(mix, part, folder, lambda problem: self._set_problem(mix, problem))
+                part.state = "complete"
+        except PartFailed as error:
+            part.state, part.error = "failed", str(error)
+        except (OSError, ValueError, KeyError) as error:
+            part.state, part.error = "failed", f"the recording cannot be read: {getattr(error, 'strerror', error)}"
+        self._set_problem(mix, "")
+        await self._save(recording, part)
 
-    def _end(self, mix: Mix, state: MixState, problem: str) -> None:
-        self._publish_result(_ended(mix, state, problem))
+    async def _save(self, recording: _Recording, part: RecordingPart | None = None) -> Mix | None:
+        """Merge a changed part and the stored status into the recording, and store the result.
 
-    def _publish_result(self, mix: Mix) -> None:
-        self._mixes[mix.id] = mix
+        If the stored status is final, leave and return that one.
+        """
+        if part is not None:
+            part.updated = max(time.time(), part.updated + 0.001)  # the clock of another node may be ahead
+            recording.mix.merge_parts([copy(part)])
+        stored = await asyncio.to_thread(part_folder.read_status, recording.folder)
+        if stored is not None:
+            _learn(recording.mix, stored)
+            if stored.is_final:
+                return stored
+        await self._write(recording)
+        return None
+
+    async def _write(self, recording: _Recording) -> None:
+        try:
+            await asyncio.shield(asyncio.to_thread(part_folder.write_status, recording.folder, copy(recording.mix)))
+        except OSError as error:  # the next start of the node repeats the work
+            log.warning(
+                "the status of a mix cannot be stored", extra={"recording": recording.mix.id, "why": str(error)}
+            )
+
+    # --- the result of all parts ---
+
+    def _report(self, call: OperationCall) -> PartReport | None:
+        self._update()
+        recording = self._recordings.get(call.path["id"])
+        return None if recording is None else PartReport(recording.mix, recording.part, recording.room is not None)
+
+    async def _exchange(self, recording: _Recording) -> list[PartReport]:
+        """Ask the other nodes about a recording, merge what they know, and return the reports of those that know it."""
+        request = AdminRequest(self.part_operation.id, {"id": recording.mix.id}, {}).encode()
+        responses = [] if self.cluster.ask_others is None else await self.cluster.ask_others(request)
+        reports = [report for response in responses if (report := decode_response(response, PartReport)) is not None]
+        for report in reports:
+            if not report.mix.is_final:  # a final status may list this node's part as lost
+                _learn(recording.mix, report.mix)
+        return reports
+
+    async def _wait_for_result(self, recording: _Recording) -> Mix | None:
+        """Return the final status of another node, or None when this node has to announce the result."""
+        mix, complete_at, pause = recording.mix, time.monotonic(), CHECK_SECONDS
+        while True:
+            reports = await self._exchange(recording)
+            if final := next((report.mix for report in reports if report.mix.is_final), None):
+                return final
+            present = {recording.part, *(report.part for report in reports)} - {""}
+            absent = [part.node for part in mix.parts if part.id not in present]
+            is_requested = any(report.is_requested for report in reports)
+            is_complete = is_requested or (not absent and bool(mix.stopped or not self.cluster.has_other_disks))
+            if is_complete:
+                complete_at = time.monotonic()
+            waited = time.monotonic() - complete_at
+            is_done = not is_requested and present <= {part.id for part in mix.parts if part.state != "pending"}
+            if is_done and recording.part == min(present, default=""):
+                if is_complete or waited >= self._settings.recording.part_wait_seconds:
+                    return None
+                if waited >= MAX_POLL_SECONDS:
+                    self._set_problem(mix, f"the result waits for {', '.join(absent) or 'the last node of the room'}")
+            await asyncio.sleep(pause)
+            pause = min(1.2 * pause, MAX_POLL_SECONDS)
+
+    async def _conclude(self, recording: _Recording) -> None:
+        """Announce or adopt the final status, store it, and remove the files that the part needs no more."""
+        final = await self._wait_for_result(recording)
+        if not recording.part:
+            recording.mix = final or self._announce_result(recording.mix)
+            return
+        async with self._locked(recording):
+            stored, own = await self._save(recording), self._own_part(recording)
+            final = stored or final
+            if final is not None and own.state == "complete" and own not in final.parts:
+                log.warning("a part of a recording is complete after the final event", extra={"file": own.path})
+                final.merge_parts([own])
+                final.error = recording.mix.error
+                final = final_status(final, time.time())
+            recording.mix = final or self._announce_result(recording.mix)
+            await self._write(recording)
+            try:
+                await asyncio.to_thread((recording.folder / part_folder.STORE_FILE).unlink, missing_ok=True)
+                if self._settings.recording.delete_uploaded and own.state == "complete" and stored is None:
+                    await asyncio.to_thread(delete_uploaded, recording.mix, own, recording.folder)
+            except OSError as error:
+                log.warning("files of a recording cannot be deleted", extra={"why": str(error)})
+
+    # --- events ---
+
+    def _announce_result(self, unfinished: Mix) -> Mix:
+        mix = final_status(unfinished, time.time())
         details = {"room": mix.room, "recording": mix.id, "state": mix.state, "file": mix.path, "why": mix.error}
-        log.log(logging.WARNING if mix.state == "failed" else logging.INFO, "a mix has ended", extra=details)
-        self._announce(mix)
+        level = logging.WARNING if mix.state == "failed" else logging.INFO
+        log.log(level, "a recording is finished" if mix.layout == "none" else "a mix has ended", extra=details)
+        self._observe("recording_finished" if mix.layout == "none" else "mix_updated", mix)
+        return mix
 
-    def _set_state(self, mix: Mix, state: MixState) -> None:
-        mix.state, mix.updated = state, time.time()
-        self._announce(mix)
+    def _set_problem(self, mix: Mix, problem: str) -> None:
+        if problem != mix.problem:
+            mix.problem = problem
+            if problem:
+                log.warning("a recording has a problem", extra={"room": mix.room, "recording": mix.id, "why": problem})
+            self._observe("recording_problem", mix, problem)
+            self._announce(mix)
 
     def _announce(self, mix: Mix) -> None:
+        mix.updated = time.time()
+        if mix.layout != "none":
+            self._observe("mix_updated", mix)
+
+    def _observe(self, name: EventName, mix: Mix, reason: str = "") -> None:
         # Independent of the room, which may be closed long before the file is complete.
-        self._sessions.observe(RoomChangeEvent("mix_updated", mix.room, 0, details=copy(mix), is_independent=True))
+        self._sessions.observe(
+            RoomChangeEvent(name, mix.room, 0, reason=reason, details=copy(mix), is_independent=True)
+        )
 
 
-def _ended(mix: Mix, state: MixState, problem: str) -> Mix:
-    """Return the final status of a mix. If the recorder has failed, so has the mix, even if there is a file of the first part."""
-    now = time.time()
-    return replace(mix, state="failed" if mix.error else state, error=mix.error or problem, updated=now, ended=now)
-
-
-def _apply_report(mix: Mix, report: dict[str, Any]) -> str:
-    """Copy a line of `palaver mix --json` into the status, and return the name of its event."""
-    mix.updated = time.time()
-    if report["event"] == "mixing":
-        mix.progress = report["progress"]
-    elif report["event"] == "mixed":
-        mix.path, mix.bytes, mix.seconds = report["path"], report["bytes"], report["seconds"]
-        mix.first_media, mix.missing, mix.progress = report["firstMedia"], report["missing"][:MAX_MISSING], 1.0
-    return str(report["event"])
-
-
-def _try_lock(file: IO[bytes]) -> bool:
-    """Lock a file exclusively without waiting. Return False if another process holds a lock."""
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:  # some network file systems have no locks
-        return not isinstance(error, BlockingIOError)
-    return True
-
-
-def _write(folder: Path, mix: Mix) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    temporary = folder / f".{STATUS_FILE}"
-    temporary.write_bytes(msgspec.json.format(msgspec.json.encode(mix), indent=2) + b"\n")
-    temporary.replace(folder / STATUS_FILE)
-
-
-def _read(folder: Path) -> Mix | None:
-    with contextlib.suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode((folder / STATUS_FILE).read_bytes(), type=Mix)
-    return None
-
-
-def _read_all(root: Path) -> list[Mix]:
-    """Return the unfinished mixes below a folder, and the latest MAX_FINISHED finished ones. Ids begin with their date."""
-    unfinished: list[Mix] = []
-    finished: list[Mix] = []
-    with contextlib.suppress(OSError):  # RecorderManager reports a folder that cannot be used
-        for file in sorted(root.glob(f"*/{STATUS_FILE}"), reverse=True):
-            mix = _read(file.parent)
-            if mix is None or mix.id != file.parent.name:  # a renamed folder is no longer the node's
-                continue
-            if not mix.is_final:
-                unfinished.append(mix)
-            elif len(finished) < MAX_FINISHED:
-                finished.append(mix)
-    return unfinished + finished
+def _learn(mix: Mix, other: Mix) -> None:
+    mix.merge_parts(other.parts)
+    mix.stopped, mix.error = mix.stopped or other.stopped, mix.error or other.error

@@ -1,6 +1,7 @@
 """Recorder processes for the rooms of this node, with restarts after failures and checks of the disk space.
 
-A recorder is an ordinary client. If its node dies, it continues with the next owner of the room, which replaces lost recorders.
+A recorder is a client that reaches its node at a private port on loopback, and the media nodes at their local addresses. If its
+node dies, the recorder tries the other nodes' public URLs. The next owner of the room replaces a recorder that does not arrive.
 A recorder cannot outlive a planned stop, which ends all processes of a container or service. So the recorder asks the next owner
 for a replacement and records until the replacement has joined.
 
@@ -28,6 +29,7 @@ import tempfile
 import time
 from asyncio.subprocess import DEVNULL, Process
 from collections.abc import Awaitable, Callable
+from importlib.util import find_spec
 from pathlib import Path
 from typing import IO, Final
 
@@ -36,12 +38,14 @@ from palaver.admin.requests import AdminRequest
 from palaver.gateway import ClientGateway
 from palaver.node.drain import NodeDrain
 from palaver.node.mixes import MixManager, is_requested_at_owner
-from palaver.node.page_config import gateway_url
-from palaver.protocol.methods.recording import SERVED_CERTIFICATE_VARIABLE, WANTS_REPLACEMENT
+from palaver.node.part_folder import read_index
+from palaver.node.part_processor import why_no_upload
+from palaver.node.recording_watch import RecordingWatch
+from palaver.protocol.methods.recording import WANTS_REPLACEMENT
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.settings import LiveSettings
+from palaver.settings import LiveSettings, RecordingSettings
 from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import cancel_and_wait
 
@@ -99,6 +103,7 @@ class RecorderManager:
         """Time at which the recorder was first seen without a connection, by recording id."""
         self.storage_problem = ""
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
+        self._watch = RecordingWatch(sessions)
         self.mixes = MixManager(settings, sessions, administer, self._tasks.__contains__)
 
     async def run(self) -> None:
@@ -111,12 +116,15 @@ class RecorderManager:
     async def _watch_folder(self) -> None:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
         while True:
-            folder = self._settings.recording.folder
-            check = asyncio.create_task(asyncio.to_thread(_folder_problem, folder), name="folder check")
+            check = asyncio.create_task(
+                asyncio.to_thread(_storage_problem, self._settings.recording), name="folder check"
+            )
             done, _ = await asyncio.wait({check}, timeout=FOLDER_TIMEOUT_SECONDS)
             if not done:
                 self.storage_problem = "recording.folder does not answer"
-            self.storage_problem = await check
+            if (problem := await check) and problem.partition(" (")[0] != self.storage_problem.partition(" (")[0]:
+                log.warning("this node cannot record", extra={"why": problem})
+            self.storage_problem = problem
             await asyncio.sleep(FOLDER_SECONDS)
 
     async def _finish_interrupted(self) -> None:
@@ -149,6 +157,7 @@ class RecorderManager:
         may_read = self._gateway.table.may_read
         if may_read is not None and not may_read():
             return
+        self._watch.check()
         sessions = self._sessions
         wanted = {
             room.recording.requested_id: room
@@ -198,7 +207,8 @@ class RecorderManager:
         try:
             began = time.monotonic()
             reason = await self._run_recorder(room, id)
-            for message in await asyncio.to_thread(_missing_media, Path(self._settings.recording.folder) / id):
+            index = await asyncio.to_thread(read_index, Path(self._settings.recording.folder) / id)
+            for message in index.get("missing", ()):
                 log.warning("a recording is incomplete", extra={"room": room, "recording": id, "why": message})
             if not self._is_wanted(room, id):
                 self._failures.pop(id, None)
@@ -251,14 +261,17 @@ class RecorderManager:
         trust = ("--certificate", certificate) if certificate else ()
         variables = {
             "PALAVER_TOKEN": token,
-            SERVED_CERTIFICATE_VARIABLE: self._gateway.certificate,
             "no_proxy": "*",  # a recorder only connects to nodes
         }
+        listener = self._gateway.local_listener()
+        host, port = listener.getsockname()
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "palaver", "record", "--for-node"),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
-            *("--url", gateway_url(settings.gateway, self._gateway.address), *trust),
+            *("--url", f"ws://{host}:{port}{settings.gateway.path}", *trust),
             env=os.environ | variables,
+            # The recorder keeps the port after a crash of the node, so that no other program can get its token there.
+            pass_fds=[listener.fileno()],
             stdin=DEVNULL,
             stdout=DEVNULL,
             stderr=stderr,
@@ -302,18 +315,21 @@ def _find_interrupted(folder: Path) -> list[Path]:
     return found
 
 
-def _missing_media(folder: Path) -> list[str]:
-    """Return the messages in a recording's index about tracks that could not be recorded."""
-    try:
-        return [*json.loads((folder / "recording.json").read_bytes()).get("missing", ())]
-    except (OSError, ValueError):
-        return []
+def missing_packages(settings: RecordingSettings) -> str:
+    """Return which packages this installation lacks for these settings, and how to get them, or an empty string."""
+    if settings.folder and (missing := [name for name in ("aioice", "aiortc", "av") if find_spec(name) is None]):
+        return (
+            f"recording.folder needs {', '.join(missing)}: install them, or build the image with --build-arg WITHOUT="
+        )
+    return why_no_upload() if settings.s3_bucket or settings.s3_allowed_endpoints else ""
 
 
-def _folder_problem(folder: str) -> str:
-    """Return the reason why recordings cannot be stored in the folder, or an empty string."""
-    if not folder:
+def _storage_problem(settings: RecordingSettings) -> str:
+    """Return the reason why recordings cannot be stored, or an empty string."""
+    if not (folder := settings.folder):
         return ""
+    if problem := missing_packages(settings):  # a reload has changed the settings
+        return problem
     try:
         os.makedirs(folder, exist_ok=True)
         free = shutil.disk_usage(folder).free

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, cast
 from msgspec.structs import replace
 
 from palaver.doors import ProtocolAdapters
+from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
@@ -32,9 +33,11 @@ from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
+from palaver.node.mixes import RecordingCluster
 from palaver.node.page_config import page_config
+from palaver.node.part_processor import why_no_upload
 from palaver.node.parts import NodeParts
-from palaver.node.recorders import RecorderManager
+from palaver.node.recorders import RecorderManager, missing_packages
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
@@ -162,6 +165,8 @@ class NodeComponents(NodeParts):
         engine_build: EngineBuild | None = None,
     ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
+        if problem := missing_packages(settings.recording):
+            raise StartError(problem)
         live = self.live = LiveSettings(settings)
         self.worker = worker
         name = self.name = settings.node.name or socket.gethostname()
@@ -268,6 +273,11 @@ class NodeComponents(NodeParts):
             live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
         )
         plane.recordings.on_mix_requested = self.recorders.mixes.begin
+        plane.recordings.why_no_upload = why_no_upload
+        has_other_disks = settings.cluster.enabled and not (worker and worker.invitation)
+        self.recorders.mixes.cluster = RecordingCluster(
+            name, lambda request: self.admin.ask_others(request), has_other_disks
+        )
         self.agents = AgentDispatcher(
             live,
             plane.sessions,

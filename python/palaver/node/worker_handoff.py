@@ -109,7 +109,7 @@ class WorkerHandoff:
         self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
-        if owner not in self._workers or not isinstance(connection, WebSocketConnection):
+        if owner not in self._workers or not isinstance(connection, WebSocketConnection) or connection.is_local:
             return False
         number = self._workers[owner].number
         if connection.is_secure and self._settings.worker_url:

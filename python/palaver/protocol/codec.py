@@ -255,6 +255,10 @@ class Codec(ABC):
     def encode_request(self, id: int | str, method: str, params: Struct) -> bytes:
         return self._encode({"jsonrpc": "2.0", "id": id, "method": method, "params": params})
 
+    def notification(self, event: Event) -> bytes:
+        """Encode an event without sequence numbers."""
+        return self._encode({"jsonrpc": "2.0", "method": event.method, "params": event})
+
     def with_traceparent(self, traceparent: str, message: bytes) -> bytes:
         """Return an encoded request with its W3C `traceparent` field replaced. Batches are returned unchanged."""
         if self._is_batch(message):

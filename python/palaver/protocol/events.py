@@ -323,6 +323,13 @@ class RecordingStarted(Event):
     """Event for the start of a recording of the room."""
 
 
+class RecordingProblem(Event):
+    """Event for moderators when published media do not reach the recording. Has no `seq`, and is repeated after a resume."""
+
+    problem: str = ""
+    """Description of the problem; empty when the problem is over."""
+
+
 class RecordingEnded(Event):
     reason: str = ""
     """Cause of an unexpected end of the recording; empty after a normal stop."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta
@@ -22,6 +23,8 @@ MIN_PIXELS: Final = 128
 MAX_PIXELS: Final = 3840
 """Maximum width and height of a mix, in pixels."""
 MAX_FPS: Final = 60
+MIN_GAP_SECONDS: Final = 1.0
+"""Shortest time without media that counts as a gap of a recording, in seconds. A silent microphone sends every 0.4 s."""
 
 Pixels = Annotated[int, Meta(ge=MIN_PIXELS, le=MAX_PIXELS, multiple_of=2)]
 
@@ -48,13 +51,47 @@ class Mp4Options(Result, forbid_unknown_fields=True):
     sample_rate: Literal[16000, 24000, 32000, 44100, 48000] = 48000
 
 
+class Period(Result):
+    """Period of time, in seconds since the Unix epoch."""
+
+    start: float
+    end: float
+
+
+class RecordedObject(Result):
+    """File that an object store has confirmed."""
+
+    key: str
+    url: str
+    bytes: int
+
+
+class RecordingPart(Result):
+    """Share of a recording that is on one disk. Times are seconds since the Unix epoch."""
+
+    id: str
+    number: Annotated[int, Meta(description="Position among the parts, from 1.")]
+    node: Annotated[str, Meta(description="Name of the node that has the files.")]
+    state: Annotated[Literal["pending", "complete", "failed", "aborted"], Meta(description="`aborted`: without media.")]
+    started: float
+    updated: float
+    error: str = ""
+    missing: list[str] = []
+    path: Annotated[str, Meta(description="Absolute path of the mixed file, or of the folder if there is no mix.")] = ""
+    bytes: int = 0
+    first_media: Annotated[float, Meta(description="Time that the beginning of the file shows.")] = 0.0
+    seconds: float = 0.0
+    spans: Annotated[list[Period], Meta(description="Periods that the part covers.")] = []
+    objects: Annotated[list[RecordedObject], Meta(description="Uploaded files, beginning with the mixed one.")] = []
+
+
 class Mix(Result):
-    """Status of a recording that gives an MP4 file. Times are seconds since the Unix epoch."""
+    """Status of a recording. Times are seconds since the Unix epoch."""
 
     id: Annotated[str, Meta(description="Id of the recording, and name of its folder.")]
     room: str
     epoch: Annotated[int, Meta(description="Epoch of the room.")]
-    layout: Layout
+    layout: LayoutOrNone
     mp4: Mp4Options
     state: Annotated[MixState, Meta(description="`aborted`: the recording has ended before anybody sent media.")]
     started: float
@@ -63,10 +100,19 @@ class Mix(Result):
     progress: Annotated[float, Meta(description="Part of the recording that has been mixed, from 0 to 1.")] = 0.0
     error: Annotated[str, Meta(description="Cause of the state `failed` or `aborted`.")] = ""
     missing: Annotated[list[str], Meta(description="Media that the file lacks, with the reasons.")] = []
-    path: Annotated[str, Meta(description="Absolute path of the finished file, at the node that has mixed it.")] = ""
+    path: Annotated[str, Meta(description="Absolute path of the file of the first part, at its node.")] = ""
     bytes: int = 0
     first_media: Annotated[float, Meta(description="Time that the beginning of the file shows.")] = 0.0
     seconds: Annotated[float, Meta(description="Duration of the file.")] = 0.0
+    problem: Annotated[str, Meta(description="Current obstacle of an unfinished recording, if any.")] = ""
+    stopped: Annotated[float, Meta(description="Time at which the room stopped being recorded.")] = 0.0
+    parts: Annotated[list[RecordingPart], Meta(description="One part for each disk on which a recorder has run.")] = []
+    gaps: Annotated[list[Period], Meta(description="Periods that no part of a finished recording covers.")] = []
+
+    def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
+        """Add unknown parts, and replace known ones by later versions."""
+        latest = {part.id: part for part in sorted([*parts, *self.parts], key=lambda part: part.updated)}
+        self.parts = sorted(latest.values(), key=lambda part: (part.number, part.started))
 
     @property
     def is_final(self) -> bool:

@@ -35,6 +35,8 @@ EventName = Literal[
     "guest_admitted",
     "recording_started",
     "recording_ended",
+    "recording_problem",
+    "recording_finished",
     "mix_updated",
     "job_failed",
 ]

@@ -126,8 +126,12 @@ class _RoomMerger(Struct, frozen=True):
         has_ended_here = any(
             record.identity == remote_id and record.peer in room.departed.reasons for record in remote.participants
         )
+        status = remote.room.recording_status or remote.room.mix
         if remote_id and not room.recording.requested_id and not has_ended_here:
-            self.manager.index.record(room, remote_id, remote.room.mix)
+            self.manager.index.record(room, remote_id, status, remote.room.recording_store)
+        elif status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
+            room.recording.status.merge_parts(status.parts)
+            room.mark_changed("")
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""

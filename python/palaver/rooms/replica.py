@@ -16,6 +16,7 @@ from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProducerResult
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.protocol.mixes import Mix
+from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, Encoding, Kind, Role, Source
 from palaver.rooms.event_dispatcher import RetainedMessages
 from palaver.rooms.jobs import Job
@@ -253,6 +254,10 @@ class RoomRecord(Record, frozen=True):
     jobs: dict[str, Job] = {}
     listed_peers: int | None = None
     mix: Mix | None = None
+    """Status of a recording with a mixed file, for nodes of release 0.3.0, which cannot decode any other."""
+    recording_status: Mix | None = None
+    recording_store: S3Store | None = None
+    recording_problem: str = ""
 
 
 class Snapshot(Record, frozen=True):
@@ -318,6 +323,9 @@ def room_record(room: Room) -> RoomRecord:
         timer_deadlines=deadlines,
         recording=room.recording.requested_id,
         mix=room.recording.mix,
+        recording_status=room.recording.status,
+        recording_store=room.recording.store,
+        recording_problem=room.recording.problem,
         media_at=room.media.media_at,
     )
 
@@ -414,6 +422,9 @@ def restore_in_steps(
         "leases",
         "recording",
         "mix",
+        "recording_status",
+        "recording_store",
+        "recording_problem",
         "media_at",
     )
     for name, value in fields(record, *restored_below).items():
@@ -426,7 +437,8 @@ def restore_in_steps(
     yield from in_steps(snapshot.connections, restorer.restore_connection)
     manager.add_room(room)
     if record.recording:
-        manager.index.record(room, record.recording, record.mix)
+        manager.index.record(room, record.recording, record.recording_status or record.mix, record.recording_store)
+    room.recording.problem = record.recording_problem
     if record.jobs:
         manager.index.staffed[room.id] = room
     room.incarnation = record.incarnation or room.incarnation

@@ -20,6 +20,7 @@ from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
+from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
 from palaver.rooms.audience import DeliveryContext
@@ -74,16 +75,27 @@ class RecordingState:
         self._room = room
         self.requested_id = ""
         """Id of the requested recording, which is also the identity of its recorder. Empty: none."""
-        self.mix: Mix | None = None
-        """Status of the MP4 file that the requested recording gives, if any. The node updates this object in place."""
+        self.status: Mix | None = None
+        """Status of the requested recording. The node updates this object in place."""
+        self.store: S3Store | None = None
+        """Store that the request has named, with its credentials."""
+        self.problem = ""
+        """Reason why published media do not reach the disk at present, as last announced."""
+        self.reports: dict[str, tuple[str, float]] = {}
+        """Problem and time of each recorder's latest report, by peer id. Not replicated, because reports are repeated."""
         self._end_reason = ""
         """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
         self._replaced: Participant | None = None
         """Recorder that is being replaced by a new session of its identity, remembered so that the recording does not end."""
 
-    def request(self, id: str, mix: Mix | None = None) -> None:
+    @property
+    def mix(self) -> Mix | None:
+        """Status of the requested recording if it gives a mixed file."""
+        return None if self.status is None or self.status.layout == "none" else self.status
+
+    def request(self, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
         """Set the id of the recording that the node must start. An empty id withdraws the request."""
-        self.requested_id, self.mix = id, mix
+        self.requested_id, self.status, self.store = id, status, store
         self._room.mark_changed("")
 
     def is_requested_recorder(self, claims: Claims) -> bool:
@@ -106,8 +118,8 @@ class RecordingState:
         self._room.notify(events.RecordingEnded(reason))
 
     def _withdraw(self, error: str) -> None:
-        if self.mix is not None:
-            self.mix.error = error
+        if self.status is not None:
+            self.status.error = error
         self.request("")
 
     def on_join(self, participant: Participant) -> None:
@@ -124,6 +136,7 @@ class RecordingState:
 
     def on_leave(self, participant: Participant, reason: LeaveReason) -> None:
         """Announce the end of a recording when its last recorder leaves."""
+        self.reports.pop(participant.peer, None)
         if self._room.recorders != {participant.peer}:
             return
         if reason == "replaced":

@@ -390,6 +390,13 @@ class SignalingSession(RoomEventListener):
         elif sink.send_frame(frame, droppable) or not droppable:
             self.last_seq = seq  # a dropped event leaves no gap: `prev` of the next one refers to the last event sent
 
+    def send_unnumbered(self, event: Event) -> bool:
+        """Send an event that the room's log does not keep. Return False if the client cannot get events right now."""
+        if self.sink is None or self.awaits_join_reply:
+            return False
+        codec = MSGPACK if self.sink.binary else JSON
+        return self.sink.send_frame(codec.frame(codec.notification(event)))
+
     def cork(self) -> None:
         """Hold back the session's events until `uncork`, so that a reply goes first. The room must have no queued events."""
         if self.room is not None:

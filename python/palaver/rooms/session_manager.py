@@ -15,6 +15,7 @@ from msgspec import Struct
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
+from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
@@ -204,10 +205,10 @@ class RoomIndex:
         self.recorded.pop(room.id, None)
         self.staffed.pop(room.id, None)
 
-    def record(self, room: Room, id: str, mix: Mix | None = None) -> None:
+    def record(self, room: Room, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
         """Request a recording of the room under this id, and index the room so that the node starts a recorder."""
         self.recorded[room.id] = room
-        room.recording.request(id, mix)
+        room.recording.request(id, status, store)
 
     def _resize(self, room: Room) -> None:
         size = len(room.participants)

@@ -488,6 +488,10 @@ class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = False
 
 
+S3_BUCKET_PATTERN: Final = r"^[A-Za-z0-9._-]{0,255}\Z"
+S3_REGION_PATTERN: Final = r"^[A-Za-z0-9-]{0,63}\Z"
+
+
 class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
     folder: Annotated[
         str,
@@ -499,6 +503,34 @@ class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Default layout of the MP4 file that is mixed after each recording. grid: all cameras in equal tiles. speaker: the "
         "current speaker in a large tile. audio: no video. none: no MP4 file.",
     ] = "none"
+    s3_bucket: Annotated[
+        str,
+        "Bucket in S3 or a compatible store, to which each finished recording is uploaded unless its request names a store. "
+        "Requires the extra `s3`. Empty: no upload.",
+    ] = ""
+    s3_endpoint: Annotated[str, "URL of the store of s3_bucket. Empty: Amazon S3."] = ""
+    s3_region: Annotated[str, "Region of s3_bucket. Empty: us-east-1."] = ""
+    s3_access_key: Annotated[
+        Secret, "Access key for s3_bucket. Empty: the credentials that Amazon's SDKs find, such as AWS_ACCESS_KEY_ID."
+    ] = ""
+    s3_secret: Annotated[Secret, "Secret of s3_access_key."] = ""
+    s3_prefix: Annotated[str, "Start of all keys in s3_bucket, such as `calls/`."] = ""
+    s3_path_style: Annotated[bool, "With s3_endpoint, put the bucket into the URL's path instead of its host name."] = (
+        True
+    )
+    s3_allowed_endpoints: Annotated[
+        Texts,
+        "URLs of the stores to which requests may upload with their own credentials, besides the store of s3_bucket. `aws` "
+        "stands for Amazon S3.",
+    ] = ()
+    upload_seconds: Annotated[
+        LifeTime, "Time for which a running node repeats a failed upload. Then the recording fails, and its files stay."
+    ] = 86_400.0
+    delete_uploaded: Annotated[bool, "Delete the media files of a recording that the store has confirmed."] = False
+    part_wait_seconds: Annotated[
+        PositiveSeconds,
+        "Time for which the final event of a recording waits for an absent node with a part. Then the part counts as lost.",
+    ] = 300.0
 
 
 class EventSettings(Struct, frozen=True, forbid_unknown_fields=True):

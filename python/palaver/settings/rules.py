@@ -23,7 +23,15 @@ from palaver.settings.addresses import (
     suggest_ice_url,
 )
 from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules
-from palaver.settings.groups import AuthSettings, HttpSettings, MediaSettings, Settings
+from palaver.settings.groups import (
+    S3_BUCKET_PATTERN,
+    S3_REGION_PATTERN,
+    AuthSettings,
+    HttpSettings,
+    MediaSettings,
+    RecordingSettings,
+    Settings,
+)
 from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key
 from palaver.settings.nats import broken_nats_rules
 from palaver.settings.tls import load_chain, mismatch_hint
@@ -53,10 +61,33 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from broken_nats_rules(settings, files)
     yield from broken_worker_rules(settings)
     yield from broken_port_rules(settings)
+    yield from _broken_upload_rules(settings.recording)
     # A development node adds its own secret after these checks.
     if settings.recording.folder and not dev and all(map(is_pem, settings.auth.keys.values())):
         message = "recording.folder requires a secret in auth.keys, which signs the tokens of the recorders"
         yield InvalidSetting(("recording.folder", "auth.keys"), message)
+
+
+def _broken_upload_rules(recording: RecordingSettings) -> Iterator[InvalidSetting]:
+    for name, pattern in (("bucket", S3_BUCKET_PATTERN), ("region", S3_REGION_PATTERN)):
+        if not re.match(pattern, value := getattr(recording, f"s3_{name}")):
+            yield invalid_value(f"recording.s3_{name}", f"the name of a {name}", value)
+    urls = {
+        "s3_endpoint": {recording.s3_endpoint} - {""},
+        "s3_allowed_endpoints": {*recording.s3_allowed_endpoints} - {"aws"},
+    }
+    for name, values in urls.items():
+        if any("@" in url or not _HTTP_URL.fullmatch(url) for url in values):
+            message = f"recording.{name} takes only http:// or https:// URLs without credentials"
+            yield InvalidSetting((f"recording.{name}",), message)
+    requirements = [
+        *((name, "s3_bucket") for name in ("s3_endpoint", "s3_region", "s3_prefix", "s3_access_key")),
+        *(("s3_access_key", "s3_secret"), ("s3_secret", "s3_access_key"), ("s3_bucket", "folder")),
+    ]
+    for name, required in requirements:
+        if getattr(recording, name) and not getattr(recording, required):
+            paths = (f"recording.{name}", f"recording.{required}")
+            yield InvalidSetting(paths, " requires ".join(paths))
 
 
 # The first setting must be less than the second (<), or not greater (<=).

@@ -33,6 +33,7 @@ from palaver.protocol.methods.room_admin import (
     SetRoleResult,
 )
 from palaver.protocol.mixes import LayoutOrNone, Mix, Mp4Options, file_problem
+from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
@@ -514,8 +515,15 @@ class RecordingController:
     unavailable_reason: Callable[[], str]
     """Function that returns why the node cannot record now, or an empty string."""
     on_mix_requested: Callable[[Mix], None] = lambda mix: None
+    why_no_upload: Callable[[], str] = lambda: ""
 
-    def start(self, room: Room, layout: LayoutOrNone | None = None, mp4: Mp4Options | None = None) -> bool:
+    def start(
+        self,
+        room: Room,
+        layout: LayoutOrNone | None = None,
+        mp4: Mp4Options | None = None,
+        store: S3Store | None = None,
+    ) -> bool:
         """Start to record a room, and return False if it is recorded already.
 
         `layout` and `mp4` describe the MP4 file that is made afterwards. Raise ProtocolError invalid_params, conflict or
@@ -528,6 +536,8 @@ class RecordingController:
             raise ProtocolError(
                 "unavailable", "recording is disabled on this node: recording.folder is not set", retry="never"
             )
+        if store is not None and (problem := store_problem(store, self.settings.recording) or self.why_no_upload()):
+            raise ProtocolError("invalid_params", problem, path="$.s3")
         if room.call == "p2p":
             raise ProtocolError(
                 "conflict", "a peer-to-peer call cannot be recorded, because its media do not pass through the node"
@@ -538,14 +548,9 @@ class RecordingController:
             raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
         now = self.wall()
         id = make_recording_id(room.id, now, self.sessions.new_id("")[-6:])
-        mix = (
-            None
-            if layout == "none"
-            else Mix(id, room.id, room.log.epoch, layout, mp4 or Mp4Options(), "starting", now, now)
-        )
-        self.sessions.index.record(room, id, mix)
-        if mix is not None:
-            self.on_mix_requested(mix)
+        status = Mix(id, room.id, room.log.epoch, layout, mp4 or Mp4Options(), "starting", now, now)
+        self.sessions.index.record(room, id, status, store)
+        self.on_mix_requested(status)
         return True
 
     def stop(self, room: Room, actor: Principal) -> bool:

@@ -12,6 +12,7 @@ from typing import Final
 
 from palaver.errors import SettingsError
 from palaver.storage.file_owner import explain_file_error
+from palaver.storage.files import write_atomically
 
 _log = logging.getLogger("palaver.private_file")  # operators may filter on this name
 
@@ -26,24 +27,9 @@ def write_private(path: Path, data: bytes, bound: int = MAX_BYTES) -> None:
     this fails or if the data is larger than `bound`.
     """
     _check_size(path, data, bound)
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            with os.fdopen(descriptor, "wb") as file:
-                file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-            temporary.replace(path)
-        except OSError:
-            temporary.unlink(missing_ok=True)
-            raise
-        directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        write_atomically(path, data)
     except OSError as error:
         raise SettingsError(f"{path}: cannot be written: {explain_file_error(path, error)}") from error
 

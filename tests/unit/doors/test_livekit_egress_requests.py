@@ -32,7 +32,7 @@ def test_support_table_covers_every_method_and_field_of_the_livekit_egress_servi
     def check(message: Descriptor) -> None:
         fields = REQUEST_FIELDS[message.name]
         assert sorted(" ".join(fields).split()) == sorted(message.fields_by_name), message.name
-        for name in set(fields.honoured.split()) - {"s3"}:  # `s3` is only accepted without any field
+        for name in set(fields.honoured.split()) - {"metadata"}:  # a map has no fields of its own
             if nested := message.fields_by_name[name].message_type:
                 check(nested)
 
@@ -75,7 +75,8 @@ def test_livekit_egress_presets_and_advanced_options_set_the_mp4_encoding() -> N
 @pytest.mark.parametrize(
     ("fields", "named"),
     [
-        ({"output": {"s3": {"bucket": "calls"}}}, "s3"),
+        ({"output": {"s3": {"bucket": "calls", "region": "x.example/"}}}, "region"),
+        ({"output": {"s3": {"bucket": "calls", "proxy": {}}}}, "proxy"),
         ({"output": {"gcp": {}}}, "gcp"),
         ({"output": {"azure": {}}}, "azure"),
         ({"output": {"file_type": "OGG"}}, "file_type"),

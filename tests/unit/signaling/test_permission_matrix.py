@@ -158,6 +158,7 @@ REQUESTS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
     "setRole": lambda scene: {"peer": scene.tim.peer, "role": "participant"},
     "kickUser": lambda scene: {"peer": scene.tim.peer},
     "startRecording": plainly(),
+    "reportRecording": plainly(),
     "stopRecording": plainly(),
     "createInvitation": plainly(),
     "listInvitations": plainly(),

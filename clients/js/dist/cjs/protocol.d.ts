@@ -710,14 +710,14 @@ export interface Message {
     at: number;
     name?: string | undefined;
 }
-/** Status of a recording that gives an MP4 file. Times are seconds since the Unix epoch. */
+/** Status of a recording. Times are seconds since the Unix epoch. */
 export interface Mix {
     /** Id of the recording, and name of its folder. */
     id: string;
     room: string;
     /** Epoch of the room. */
     epoch: number;
-    layout: "audio" | "grid" | "speaker";
+    layout: "audio" | "grid" | "none" | "speaker";
     mp4: Mp4Options;
     /** `aborted`: the recording has ended before anybody sent media. */
     state: "aborted" | "complete" | "failed" | "mixing" | "recording" | "starting";
@@ -731,13 +731,21 @@ export interface Mix {
     error?: string | undefined;
     /** Media that the file lacks, with the reasons. */
     missing?: string[] | undefined;
-    /** Absolute path of the finished file, at the node that has mixed it. */
+    /** Absolute path of the file of the first part, at its node. */
     path?: string | undefined;
     bytes?: number | undefined;
     /** Time that the beginning of the file shows. */
     firstMedia?: number | undefined;
     /** Duration of the file. */
     seconds?: number | undefined;
+    /** Current obstacle of an unfinished recording, if any. */
+    problem?: string | undefined;
+    /** Time at which the room stopped being recorded. */
+    stopped?: number | undefined;
+    /** One part for each disk on which a recorder has run. */
+    parts?: RecordingPart[] | undefined;
+    /** Periods that no part of a finished recording covers. */
+    gaps?: Period[] | undefined;
 }
 /** Name and encoding of the MP4 file of a recording. */
 export interface Mp4Options {
@@ -992,6 +1000,11 @@ export interface PeerUpdated {
     /** Features of the client program, which the other participants can read. */
     traits?: Record<string, string> | undefined;
 }
+/** Period of time, in seconds since the Unix epoch. */
+export interface Period {
+    start: number;
+    end: number;
+}
 export interface PreferredLayers {
     id: string;
     spatial?: number | null | undefined;
@@ -1126,8 +1139,42 @@ export interface ProducerWanted {
     layers: number[];
     backup?: boolean | undefined;
 }
+/** File that an object store has confirmed. */
+export interface RecordedObject {
+    key: string;
+    url: string;
+    bytes: number;
+}
 export interface RecordingEnded {
     reason?: string | undefined;
+}
+/** Share of a recording that is on one disk. Times are seconds since the Unix epoch. */
+export interface RecordingPart {
+    id: string;
+    /** Position among the parts, from 1. */
+    number: number;
+    /** Name of the node that has the files. */
+    node: string;
+    /** `aborted`: without media. */
+    state: "aborted" | "complete" | "failed" | "pending";
+    started: number;
+    updated: number;
+    error?: string | undefined;
+    missing?: string[] | undefined;
+    /** Absolute path of the mixed file, or of the folder if there is no mix. */
+    path?: string | undefined;
+    bytes?: number | undefined;
+    /** Time that the beginning of the file shows. */
+    firstMedia?: number | undefined;
+    seconds?: number | undefined;
+    /** Periods that the part covers. */
+    spans?: Period[] | undefined;
+    /** Uploaded files, beginning with the mixed one. */
+    objects?: RecordedObject[] | undefined;
+}
+/** Event for moderators when published media do not reach the recording. Has no `seq`, and is repeated after a resume. */
+export interface RecordingProblem {
+    problem?: string | undefined;
 }
 /** Event for the start of a recording of the room. */
 export type RecordingStarted = Record<string, never>;
@@ -1170,6 +1217,10 @@ export interface ReportAgent {
     seqSeen?: number | null | undefined;
     /** Hand the job over to another worker now. This does not count as a failure. */
     release?: boolean | undefined;
+}
+export interface ReportRecording {
+    /** Reason why published media do not reach the disk. Empty: all do. */
+    problem?: string | undefined;
 }
 export interface RequestOffer {
     transport: string;
@@ -1311,6 +1362,8 @@ export interface RoomView {
     recorded?: boolean | undefined;
     /** Folder of the recording, below `recording.folder`. */
     recording?: string | undefined;
+    /** Reason why published media do not reach the disk now. */
+    recordingProblem?: string | undefined;
     /** Requested agents. */
     agents?: JobView[] | undefined;
     /** Size of the list. Omitted: the node's setting. */
@@ -1525,7 +1578,7 @@ export interface WebhookBanOrRevocation {
     reason?: string | undefined;
 }
 export interface WebhookEvent {
-    event: "ban_lifted" | "guest_admitted" | "invitation_created" | "invitation_revoked" | "job_failed" | "message_sent" | "mix_updated" | "participant_banned" | "participant_joined" | "participant_left" | "participant_muted" | "participant_unmuted" | "participant_updated" | "recording_ended" | "recording_started" | "role_changed" | "room_finished" | "room_locked" | "room_muted" | "room_started" | "room_unlocked" | "room_unmuted" | "room_updated" | "tokens_revoked" | "track_published" | "track_unpublished";
+    event: "ban_lifted" | "guest_admitted" | "invitation_created" | "invitation_revoked" | "job_failed" | "message_sent" | "mix_updated" | "participant_banned" | "participant_joined" | "participant_left" | "participant_muted" | "participant_unmuted" | "participant_updated" | "recording_ended" | "recording_finished" | "recording_problem" | "recording_started" | "role_changed" | "room_finished" | "room_locked" | "room_muted" | "room_started" | "room_unlocked" | "room_unmuted" | "room_updated" | "tokens_revoked" | "track_published" | "track_unpublished";
     /** Event id, unchanged in repeated deliveries. */
     id: string;
     /** Seconds since the Unix epoch. */
@@ -1941,6 +1994,11 @@ export interface Verbs {
         params: StopRecording;
         result: ChangedFlagResult;
     };
+    /** Tell the node, as a recorder, whether the media reach the disk. */
+    reportRecording: {
+        params: ReportRecording;
+        result: Empty;
+    };
     /** Remove a participant, optionally with a ban or token revocation. */
     kickUser: {
         params: KickUser;
@@ -2021,6 +2079,7 @@ export interface Events {
     roomLocked: RoomLocked & EventHead;
     roomUnlocked: RoomUnlocked & EventHead;
     recordingStarted: RecordingStarted & EventHead;
+    recordingProblem: RecordingProblem & EventHead;
     recordingEnded: RecordingEnded & EventHead;
     leaseTaken: LeaseTaken & EventHead;
     leaseEnded: LeaseEnded & EventHead;

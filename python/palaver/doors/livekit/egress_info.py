@@ -5,10 +5,11 @@ The result is in Protobuf's JSON, so that a node which only sends webhooks need 
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from palaver.doors.livekit.ids import room_sid
-from palaver.protocol.mixes import DEFAULT_FILE, Mix, MixState
+from palaver.protocol.mixes import DEFAULT_FILE, Mix, MixState, RecordingPart
 
 ID_PREFIX: Final = "EG_"
 """Prefix that turns the id of a recording into an egress id."""
@@ -27,16 +28,6 @@ ERROR_CODES: Final[dict[MixState, int]] = {"failed": 500, "aborted": 412}
 
 def egress_info(mix: Mix) -> dict[str, Any]:
     filepath = mix.mp4.file or f"{mix.id}/{DEFAULT_FILE}"
-    file: dict[str, Any] = {"filename": filepath}
-    if mix.path:
-        file = {
-            "filename": mix.path,
-            "location": mix.path,
-            "startedAt": _nanoseconds(mix.first_media),
-            "endedAt": _nanoseconds(mix.first_media + mix.seconds),
-            "duration": _nanoseconds(mix.seconds),
-            "size": str(mix.bytes),
-        }
     info = {
         "egressId": ID_PREFIX + mix.id,
         "roomId": room_sid(mix.epoch),
@@ -55,11 +46,40 @@ def egress_info(mix: Mix) -> dict[str, Any]:
         },
         "error": mix.error,
         "errorCode": ERROR_CODES.get(mix.state, 0),
-        "details": f"{mix.progress:.0%} mixed" if mix.state == "mixing" else "; ".join(mix.missing),
+        "details": _details(mix),
     }
-    if mix.path or not mix.is_final:
-        info |= {"fileResults": [file], "file": file}  # older applications read the deprecated `file`
+    if files := _finished_files(mix) if mix.is_final else [{"filename": filepath}]:
+        info |= {"fileResults": files, "file": files[0]}  # older applications read the deprecated `file`
     return info
+
+
+def _finished_files(mix: Mix) -> list[dict[str, Any]]:
+    parts: list[RecordingPart | Mix] = [*mix.parts] or [mix]  # a status of release 0.3.0 has no parts
+    files = []
+    for part in filter(lambda part: part.path, parts):
+        uploaded = part.objects[0] if isinstance(part, RecordingPart) and part.objects else None
+        file = {
+            "filename": uploaded.key if uploaded else part.path,
+            "location": uploaded.url if uploaded else part.path,
+            "startedAt": _nanoseconds(part.first_media),
+            "endedAt": _nanoseconds(part.first_media + part.seconds),
+            "duration": _nanoseconds(part.seconds),
+            "size": str(part.bytes),
+        }
+        files.append(file)
+    return files
+
+
+def _details(mix: Mix) -> str:
+    if not mix.is_final:
+        return mix.problem or (f"{mix.progress:.0%} mixed" if mix.state == "mixing" else "")
+    nodes = [part.node for part in mix.parts if part.path]
+    parts = [f"{len(nodes)} parts, from {', '.join(nodes)}"] if len(nodes) > 1 else []
+    gaps = [
+        f"gap of {gap.end - gap.start:.1f} s at {datetime.fromtimestamp(gap.start, UTC):%H:%M:%S} UTC"
+        for gap in mix.gaps
+    ]
+    return "; ".join([*mix.missing, *parts, *gaps])
 
 
 def _nanoseconds(seconds: float) -> str:

@@ -10,11 +10,13 @@ from datetime import UTC, datetime
 from typing import Any, Final, NoReturn
 
 import msgspec
+from google.protobuf import json_format
 from livekit.protocol import egress as api
 from livekit.protocol import models
 
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.protocol.mixes import Mp4Options, file_problem
+from palaver.protocol.object_store import S3Store
 
 LAYOUTS: Final = {"": "grid", "grid": "grid", "grid-dark": "grid", "speaker": "speaker", "speaker-dark": "speaker"}
 """Layout of a mix by LiveKit's name. The background of a mix is always dark."""
@@ -53,7 +55,11 @@ def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgres
         preset=request.preset if request.HasField("preset") else None,
         advanced=request.advanced if request.HasField("advanced") else None,
         file_outputs=[
-            api.EncodedFileOutput(file_type=output.file.file_type, filepath=output.file.filepath)
+            api.EncodedFileOutput(
+                file_type=output.file.file_type,
+                filepath=output.file.filepath,
+                s3=(output if output.HasField("storage") else request).storage.s3,
+            )
             for output in request.outputs
         ],
     )
@@ -73,7 +79,19 @@ def recording_body(request: api.RoomCompositeEgressRequest, room: str, room_id: 
         message, _, option = str(error).partition(" - at `$.")
         fields = {name: f"advanced.{field}" for field, name in ADVANCED_OPTIONS.items()}
         _refuse(f"{fields.get(option.rstrip('`'), 'filepath')} is not supported: {message}")
-    return {"mix": "audio" if request.audio_only else LAYOUTS[request.layout], "mp4": mp4}
+    return {"mix": "audio" if request.audio_only else LAYOUTS[request.layout], "mp4": mp4, **_store(request)}
+
+
+def _store(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
+    """Return the member `s3` of the body, if the request names a store. The fields have the same names in both APIs."""
+    # LiveKit Meet always sends `s3`, which is empty unless its operator has configured a bucket.
+    if not (fields := json_format.MessageToDict(_output_of(request).s3)):
+        return {}
+    try:
+        msgspec.convert(fields, S3Store)
+    except msgspec.ValidationError as error:
+        _refuse(f"s3 is invalid: {error}")
+    return {"s3": fields}
 
 
 def _output_of(request: api.RoomCompositeEgressRequest) -> api.EncodedFileOutput:
@@ -84,9 +102,6 @@ def _output_of(request: api.RoomCompositeEgressRequest) -> api.EncodedFileOutput
     if len(outputs) != 1:
         _refuse("file_outputs must have exactly one file")
     (output,) = outputs
-    # LiveKit Meet always sends `s3`, which is empty unless its operator has configured a bucket.
-    if output.s3.ListFields():
-        _refuse("s3 is not supported: leave the upload out, and the file is stored below recording.folder")
     if output.file_type not in (api.DEFAULT_FILETYPE, api.MP4):
         _refuse("file_type must be MP4; OGG and MP3 are not supported")
     return output

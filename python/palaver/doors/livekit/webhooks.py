@@ -78,7 +78,7 @@ def livekit_events(body: bytes) -> list[bytes]:
 def livekit_event(body: bytes) -> bytes | None:
     """Return an encoded event in LiveKit's format, or None if LiveKit has no such event or room."""
     event = msgspec.json.decode(body, type=WebhookEvent)
-    if event.mix is not None:
+    if event.event == "mix_updated" and event.mix is not None:
         header = {"event": STATES[event.mix.state][1], "id": event.id, "createdAt": str(event.created_at)}
         return msgspec.json.encode(header | {"egressInfo": egress_info(event.mix)})
     if event.event not in EVENTS or event.room.name.startswith(REGISTRY):

@@ -11,9 +11,8 @@ from palaver.protocol.types import Params, Text
 
 WANTS_REPLACEMENT: Final = "wantsReplacement"
 """Participant attribute that a server-side recorder sets before it stops, so that the room's owner starts a replacement."""
-SERVED_CERTIFICATE_VARIABLE: Final = "PALAVER_SERVED_CERTIFICATE"
-"""Environment variable in which a node gives its recorder the gateway's current certificate, as PEM. After a renewal, the file
-differs from that certificate until the node has reloaded the file."""
+REPORT_SECONDS: Final = 2.0
+"""Interval at which a recorder sends `reportRecording`, in seconds."""
 
 
 class StartRecording(Params):
@@ -25,3 +24,7 @@ class StartRecording(Params):
 
 class StopRecording(Params):
     reason: Annotated[Text, Meta(description="Reason for an unexpected end, shown to all participants.")] = ""
+
+
+class ReportRecording(Params):
+    problem: Annotated[Text, Meta(description="Reason why published media do not reach the disk. Empty: all do.")] = ""

@@ -204,6 +204,10 @@ METHODS: dict[str, Method] = {
         "RecordingHandler", recording.StopRecording, producer.ChangedFlagResult,
         "Stop the recording.", copied="first",
     ),
+    "reportRecording": Method(
+        "RecordingHandler", recording.ReportRecording, session.Empty,
+        "Tell the node, as a recorder, whether the media reach the disk.", copied="never",
+    ),
     "kickUser": Method(
         "RoomAdminHandler", room_admin.KickUser, room_admin.KickUserResult,
         "Remove a participant, optionally with a ban or token revocation.", copied="first",

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import ChangedFlagResult
-from palaver.protocol.methods.recording import StartRecording, StopRecording
+from palaver.protocol.methods.recording import ReportRecording, StartRecording, StopRecording
+from palaver.protocol.methods.session import Empty
 from palaver.signaling.administration import RecordingController, caller_as_moderator
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
@@ -17,7 +19,7 @@ class RecordingHandler:
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
-        return {"startRecording": self.start, "stopRecording": self.stop}
+        return {"startRecording": self.start, "stopRecording": self.stop, "reportRecording": self.report}
 
     def start(self, message: Message, params: StartRecording) -> ChangedFlagResult:
         room, _ = caller_as_moderator(message)
@@ -30,3 +32,12 @@ class RecordingHandler:
             room.recording.note_end_reason(participant, params.reason)
             return ChangedFlagResult(True)
         return ChangedFlagResult(self._recordings.stop(*caller_as_moderator(message)))
+
+    def report(self, message: Message, params: ReportRecording) -> Empty:
+        room, participant = message.room_and_participant
+        if not participant.grants.recorder:
+            raise ProtocolError("forbidden", "only a recorder can report on a recording", need="recorder")
+        sessions = self._recordings.sessions
+        sessions.index.recorded[room.id] = room
+        room.recording.reports[participant.peer] = (params.problem, sessions.now())
+        return Empty()

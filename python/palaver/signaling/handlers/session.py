@@ -41,6 +41,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, c
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
+from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
 from palaver.signaling.invitations import Invitations
@@ -469,7 +470,9 @@ class SessionHandler:
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
-                    answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
+                    answer = await self.negotiation.ask(
+                        media.accept_offer(handle, offer.direction, mark_offer(offer.sdp, is_local=False))
+                    )
                 self._recheck_join(message, request, params)
                 if not self.streams.may_serve(request.room, media):
                     media.close_transport(handle)

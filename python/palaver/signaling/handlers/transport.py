@@ -28,6 +28,7 @@ from palaver.rooms.participant import MAX_EARLY_CANDIDATES, Participant, WebRtcT
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA
 from palaver.rooms.room import Room
+from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.media import (
     MediaNegotiator,
@@ -102,9 +103,10 @@ class TransportHandler:
         if transport.offers_in_flight >= OFFERS_IN_FLIGHT:
             raise ProtocolError("unavailable", "earlier offers are still being answered", after_ms=100)
         direction = params.direction
+        is_local = participant.grants.recorder and participant.identity == room.recording.requested_id
 
         def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
-            return media.accept_offer(handle, direction, params.sdp)
+            return media.accept_offer(handle, direction, mark_offer(params.sdp, is_local=is_local))
 
         return self._negotiate(room, participant, transport, direction, params.generation, request)
 

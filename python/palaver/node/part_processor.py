@@ -1,0 +1,176 @@
+"""Work on one part of a recording after its end: the mix and the upload, each in a separate process."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+import time
+from asyncio.subprocess import DEVNULL, PIPE, STDOUT, Process
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from datetime import datetime
+from importlib.util import find_spec
+from pathlib import Path, PurePosixPath
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from palaver.node import part_folder
+from palaver.node.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
+from palaver.protocol.mixes import DEFAULT_FILE, Mix, Period, RecordingPart
+from palaver.protocol.object_store import S3Store, configured_store, store_problem
+from palaver.settings import LiveSettings
+
+MAX_MIXERS: Final = 2
+"""Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
+MAX_UPLOADERS: Final = 4
+MAX_LINE_BYTES: Final = 16 << 20
+"""Maximum length of a line that a mixer prints. The last line includes all messages about missing media."""
+MAX_RETRY_SECONDS: Final = 60.0
+"""Upper limit of the pause between two attempts at an upload, in seconds. The pause doubles from one second on."""
+
+
+class PartFailed(Exception):
+    """Failure that ends the work on a part. The message is shown to operators and applications."""
+
+
+def why_no_upload() -> str:
+    """Return why this installation cannot upload, or an empty string if it can."""
+    return "" if find_spec("botocore") else "uploads need the extra s3: pip install 'palaver-rtc[s3]'"
+
+
+class PartProcessor:
+    """Runner of a node's mixers and uploaders. The caller must hold the lock of the folder. Methods update `part` in place."""
+
+    def __init__(self, settings: LiveSettings) -> None:
+        self._settings = settings
+        self._mixers = asyncio.Semaphore(MAX_MIXERS)
+        self._uploaders = asyncio.Semaphore(MAX_UPLOADERS)
+
+    async def prepare(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
+        """Make the files of a part ready for players, or abort a part without media. Raise PartFailed or OSError."""
+        index = await asyncio.to_thread(part_folder.read_index, folder)
+        if not index:
+            part.state, part.error = "aborted", NEVER_BEGAN
+            return
+        part.missing = index.get("missing", [])[:MAX_MISSING]
+        if not index.get("ended"):
+            async with self._mixers, _process("palaver.client.file_repair", str(folder), stdout=DEVNULL) as repair:
+                await repair.wait()
+        if mix.layout != "none":
+            async with self._mixers:
+                await self._mix(mix, part, folder)
+        elif files := await asyncio.to_thread(part_folder.media_files, folder):
+            part.path, part.bytes = (
+                str(folder),
+                await asyncio.to_thread(lambda: sum(file.stat().st_size for file in files)),
+            )
+            part.first_media, part.seconds = datetime.fromisoformat(index["started"]).timestamp(), index["seconds"]
+        else:
+            part.state, part.error = "aborted", "the recording has no media"
+        # Recorders of release 0.3.0 store no spans.
+        spans = index.get("spans") or [(part.first_media, part.first_media + part.seconds)]
+        longest = sorted(spans, key=lambda span: span[0] - span[1])[:MAX_SPANS]
+        part.spans = [Period(*span) for span in sorted(longest)] if part.path else []
+
+    async def _mix(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
+        target = folder.parent / _mix_name(mix)
+        if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
+            raise PartFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
+        options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
+        arguments = ("mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options)
+        report: dict[str, Any] = {"event": ""}
+        last_text = ""
+        async with _process("palaver", *arguments, stderr=STDOUT) as process:
+            assert process.stdout is not None, "stdout is a pipe"
+            async for line in process.stdout:
+                if line.startswith(b'{"event"'):
+                    report = json.loads(line)
+                    mix.progress, mix.updated = report.get("progress", 1.0), time.time()
+                elif line.strip():
+                    last_text = line.decode(errors="replace").strip().removeprefix("palaver: ")[:1000]
+            code = await process.wait()
+        if report["event"] == "mixed":
+            part.path, part.bytes, part.seconds = report["path"], report["bytes"], report["seconds"]
+            part.first_media, part.missing = report["firstMedia"], report["missing"][:MAX_MISSING]
+        elif report["event"] == "empty":
+            part.state, part.error = "aborted", last_text
+        elif code < 0:
+            raise PartFailed(f"the mixer was killed by signal {-code}")
+        else:
+            raise PartFailed(last_text or f"the mixer exited with {code}")
+
+    async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
+        """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise PartFailed or OSError."""
+        from palaver.client.upload import UploadJob, UploadResult
+
+        requested = await asyncio.to_thread(part_folder.read_store, folder)
+        began, pause = time.monotonic(), 1.0
+        # The settings are read for each attempt, so that the operator can correct them with a reload.
+        while (store := requested or configured_store(self._settings.recording)) is not None:
+            settings = self._settings.recording
+            result = UploadResult(error=why_no_upload() or (store_problem(store, settings) if requested else ""))
+            if not result.error:
+                files = await asyncio.to_thread(self._object_keys, mix, part, folder, requested)
+                async with self._uploaders, _process("palaver.client.upload", stdin=PIPE) as process:
+                    output, _ = await process.communicate(msgspec.json.encode(UploadJob(store, str(folder), files)))
+                died = UploadResult(error=f"the uploader exited with {process.returncode}")
+                result = died if process.returncode else msgspec.json.decode(output, type=UploadResult)
+            part.objects = result.objects
+            if not result.error:
+                return
+            if (requested and result.is_refused) or time.monotonic() - began >= settings.upload_seconds:
+                raise PartFailed(f"the upload has failed, and the files stay at {part.path}: {result.error}")
+            report(f"the upload has failed and will be repeated: {result.error}")
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, MAX_RETRY_SECONDS)
+
+    def _object_keys(self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None) -> dict[str, str]:
+        """Return the key for each file to upload, the mix first. The store of a request gets only the mix, if there is one."""
+        prefix = "" if requested else self._settings.recording.s3_prefix
+        suffix = "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
+        keys = {}
+        if mix.layout != "none":
+            name = PurePosixPath(_mix_name(mix))
+            keys[part.path] = f"{prefix}{name.with_stem(name.stem + suffix)}"
+        if not (keys and requested):
+            files = [*part_folder.media_files(folder), *folder.glob("scenes.jsonl"), folder / part_folder.INDEX_FILE]
+            keys |= {str(file): f"{prefix}{mix.id}{suffix}/{file.name}" for file in files}
+        return keys
+
+
+def delete_uploaded(mix: Mix, part: RecordingPart, folder: Path) -> None:
+    """Delete the media files of a part that the store has confirmed with their present size. Raise OSError."""
+    if mix.layout != "none" and part.objects:
+        Path(part.path).unlink(missing_ok=True)
+    confirmed = {(PurePosixPath(uploaded.key).name, uploaded.bytes) for uploaded in part.objects}
+    for file in part_folder.media_files(folder):
+        if (file.name, file.stat().st_size) in confirmed:
+            file.unlink()
+
+
+def _mix_name(mix: Mix) -> str:
+    return mix.mp4.file or f"{mix.id}/{DEFAULT_FILE}"
+
+
+@asynccontextmanager
+async def _process(
+    module: str, *arguments: str, stdin: int = DEVNULL, stdout: int = PIPE, stderr: int = DEVNULL
+) -> AsyncIterator[Process]:
+    """Run a Python module as a process, which is killed if it outlasts the block."""
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", module, *arguments),
+        stdin=stdin,
+        stdout=stdout,
+        stderr=stderr,
+        limit=MAX_LINE_BYTES,
+        start_new_session=True,
+    )
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()

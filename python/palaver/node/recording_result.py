@@ -1,0 +1,55 @@
+"""Combination of the parts of a recording into its final status. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from palaver.protocol.mixes import MIN_GAP_SECONDS, Mix, MixState, Period, RecordingPart
+
+START_SECONDS: Final = 5.0
+"""Time that the first recorder may take to start and connect before that time counts as a gap, in seconds."""
+STOP_SECONDS: Final = 2.0
+"""Time by which a node may notice the end of a recording later than its recorder, in seconds."""
+MAX_MISSING: Final = 20
+"""Maximum number of messages about missing media in a status, which webhooks carry. `recording.json` has all of them."""
+MAX_SPANS: Final = 100
+"""Maximum number of recorded periods in the status of a part. The shortest further ones count as gaps."""
+NEVER_BEGAN: Final = "the recording was stopped before it began"
+
+
+def final_status(mix: Mix, now: float) -> Mix:
+    """Return the status of a recording whose parts are done. A part that is still pending counts as lost."""
+    lost = "its node has not answered; the files may still be on that node's disk"
+    parts = [replace(part, state="failed", error=lost) if part.state == "pending" else part for part in mix.parts]
+    recorded = [part for part in parts if part.state == "complete" or part.path]
+    failures = [
+        part.error if len(parts) == 1 else f"the part of {part.node}: {part.error}"
+        for part in parts
+        if part.state == "failed"
+    ]
+    error = mix.error or "; ".join(failures)
+    state: MixState = "failed" if error else "complete" if recorded else "aborted"
+    if state == "aborted":
+        error = parts[-1].error if parts else NEVER_BEGAN
+    interruption = [] if mix.stopped else ["the recording was cut off, because its room was lost with its node"]
+    missing = dict.fromkeys([*interruption, *(message for part in parts for message in part.missing)])
+    result = replace(mix, state=state, error=error, problem="", parts=parts, updated=now, ended=now)
+    result.missing = [*missing][:MAX_MISSING]
+    if recorded:
+        first = recorded[0]
+        result.path, result.bytes, result.progress = first.path, first.bytes, 1.0
+        result.first_media, result.seconds = first.first_media, first.seconds
+        result.gaps = _gaps(recorded, parts[0].started, mix.stopped)
+    return result
+
+
+def _gaps(parts: Iterable[RecordingPart], start: float, end: float) -> list[Period]:
+    gaps, covered, tolerance = [], start, START_SECONDS
+    for span in sorted((span for part in parts for span in part.spans), key=lambda span: span.start):
+        if span.start - covered >= tolerance:
+            gaps.append(Period(covered, span.start))
+        covered, tolerance = max(covered, span.end), MIN_GAP_SECONDS
+    return [*gaps, Period(covered, end)] if end - covered >= STOP_SECONDS else gaps

@@ -1,0 +1,74 @@
+"""Announcement of published media that do not reach a recording, to moderators, the admin API and webhooks."""
+
+from __future__ import annotations
+
+import logging
+from copy import copy
+from typing import Final
+
+from palaver.protocol.events import RecordingProblem
+from palaver.rooms.observer import RoomChangeEvent
+from palaver.rooms.room import Room
+from palaver.rooms.session_manager import SessionManager
+
+log = logging.getLogger(__name__)
+
+SILENT_SECONDS: Final = 8.0
+"""Time without a working recorder after which a recording has a problem, in seconds. Replacing a recorder takes less."""
+
+
+class RecordingWatch:
+    """Watcher of the recorded rooms that this node owns. Call `check` at least once a second."""
+
+    def __init__(self, sessions: SessionManager) -> None:
+        self._sessions = sessions
+        self._worked_at: dict[str, float] = {}
+        """Time at which each room last had a working recorder or needed none, by room name."""
+        self._notified: dict[str, dict[str, object]] = {}
+        """Socket over which each moderator has got the current problem, by room name and peer id."""
+
+    def check(self) -> None:
+        rooms, now = self._sessions.index.recorded, self._sessions.now()
+        self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
+        notified, self._notified = self._notified, {}
+        for id, room in rooms.items():
+            reported = next((problem for problem, _ in room.recording.reports.values() if problem), "")
+            problem = "the recorder does not answer" if now - self._worked_at[id] >= SILENT_SECONDS else reported
+            if problem != room.recording.problem:
+                self._announce(room, problem)
+                self._notify_moderators(room, {})
+            elif problem:
+                self._notify_moderators(room, notified.get(id, {}))
+        self._sessions.deliver_all()
+
+    def _announce(self, room: Room, problem: str) -> None:
+        recording = room.recording
+        recording.problem = problem
+        room.mark_changed("")
+        if problem:
+            details = {"room": room.id, "recording": recording.requested_id, "why": problem}
+            log.warning("a recording has a problem", extra=details)
+        if (status := copy(recording.status)) is not None:
+            status.problem = problem
+        # Neither this event nor that for moderators is replicated, because a node of release 0.3.0 could not take them over.
+        self._sessions.observe(
+            RoomChangeEvent("recording_problem", room.id, 0, reason=problem, details=status, is_independent=True)
+        )
+
+    def _notify_moderators(self, room: Room, notified: dict[str, object]) -> None:
+        sockets = self._notified[room.id] = {}
+        for peer in room.dispatcher.moderators():
+            session = room.participants[peer].session
+            if notified.get(peer) is session.sink or session.send_unnumbered(RecordingProblem(room.recording.problem)):
+                sockets[peer] = session.sink
+
+
+def _worked_at(room: Room, now: float) -> float:
+    """Return the time of the last sign of life of a room's requested recorder, or `now` if the room needs none."""
+    recording = room.recording
+    if not recording.requested_id or len(room.participants) == len(room.recorders):
+        return now
+    recorder = room.find_participant(recording.requested_id)
+    if recorder is None or recorder.session.sink is None:
+        return float("-inf")
+    return recording.reports.get(recorder.peer, ("", now))[1]  # a recorder of release 0.3.0 sends no reports

@@ -1,0 +1,157 @@
+"""Uploads of recordings to a real S3 server, from the settings and from LiveKit's egress request."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import logging
+import random
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import av
+import pytest
+from livekit import api
+
+from harness.livekit.server_sdks import http_url
+from harness.media import LOOPBACK
+from harness.node import RunningNode, running_node
+from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
+from harness.operator import ADMIN_TOKEN
+from harness.settings import KEY_ID, SECRET
+from harness.waiting import wait_until
+from palaver.client import Client, TestTone, connect
+from palaver.client.upload import CHUNK_BYTES, UploadJob, run_job
+from palaver.protocol.object_store import S3Store
+
+pytestmark = needs_store
+PARTS: dict[str, Any] = {
+    "media": {"engine": "native"},
+    "http": {"admin_token": ADMIN_TOKEN},
+    "doors": {"livekit": True},
+}
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ObjectStore]:
+    with ObjectStore(tmp_path_factory.mktemp("store")).running() as running:
+        yield running
+
+
+@contextlib.asynccontextmanager
+async def speaker(node: RunningNode) -> AsyncIterator[Client]:
+    async with connect(node.url, node.token("alice", "r", role="owner"), addresses=LOOPBACK) as alice:
+        await alice.join("r")
+        await alice.publish(TestTone())
+        yield alice
+
+
+async def wait_for_audio(folder: Path) -> None:
+    await wait_until(
+        lambda: any(file.stat().st_size > 3_000 for file in folder.glob("**/alice.webm")), "audio is recorded"
+    )
+
+
+def is_audible(data: bytes) -> bool:
+    with av.open(io.BytesIO(data)) as file:
+        return max(abs(frame.to_ndarray()).max() for frame in file.decode(audio=0)) > 0.01
+
+
+async def test_interrupted_upload_continues_after_its_confirmed_chunks(store: ObjectStore, tmp_path: Path) -> None:
+    data, sent, limit = random.Random(1).randbytes(2 * CHUNK_BYTES + 1_000), 0, 1.5 * CHUNK_BYTES
+    (tmp_path / "call.mp4").write_bytes(data)
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        nonlocal sent
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            while (chunk := await reader.read(1 << 16)) and (sent := sent + len(chunk)) < limit:
+                writer.write(chunk)
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        from_store, to_store = await asyncio.open_connection(LOOPBACK[0], store.port)
+        await asyncio.gather(copy(reader, to_store), copy(from_store, writer))
+
+    with contextlib.closing(await asyncio.start_server(forward, LOOPBACK[0], 0)) as link:
+        url, key = "http://{}:{}".format(*link.sockets[0].getsockname()), "große Runde/a+b?.mp4"
+        job = UploadJob(
+            S3Store(BUCKET, url, "", ACCESS_KEY, SECRET_KEY), str(tmp_path), {str(tmp_path / "call.mp4"): key}
+        )
+        interrupted = await asyncio.to_thread(run_job, job)
+        assert (bool(interrupted.error), interrupted.is_refused, interrupted.objects) == (True, False, [])
+        sent = 0  # the limit still allows no upload from the start
+        (uploaded,) = (await asyncio.to_thread(run_job, job)).objects
+    assert uploaded.url == f"{url}/calls/gro%C3%9Fe%20Runde/a%2Bb%3F.mp4"
+    assert store.read(key) == data
+
+
+async def test_restarted_node_uploads_a_recording_and_deletes_its_files_only_then(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    recording = {"folder": str(tmp_path), "delete_uploaded": True, "s3_prefix": "all/"}
+    recording |= {"s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_access_key": ACCESS_KEY}
+    async with running_node(recording=recording | {"s3_secret": "a typo"}, **PARTS) as node, speaker(node) as alice:
+        await alice.call("startRecording")
+        await wait_for_audio(tmp_path)
+        await alice.call("stopRecording")
+        await wait_until(
+            lambda: any("SignatureDoesNotMatch" in issue.message for issue, _ in node.node.health.current_issues()),
+            "the operator is told",
+        )
+    (file,) = tmp_path.glob("*/alice.webm")
+    recorded = file.read_bytes()
+
+    async with running_node(recording=recording | {"s3_secret": SECRET_KEY}, **PARTS) as node:
+        await wait_until(lambda: not file.exists(), "the uploaded file is deleted")
+        events = (await node.ask("/v1/events")).json["events"]
+        (status,) = [event["mix"] for event in events if event["event"] == "recording_finished"]
+        assert (await node.ask("/v1/mixes?unmixed=true")).json["mixes"] == [status]
+        assert (await node.ask("/v1/mixes")).json["mixes"] == []
+    keys = [uploaded["key"] for uploaded in status["parts"][0]["objects"]]
+    assert keys == [f"all/{status['id']}/{name}" for name in ("alice.webm", "scenes.jsonl", "recording.json")]
+    assert (status["state"], store.read(keys[0]), is_audible(recorded)) == ("complete", recorded, True)
+
+
+async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_credentials(
+    store: ObjectStore, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.DEBUG, "palaver")
+    recording = {"folder": str(tmp_path), "s3_allowed_endpoints": (store.url,), "delete_uploaded": True}
+    async with (
+        running_node(recording=recording, **PARTS) as node,
+        speaker(node),
+        api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
+    ):
+
+        async def record(**fields: Any) -> api.EgressInfo:
+            s3 = {"bucket": BUCKET, "endpoint": store.url, "access_key": ACCESS_KEY, "secret": SECRET_KEY} | fields
+            output = api.EncodedFileOutput(filepath="talks/{room_name}.mp4", s3=s3)
+            request = api.RoomCompositeEgressRequest(room_name="r", audio_only=True, file_outputs=[output])
+            id = (await server.egress.start_room_composite_egress(request)).egress_id
+            await wait_for_audio(tmp_path / id.removeprefix("EG_"))
+            assert [file.stat().st_mode & 0o077 for file in tmp_path.glob("*/.store.json")] == [0]
+            await server.egress.stop_egress(api.StopEgressRequest(egress_id=id))
+            await wait_until(lambda: not any(tmp_path.glob("*/.store.json")), "the credentials are deleted")
+            return (await server.egress.list_egress(api.ListEgressRequest(egress_id=id))).items[0]
+
+        with pytest.raises(api.TwirpError, match="s3_allowed_endpoints"):
+            await record(endpoint=f"{store.url}/another")
+        refused = await record(secret=SECRET_KEY + "!")
+        uploaded = await record(metadata={"topic": "costs"}, tagging="team=a", content_disposition="attachment")
+        replies = [(await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/r")]
+
+    assert (refused.status, "SignatureDoesNotMatch" in refused.error) == (api.EGRESS_FAILED, True)
+    assert is_audible(Path(refused.file.location).read_bytes())
+    assert (uploaded.status, uploaded.file.location) == (api.EGRESS_COMPLETE, f"{store.url}/calls/talks/r.mp4")
+    assert is_audible(store.read(uploaded.file.filename))
+    head = store.client.head_object(Bucket=BUCKET, Key="talks/r.mp4")
+    assert (head["ContentType"], head["ContentDisposition"]) == ("video/mp4", "attachment")
+    assert [*head["Metadata"].values()] == ["costs"]
+    assert store.client.get_object_tagging(Bucket=BUCKET, Key="talks/r.mp4")["TagSet"] == [
+        {"Key": "team", "Value": "a"}
+    ]
+    assert len([*tmp_path.glob("*/alice.webm")]) == 2, "the store of a request has not confirmed these files"
+    files = [file.read_bytes() for file in tmp_path.rglob("*.json")]
+    visible = str([refused, uploaded, replies, files, [vars(record) for record in caplog.records]])
+    assert ACCESS_KEY not in visible and SECRET_KEY not in visible
