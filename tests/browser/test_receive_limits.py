@@ -161,7 +161,7 @@ class PythonReceiver:
 
 def limits_for_two_speakers(limit: str, client: type) -> tuple[dict[str, int], int]:
     """Return settings with which a client has room for exactly two speakers, and the number of others that fill the rest."""
-    sdp_bytes = 17_000 if client is JavaScriptReceiver else 9100
+    sdp_bytes = 17_000 if client is JavaScriptReceiver else 9300
     return {
         "consumers": ({"consumers_per_peer": 4}, 0),
         "sdpBytes": ({"media_transports_per_peer": 2, "sdp_bytes": sdp_bytes}, 0),

@@ -13,7 +13,7 @@ MAX_TRACKS_PER_CONNECTION: Final = 32
 """Maximum number of tracks received over one peer connection. Each change repeats the whole offer, so small ones are cheaper."""
 MAX_SECTIONS: Final = 63
 """Maximum number of audio and video sections of a connection, used or not. All nodes accept these and one for data."""
-SECTION_BYTES: Final = {"audio": 1600, "video": 2200}
+SECTION_BYTES: Final = {"audio": 1600, "video": 2300}
 """Space to plan in an offer for one media section of aiortc with a few ICE candidates, in bytes, by kind."""
 OTHER_BYTES: Final = 1500
 """Space to plan in an offer for the session lines and the data channel, in bytes."""

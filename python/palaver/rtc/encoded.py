@@ -18,7 +18,7 @@ import av
 from aiortc import RTCRtpCodecParameters, RTCRtpReceiver, codecs
 from aiortc.codecs.base import Decoder
 from aiortc.jitterbuffer import JitterFrame
-from aiortc.rtcrtpparameters import RTCRtcpFeedback, RTCRtpReceiveParameters
+from aiortc.rtcrtpparameters import RTCRtcpFeedback, RTCRtpHeaderExtensionParameters, RTCRtpReceiveParameters
 from av import Packet
 from av.frame import Frame
 
@@ -33,6 +33,10 @@ SEQUENCE_PARAMETERS: Final = 7
 
 ENCODED_ONLY: Final = {"VP9": (103, "profile-id"), "AV1": (105, "profile")}
 """Video codecs that aiortc cannot decode, with a free payload type and the name of their parameter for the profile."""
+DEPENDENCY_DESCRIPTOR: Final = RTCRtpHeaderExtensionParameters(
+    12, "https://aomediacodec.github.io/av1-rtp-spec/#dependency-descriptor-rtp-header-extension"
+)
+"""RTP header extension without which a media node forwards only the lowest spatial layer of AV1."""
 
 _receives_encoded: ContextVar[bool] = ContextVar("palaver_receives_encoded", default=False)
 
@@ -43,6 +47,14 @@ class NegotiableCodecs(dict[str, list[RTCRtpCodecParameters]]):
     def __getitem__(self, kind: str) -> list[RTCRtpCodecParameters]:
         known = super().__getitem__(kind)
         return [*known, *_encoded_only_codecs()] if kind == "video" and _receives_encoded.get() else known
+
+
+class NegotiableExtensions(dict[str, list[RTCRtpHeaderExtensionParameters]]):
+    """Replacement for aiortc's table of header extensions by kind, which includes AV1's inside `with_encoded_only_codecs`."""
+
+    def __getitem__(self, kind: str) -> list[RTCRtpHeaderExtensionParameters]:
+        known = super().__getitem__(kind)
+        return [*known, DEPENDENCY_DESCRIPTOR] if kind == "video" and _receives_encoded.get() else known
 
 
 @contextmanager

@@ -25,17 +25,14 @@ BYTES_PER_SAMPLE = 4
 MAX_DRIFT_SECONDS = 1.0
 """Maximum distance of a frame's converted timestamp from the current time before the source is resynchronized, in seconds."""
 WINDOW_SECONDS: Final = 10.0
-TOLERANCE_SECONDS: Final = 0.02
+TOLERANCE_SECONDS: Final = 0.01
 """Minimum change of a source's estimated clock offset that is applied, in seconds. Smaller changes are ignored."""
-JITTER_BUFFER_SECONDS: Final = {"audio": 0.08, "video": 0.0}
-"""Time that aiortc buffers a received packet, in seconds. Audio waits until four more packets have arrived."""
 
 
 class ClockOffsetEstimator:
     """Estimator of the offset between a source's RTP clock and the local timeline, from the minimum recent packet delay."""
 
-    def __init__(self, kind: str) -> None:
-        self._jitter_buffer_seconds = JITTER_BUFFER_SECONDS[kind]
+    def __init__(self) -> None:
         self._offset: float | None = None
         self._min_delay = self._previous_min_delay = math.inf
         """Minimum of arrival time minus RTP time, in seconds, in the current and in the previous window of WINDOW_SECONDS."""
@@ -45,7 +42,7 @@ class ClockOffsetEstimator:
         """Return the seconds to add to a source's timestamps for timeline time, given a packet's timestamp and arrival."""
         if now - self._window_start > WINDOW_SECONDS:
             self._previous_min_delay, self._min_delay, self._window_start = self._min_delay, math.inf, now
-        self._min_delay = min(self._min_delay, now - self._jitter_buffer_seconds - source)
+        self._min_delay = min(self._min_delay, now - source)
         least = min(self._min_delay, self._previous_min_delay)
         if self._offset is None or abs(least - self._offset) > TOLERANCE_SECONDS:
             self._offset = least
@@ -76,7 +73,7 @@ class FrameTimestampConverter:
         self._timeline = timeline
         self._offset: float | None = None
         self._last_pts = -1
-        self._offset_estimator = ClockOffsetEstimator(kind)
+        self._offset_estimator = ClockOffsetEstimator()
         self._resampler: AudioResampler | None = None
         self._resampler_input = ("", "", 0)
         """Sample format, channel layout and sample rate for which the resampler was built. Other audio needs a new resampler."""

@@ -14,17 +14,18 @@ from urllib.parse import urlsplit
 
 import aiortc
 from aiortc import RTCRtpCodecParameters, rtcdtlstransport, rtcicetransport, rtcpeerconnection, rtcrtpreceiver, rtp
-from aiortc.codecs import CODECS, get_decoder
+from aiortc.codecs import CODECS, HEADER_EXTENSIONS, get_decoder
 from aiortc.codecs.base import Decoder
-from aiortc.jitterbuffer import JitterFrame
+from aiortc.jitterbuffer import JitterBuffer, JitterFrame
 from aiortc.rtcdtlstransport import RtpReceiver, RtpRouter, RtpSender
 from aiortc.rtp import AnyRtcpPacket, RtcpByePacket, RtpPacket
 from av import AudioFrame
 from av.frame import Frame
 
 from palaver.errors import StartError
+from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
-from palaver.rtc.encoded import NegotiableCodecs, PassthroughCodec, PassthroughDecoder, depayload
+from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, PassthroughCodec, PassthroughDecoder, depayload
 
 MIN_AIORTC_VERSION = "1.17.2"
 """Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
@@ -91,6 +92,10 @@ def _create_decoder(codec: RTCRtpCodecParameters) -> Decoder:
     )
 
 
+def _create_jitter_buffer(**options: Any) -> JitterBuffer | AudioReorderBuffer:
+    return JitterBuffer(**options) if options.get("is_video") else AudioReorderBuffer()
+
+
 @lru_cache(CACHED_LEVELS)
 def _audio_level(frame: AudioFrame) -> int:
     """Return the level of a 16-bit audio frame, from 0 to -127 dBov (RFC 6464 § 3).
@@ -130,6 +135,8 @@ rtcdtlstransport.RtpRouter = _MidRtpRouter  # type: ignore[misc]  # replaces a c
 rtcicetransport.parse_stun_turn_uri = _parse_ice_url
 rtcrtpreceiver.get_decoder = _create_decoder  # type: ignore[attr-defined]  # not a public name of that module
 rtcrtpreceiver.depayload = depayload  # type: ignore[attr-defined]  # likewise
+rtcrtpreceiver.JitterBuffer = _create_jitter_buffer  # type: ignore[attr-defined, assignment]  # likewise
+rtcpeerconnection.HEADER_EXTENSIONS = NegotiableExtensions(HEADER_EXTENSIONS)  # type: ignore[attr-defined]  # likewise
 rtcpeerconnection.CODECS = NegotiableCodecs(CODECS)  # type: ignore[attr-defined]  # likewise
 
 # Payload types that can be assigned to any codec, including 35 to 63 if RTP and RTCP share a port (RFC 5761 § 4). Otherwise

@@ -258,12 +258,12 @@ def test_writing_a_recording_to_a_full_disk_raises_os_error(tmp_path: Path) -> N
 
 
 def test_recorder_clock_offset_converges_to_the_smallest_packet_delay() -> None:
-    delay = ClockOffsetEstimator("video")
+    delay = ClockOffsetEstimator()
     places = [delay.offset(number / 10, 5 + number / 10 + late) for number, late in enumerate([0.3, 0.2, 0.05, 0.1])]
     assert places == pytest.approx([5.3, 5.2, 5.05, 5.05])
 
 
 def test_recorder_clock_offset_follows_a_slow_sender_clock() -> None:
-    delay = ClockOffsetEstimator("video")
+    delay = ClockOffsetEstimator()
     ends = [second + delay.offset(second, second * 1.001) - second * 1.001 for second in range(3600)]
     assert min(ends) > -0.05

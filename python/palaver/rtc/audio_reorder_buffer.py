@@ -1,0 +1,41 @@
+"""Replacement for aiortc's jitter buffer in audio receivers.
+
+aiortc finds the end of a frame by the next packet, and so discards the packet before each lost one. An audio packet is always a
+whole frame (RFC 7587 § 4.2, RFC 3551 § 4.4).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiortc.jitterbuffer import MAX_MISORDER, JitterFrame
+from aiortc.rtp import RtpPacket
+from aiortc.utils import uint16_add
+
+MAX_REORDERING: Final = 8
+"""Number of packets by which a missing packet may be overtaken before it counts as lost."""
+
+
+class AudioReorderBuffer:
+    """Buffer that releases audio packets in order, and delays them only while an earlier packet is missing."""
+
+    def __init__(self) -> None:
+        self._expected: int | None = None
+        """Sequence number of the next packet to release."""
+        self._pending: dict[int, JitterFrame] = {}
+
+    def add(self, packet: RtpPacket, retransmitted: bool = False) -> tuple[bool, list[JitterFrame]]:
+        """Add a packet. Return whether to request a key frame, as aiortc expects, and the released frames."""
+        number = packet.sequence_number
+        expected = number if self._expected is None else self._expected
+        if 0 < uint16_add(expected, -number) < MAX_MISORDER:  # further behind, the sender has restarted
+            return False, []
+        self._pending[number] = JitterFrame(packet.payload, packet.timestamp)
+        frames = []
+        for _, pending in sorted((uint16_add(pending, -expected), pending) for pending in self._pending):
+            if pending != expected and (number not in self._pending or uint16_add(number, -expected) <= MAX_REORDERING):
+                break
+            frames.append(self._pending.pop(pending))
+            expected = uint16_add(pending, 1)
+        self._expected = expected
+        return False, frames
