@@ -1,13 +1,17 @@
-"""Encoded colors and tones for recordings, and a reader that finds them in an MP4 file."""
+"""Encoded colors and tones for recordings, and a reader that finds them in a mix."""
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+from ctypes.util import find_library
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import av
 import numpy as np
+import pytest
 
 Color = tuple[int, int, int]
 RED, GREEN, BLUE = (220, 20, 20), (20, 200, 20), (20, 20, 220)
@@ -17,6 +21,18 @@ ENCODERS = {
     "H264": ("libx264", {"tune": "zerolatency", "profile": "baseline"}),
     "AV1": ("libsvtav1", {"preset": "12", "svtav1-params": "pred-struct=1:lp=1"}),
 }
+
+
+def _has_fonts() -> bool:
+    if not (shutil.which("fc-list") and find_library("pangocairo-1.0")):
+        return False
+    families = subprocess.check_output(["fc-list", ":", "family"])
+    return b"Noto Sans CJK" in families and b"Noto Sans Arabic" in families
+
+
+needs_fonts = pytest.mark.skipif(
+    not _has_fonts(), reason="needs fonts: apt-get install libpangocairo-1.0-0 fonts-noto-core fonts-noto-cjk"
+)
 
 
 def encoded_video(codec: str, color: Color, start: float, end: float, size: tuple[int, int] = (96, 54)) -> list[Any]:
@@ -52,11 +68,12 @@ def _stamped(encoded: list[Any], start: float, step_ms: int) -> list[Any]:
 
 
 class Mp4:
-    """Decoded content of a small MP4 file. Times are seconds."""
+    """Decoded content of a small MP4, OGG or MP3 file. Times are seconds."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         with av.open(str(path)) as file:
+            self.container = file.format.name
             self.codecs = [stream.codec_context.name for stream in file.streams]
             self.seconds = (file.duration or 0) / av.time_base
             frames: list[Any] = [*file.decode()]
@@ -64,7 +81,7 @@ class Mp4:
         self.size = (self._pictures[0].width, self._pictures[0].height) if self._pictures else None
         audio = [frame for frame in frames if isinstance(frame, av.AudioFrame)]
         self._rate = audio[0].sample_rate if audio else 0
-        self._samples = np.concatenate([frame.to_ndarray()[0] for frame in audio] or [[]])
+        self._samples = np.concatenate([frame.to_ndarray() for frame in audio] or [[[]]], axis=1)
 
     def picture(self, time: float) -> Any:
         return min(self._pictures, key=lambda frame: abs(frame.time - time)).to_ndarray(format="rgb24")
@@ -73,9 +90,9 @@ class Mp4:
         """Return the part of the picture that has a color."""
         return float((abs(self.picture(time).astype(int) - color).max(axis=2) < 45).mean())
 
-    def volume(self, hertz: int, start: float, end: float) -> float:
+    def volume(self, hertz: int, start: float, end: float, channel: int = 0) -> float:
         """Return the mean amplitude of a tone, measured in pieces of 10 ms so that a jump of its phase does not matter."""
         size = self._rate // 100
-        samples = self._samples[round(start * self._rate) : round(end * self._rate)]
+        samples = self._samples[channel, round(start * self._rate) : round(end * self._rate)]
         pieces = samples[: len(samples) // size * size].reshape(-1, size)
         return float(abs(pieces @ np.exp(-2j * np.pi * hertz * np.arange(size) / self._rate)).mean() * 2 / size)

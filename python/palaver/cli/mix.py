@@ -1,4 +1,4 @@
-"""Command `palaver mix`: turns the folder of a recording into one MP4 file."""
+"""Command `palaver mix`: turns the folder of a recording into one MP4, OGG or MP3 file."""
 
 from __future__ import annotations
 
@@ -19,34 +19,44 @@ Layout = Literal["grid", "speaker", "audio"]
 def mix(
     folder: Annotated[Path, typer.Argument(help="Directory of the recording.", exists=True, file_okay=False)],
     layout: Annotated[
-        Layout, typer.Option(help="All cameras in equal tiles, the current speaker large, or only audio.")
-    ] = "grid",
+        Layout | None,
+        typer.Option(
+            help="All cameras in equal tiles, the current speaker large, or only audio. Default for MP4: grid."
+        ),
+    ] = None,
     to: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="File to write. If it exists, the new one gets a number. Default: room.mp4 in the directory.",
+            help="File to write: .mp4, .ogg or .mp3. If it exists, the new one gets a number. "
+            "Default: room.mp4 in the directory.",
             dir_okay=False,
         ),
     ] = None,
     mp4: Annotated[
         str, typer.Option(metavar="JSON", help='Encoding options as in the admin API, such as {"fps": 25}.')
     ] = "{}",
+    channels: Annotated[
+        Literal["mixed", "agent", "alternate"],
+        typer.Option(help="agent: agents left, all others right. alternate: participants left and right in turn."),
+    ] = "mixed",
+    labels: Annotated[bool, typer.Option(help="Show the participants' names in their tiles.")] = True,
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Mix a recording into one MP4 file, at low CPU priority.
+    """Mix a recording into MP4, OGG or MP3, at low CPU priority.
 
     \b
     Examples:
       palaver mix monday
       palaver mix monday --layout speaker --mp4 '{"width": 1920, "height": 1080}'
+      palaver mix monday --to call.ogg --channels agent
     """
     import msgspec
 
     from palaver.client.file_repair import NICENESS
     from palaver.client.mixing.mixer import NothingRecorded, mix_recording
-    from palaver.protocol.mixes import DEFAULT_FILE, Mp4Options
+    from palaver.protocol.mixes import DEFAULT_FILE, Mp4Options, encoding_problem, format_of
 
     try:
         options = msgspec.json.decode(mp4, type=Mp4Options)
@@ -54,8 +64,11 @@ def mix(
         raise typer.BadParameter(str(error), param_hint="--mp4") from None
     if options.file:
         raise typer.BadParameter("name the file with --to", param_hint="--mp4")
-    if layout == "audio" and not options.audio:
-        raise typer.BadParameter("the layout audio needs audio", param_hint="--mp4")
+    target = to or folder / DEFAULT_FILE
+    format = format_of(target.name)
+    layout = layout or ("grid" if format == "mp4" else "audio")
+    if problem := encoding_problem(format, layout, options, channels):
+        raise typer.BadParameter(problem[1], param_hint="--layout" if problem[0] == "mix" else "--mp4")
     updates_in_place = is_drawable() and not json
 
     def print_progress(part: float) -> None:
@@ -66,7 +79,7 @@ def mix(
 
     os.nice(NICENESS)
     try:
-        result = mix_recording(folder, to or folder / DEFAULT_FILE, layout, options, print_progress)
+        result = mix_recording(folder, target, layout, options, print_progress, channels=channels, labels=labels)
     except NothingRecorded:
         if json:
             print_json({"event": "empty"})

@@ -59,6 +59,7 @@ class LiveStream(Struct, frozen=True, rename="camel"):
     """Video source: camera or screen."""
     has_video: bool
     """Whether video is published and not paused. The files cannot tell, because a still screen sends no frames either."""
+    is_agent: bool = False
 
 
 class Scene(Struct, frozen=True):

@@ -28,6 +28,7 @@ from palaver.client.room import Peer, Producer
 from palaver.client.stream_recorder import StreamRecorder
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.protocol.types import LIVEKIT_KIND
 from palaver.tasks import cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]
@@ -217,7 +218,8 @@ class RoomRecorder:
             producers = [room.producers[id] for id in ids.values() if id in room.producers]
             if producers and (peer := room.peers.get(producers[0].peer)):
                 has_video = any(producer.kind == "video" and not producer.paused for producer in producers)
-                streams.append(LiveStream(_stream_id(key), peer.identity, peer.name, key[1], has_video))
+                is_agent = bool(peer.grants.get("agent")) or peer.attributes.get(LIVEKIT_KIND) == "agent"
+                streams.append(LiveStream(_stream_id(key), peer.identity, peer.name, key[1], has_video, is_agent))
         if streams != self._scene:
             self._scene = streams
             self._queue_write(partial(self._folder.add_scene, self._now(), streams))

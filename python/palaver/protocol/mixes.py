@@ -1,8 +1,8 @@
-"""Options and status of a mix: the MP4 file that is made from the files of a recording after the recording has ended."""
+"""Options and status of a mix: the one file that is made from the files of a recording after the recording has ended."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, get_args
 
 from msgspec import Meta
 
@@ -13,6 +13,13 @@ Layout = Literal["grid", "speaker", "audio"]
 LayoutOrNone = Literal["none", "grid", "speaker", "audio"]
 MixState = Literal["starting", "recording", "mixing", "complete", "failed", "aborted"]
 H264Profile = Literal["baseline", "main", "high"]
+Format = Literal["mp4", "ogg", "mp3"]
+"""File format of a mix, which is also the suffix of its name."""
+Channels = Annotated[
+    Literal["mixed", "agent", "alternate"],
+    Meta(description="`agent`: agents left, all others right. `alternate`: participants left and right in turn."),
+]
+Labels = Annotated[bool, Meta(description="Whether the tiles show names.")]
 
 DEFAULT_FILE: Final = "room.mp4"
 """Name of a mix in the folder of its recording."""
@@ -22,18 +29,28 @@ MIN_PIXELS: Final = 128
 MAX_PIXELS: Final = 3840
 """Maximum width and height of a mix, in pixels."""
 MAX_FPS: Final = 60
+FORMATS: Final[tuple[Format, ...]] = get_args(Format)
+OPUS_RATES: Final = (16000, 24000, 48000)
+MIN_SEPARATE_OPUS_KBPS: Final = 64
+"""Minimum bitrate of OGG with separate channels. At low bitrates, Opus mixes the channels into each other."""
+MP3_KBPS: Final = (32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320)
+LOW_RATE_MP3_KBPS: Final = (16, 24, 32, 40, 48, 56, 64, 80, 96, 112, 128, 144, 160)
+"""Bitrates that MP3 has below 32 kHz."""
 
 Pixels = Annotated[int, Meta(ge=MIN_PIXELS, le=MAX_PIXELS, multiple_of=2)]
 
 
 class Mp4Options(Result, forbid_unknown_fields=True):
-    """Name and encoding of the MP4 file of a recording."""
+    """Name and encoding of the mix of a recording."""
+
+    # Nodes of release 0.3 reject a replica with an unknown field here, so further options are fields of `Mix`.
 
     file: Annotated[
         str,
         Meta(
             max_length=512,
-            description="Path below `recording.folder`, ending in `.mp4`. If the file exists, the new one gets a number. "
+            description="Path below `recording.folder`, ending in `.mp4`, `.ogg` or `.mp3`. "
+            "If the file exists, the new one gets a number. "
             "Default: `room.mp4` in the folder of the recording.",
         ),
     ] = ""
@@ -67,16 +84,45 @@ class Mix(Result):
     bytes: int = 0
     first_media: Annotated[float, Meta(description="Time that the beginning of the file shows.")] = 0.0
     seconds: Annotated[float, Meta(description="Duration of the file.")] = 0.0
+    channels: Channels = "mixed"
+    labels: Labels = True
 
     @property
     def is_final(self) -> bool:
         return self.state in ("complete", "failed", "aborted")
 
 
+def default_file(format: Format) -> str:
+    return DEFAULT_FILE.removesuffix("mp4") + format
+
+
+def format_of(file: str) -> Format:
+    """Return the format that the suffix of a file name selects. Any other name gives MP4."""
+    return next((format for format in FORMATS if file.lower().endswith(f".{format}")), "mp4")
+
+
+def encoding_problem(format: Format, layout: Layout, options: Mp4Options, channels: Channels) -> tuple[str, str] | None:
+    """Return an option that cannot take effect, by its path in the admin API, and the reason. Return None if all can."""
+    if format != "mp4" and layout != "audio":
+        return "mix", f"{format.upper()} has no video, and needs the layout audio"
+    if layout == "audio" and not options.audio:
+        return "mp4.audio", "the layout audio needs audio"
+    if channels != "mixed" and not options.audio:
+        return "channels", "separate channels need audio"
+    if format == "ogg" and options.sample_rate not in OPUS_RATES:
+        return "mp4.sampleRate", f"the sample rate of OGG must be one of {OPUS_RATES}"
+    if format == "ogg" and channels != "mixed" and options.audio_kbps < MIN_SEPARATE_OPUS_KBPS:
+        return "mp4.audioKbps", f"separate channels in OGG need at least {MIN_SEPARATE_OPUS_KBPS} kbit/s"
+    bitrates = MP3_KBPS if options.sample_rate >= 32000 else LOW_RATE_MP3_KBPS
+    if format == "mp3" and options.audio_kbps not in bitrates:
+        return "mp4.audioKbps", f"the bitrate of MP3 at {options.sample_rate} Hz must be one of {bitrates}"
+    return None
+
+
 def file_problem(file: str) -> str:
     """Return why a path cannot name a mix below the folder of the recordings, or an empty string if it can."""
-    if not file.endswith(".mp4"):
-        return "must end in .mp4"
+    if not file.endswith(f".{format_of(file)}"):
+        return "must end in .mp4, .ogg or .mp3"
     if not file.isprintable():
         return "must not contain control characters"
     for part in file.split("/"):

@@ -1,4 +1,4 @@
-"""The files of a recording become one MP4 file that shows and sounds like the call."""
+"""The files of a recording become one file that shows and sounds like the call."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from harness.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video
+from harness.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
 from palaver.cli.app import build_app
 from palaver.client.file_repair import repair_file
-from palaver.client.mixing.labels import label_text
 from palaver.client.mixing.layout import MAX_TILES, arrange
 from palaver.client.mixing.mixer import NothingRecorded, mix_recording
 from palaver.client.recording import RecordingError
@@ -95,6 +94,7 @@ def test_grid_layout_of_a_mixed_recording_follows_joins_mutes_screen_shares_and_
     assert shares(5.5) == pytest.approx([1, 0, 0], abs=0.1)
 
 
+@needs_fonts
 def test_each_video_tile_of_a_mixed_recording_shows_the_participant_name(grid: Mp4) -> None:
     white = grid.picture(1.5).min(axis=2) > 170
     assert white[124:136, :40].any() and white[124:136, 160:200].any()
@@ -158,7 +158,7 @@ def test_recording_mixer_reads_recordings_of_release_0_2_and_names_damaged_files
     for identity, color in ("alice", RED), ("bob", BLUE), ("carol", GREEN):
         write_file(folder, LiveStream("", identity, "", "camera", True), "VP8", encoded_video("VP8", color, 0, 1), [])
     (finish(folder, 1) / "carol.webm").write_bytes(b"no media")
-    result = mix_recording(tmp_path, tmp_path / "room.mp4", "grid", SMALL)
+    result = mix_recording(tmp_path, tmp_path / "room.mp4", "grid", SMALL, labels=False)
     assert [Mp4(Path(result.path)).share(color, 0.5) for color in (RED, BLUE)] == pytest.approx([0.25] * 2, abs=0.05)
     assert [message.partition(":")[0] for message in result.missing] == ["carol.webm cannot be read"]
 
@@ -199,6 +199,92 @@ def test_video_tiles_of_a_mixed_recording_stay_inside_the_frame_and_do_not_overl
             assert covered.max() == 1
 
 
-@pytest.mark.parametrize(("name", "label"), [("Zoë Weiß", "ZOE WEISS"), ("", "USER-7"), ("山田 太郎", "USER-7")])
-def test_video_tile_label_shows_the_user_id_if_the_font_cannot_render_the_name(name: str, label: str) -> None:
-    assert label_text(name, "user-7") == label
+@pytest.fixture
+def keeps_priority(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep `palaver mix` from lowering the priority of the test's process."""
+    monkeypatch.setattr("os.nice", lambda increment: 0)
+
+
+def run_command(folder: Path, target: Path, *options: str) -> tuple[Mp4, list[str]]:
+    """Run `palaver mix`, and return the file and the messages about what the file lacks."""
+    result = CliRunner().invoke(build_app(), ["mix", str(folder), "--to", str(target), "--json", *options])
+    assert result.exit_code == 0, result.output
+    return Mp4(target), json.loads(result.stdout.splitlines()[-1])["missing"]
+
+
+@pytest.mark.usefixtures("keeps_priority")
+def test_mix_has_no_labels_on_request(call: Path, tmp_path: Path) -> None:
+    mp4, missing = run_command(call, tmp_path / "a.mp4", "--no-labels", "--mp4", '{"width":320,"height":180,"fps":2}')
+    assert (mp4.share(RED, 0.5), missing) == (1, [])
+
+
+def test_mix_without_pango_has_no_labels_and_says_what_to_install(
+    call: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("palaver.client.mixing.labels.LIBRARY", str(tmp_path / "absent.so"))
+    result = mix_recording(call, tmp_path / "a.mp4", "grid", SMALL)
+    assert Mp4(Path(result.path)).share(RED, 0.5) == 1
+    assert result.missing == ["the tiles have no names: install Pango (libpangocairo-1.0-0 in Debian) and fonts"]
+
+
+@pytest.mark.usefixtures("keeps_priority")
+@pytest.mark.parametrize(("suffix", "codec"), [("ogg", "opus"), ("mp3", "mp3float")])
+@pytest.mark.parametrize(
+    ("channels", "left", "right"),
+    [("mixed", [1, 1, 1], [1, 1, 1]), ("agent", [0, 1, 0], [1, 0, 1]), ("alternate", [1, 0, 1], [0, 1, 0])],
+)
+def test_audio_file_has_each_participant_on_the_requested_channels(
+    tmp_path: Path, suffix: str, codec: str, channels: str, left: list[int], right: list[int]
+) -> None:
+    folder, tones = RecordingFolder(tmp_path, "room", 0), (400, 1000, 1700)
+    streams = [LiveStream(name, name, "", "camera", False, name == "agent") for name in ("caller", "agent", "guest")]
+    folder.add_scene(0, streams)
+    for number, (stream, hertz) in enumerate(zip(streams, tones, strict=True)):
+        write_file(folder, stream, "", [], encoded_tone(hertz, number / 10, 1))
+    file, missing = run_command(finish(folder, 1), tmp_path / f"call.{suffix}", "--channels", channels)
+    assert (file.container, file.codecs, missing) == (suffix, [codec], [])
+    volumes = [file.volume(hertz, 0.3, 0.9, channel) / 0.3 for channel in (0, 1) for hertz in tones]
+    assert volumes == pytest.approx(left + right, abs=0.08)
+
+
+def test_mix_with_a_channel_for_agents_says_if_there_was_no_agent(call: Path, tmp_path: Path) -> None:
+    result = mix_recording(call, tmp_path / "a.ogg", "audio", Mp4Options(sample_rate=16000), channels="agent")
+    assert result.missing == ["the left channel is silent, because the recording names no agent"]
+
+
+def test_mix_command_refuses_video_in_an_audio_format(call: Path, tmp_path: Path) -> None:
+    result = CliRunner().invoke(build_app(), ["mix", str(call), "--to", str(tmp_path / "a.mp3"), "--layout", "grid"])
+    assert result.exit_code == 2 and "MP3 has no video" in result.output
+
+
+@pytest.mark.parametrize("burst", [1, 3])
+def test_lost_audio_packets_leave_no_holes_in_a_mix(tmp_path: Path, burst: int) -> None:
+    folder = RecordingFolder(tmp_path, "room", 0)
+    received = [packet for number, packet in enumerate(encoded_tone(400, 0, 3)) if number % 20 < 20 - burst]
+    write_file(folder, ALICE, "", [], received + encoded_tone(400, 4, 4.2))
+    mp4 = mix(finish(folder, 5), "audio")
+    assert min(mp4.volume(400, start / 100, (start + 1) / 100) for start in range(5, 295)) > 0.1
+    assert mp4.volume(400, 3.05, 3.95) < 0.001, "a muted microphone stays silent"
+
+
+@pytest.mark.parametrize(("silent", "screens"), [(7, [SCREEN]), (MAX_TILES, [])])
+def test_crowded_grid_shows_the_speaker_and_the_presenter(
+    tmp_path: Path, silent: int, screens: list[LiveStream]
+) -> None:
+    folder = RecordingFolder(tmp_path, "room", 0)
+    others = [LiveStream(str(number), str(number), "", "camera", True) for number in range(silent)]
+    folder.add_scene(0, [*others, BOB, ALICE, *screens])
+    write_file(folder, others[0], "", [], encoded_tone(400, 0, 0.4))
+    write_file(folder, BOB, "VP8", encoded_video("VP8", BLUE, 0, 1), [])
+    write_file(folder, ALICE, "VP8", encoded_video("VP8", RED, 0, 1), encoded_tone(400, 0.6, 1))
+    mp4 = mix(finish(folder, 1))
+    assert mp4.share(RED, 0.3) == 0 and mp4.share(RED, 0.7) > 0.01
+    assert (mp4.share(BLUE, 0.7) > 0.01) == bool(screens)
+
+
+def test_recording_mixer_reads_the_scenes_of_release_0_3(tmp_path: Path) -> None:
+    folder = RecordingFolder(tmp_path, "room", 0)
+    write_file(folder, ALICE, "VP8", encoded_video("VP8", RED, 0, 1), [])
+    scene = '{"at":0.0,"streams":[{"id":"a","identity":"alice","name":"","source":"camera","hasVideo":true}]}'
+    (finish(folder, 1) / "scenes.jsonl").write_text(scene)
+    assert mix(tmp_path).share(RED, 0.5) > 0.9

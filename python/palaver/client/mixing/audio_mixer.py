@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from av import AudioFrame
 from av.error import BlockingIOError, EOFError
 from av.filter import Graph
 
-from palaver.client.mixing.stream_reader import RATE, SAMPLE_BYTES, Channels
+from palaver.client.mixing.audio_decoder import RATE, SAMPLE_BYTES
 
+Side = Literal["left", "right"]
+
+PANS: Final[dict[Side, str]] = {"left": "stereo|c0=0.5*c0+0.5*c1", "right": "stereo|c1=0.5*c0+0.5*c1"}
+"""Arguments of FFmpeg's filter `pan` that move both channels to one side."""
 TIME_BASE: Final = Fraction(1, RATE)
 LEVEL_STEP: Final = 97
 """Distance of the samples from which a level is estimated. A prime number, so that a tone is not sampled at one phase."""
@@ -24,14 +28,14 @@ class _Filter:
         self._graph: Any = Graph()
         self._graph.threads = 1
         self._inputs = [
-            self._graph.add_abuffer(format="fltp", sample_rate=RATE, layout="stereo", time_base=TIME_BASE)
+            self._graph.add_abuffer(format="flt", sample_rate=RATE, layout="stereo", time_base=TIME_BASE)
             for _ in range(inputs)
         ]
         node = self._graph.add(name, arguments)
         for index, source in enumerate(self._inputs):
             source.link_to(node, 0, index)
         self._output: Any = self._graph.add("abuffersink")
-        node.link_to(self._output)
+        self._graph.link_nodes(node, self._graph.add("aformat", "sample_fmts=flt"), self._output)
         self._graph.configure()
         self._position = 0
 
@@ -55,12 +59,14 @@ class AudioMixer:
     def __init__(self) -> None:
         self._adders: dict[int, _Filter] = {}
         """Filters that add their inputs, by the number of inputs."""
+        self._panners = {side: _Filter(1, "pan", arguments) for side, arguments in PANS.items()}
         self._limiter = _Filter(1, "alimiter", "limit=0.95:level=false:latency=true")
 
-    def mix(self, blocks: Sequence[Channels], samples: int) -> Iterator[AudioFrame]:
-        """Yield the sum of blocks that each have `samples` samples, or silence if there is no block."""
-        silence = bytearray(samples * SAMPLE_BYTES)
-        frames = [_frame(block) for block in blocks or [(silence, silence)]]
+    def mix(self, blocks: Sequence[tuple[bytearray, Side | None]], samples: int) -> Iterator[AudioFrame]:
+        """Yield the sum of blocks that each have `samples` samples, or silence. A block with a side is heard only there."""
+        frames: list[AudioFrame] = []
+        for block, side in blocks or [(bytearray(samples * SAMPLE_BYTES), None)]:
+            frames += self._panners[side].process([_frame(block)]) if side else [_frame(block)]
         if (count := len(frames)) > 1:
             if count not in self._adders:
                 self._adders[count] = _Filter(count, "amix", f"inputs={count}:normalize=false")
@@ -73,15 +79,15 @@ class AudioMixer:
         return self._limiter.process([None])
 
 
-def level(block: Channels) -> float:
+def level(block: bytearray) -> float:
     """Return the approximate mean amplitude of a block, where 1 is full scale."""
-    samples = memoryview(block[0]).cast("f")[::LEVEL_STEP]
+    samples = memoryview(block).cast("f")[::LEVEL_STEP]
     return sum(map(abs, samples)) / len(samples)
 
 
-def _frame(block: Channels) -> AudioFrame:
-    frame = AudioFrame("fltp", "stereo", len(block[0]) // SAMPLE_BYTES)
+def _frame(block: bytearray) -> AudioFrame:
+    frame = AudioFrame("flt", "stereo", len(block) // SAMPLE_BYTES)
     frame.sample_rate = RATE
-    for plane, channel in zip(frame.planes, block, strict=True):
-        plane.update(bytes(channel).ljust(plane.buffer_size, b"\0"))
+    (plane,) = frame.planes
+    plane.update(bytes(block).ljust(plane.buffer_size, b"\0"))
     return frame

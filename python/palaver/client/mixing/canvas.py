@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from av import VideoFrame
 from av.video.reformatter import VideoReformatter
 
-from palaver.client.mixing.labels import label_text, render_label
 from palaver.client.mixing.layout import Box
 from palaver.client.recording_folder import LiveStream
 
@@ -17,16 +16,15 @@ PLACEHOLDER: Final = 48
 """Luma of a tile without video."""
 NO_COLOR: Final = 128
 """Chroma of black, white and grey."""
-LINES_PER_FONT_PIXEL: Final = 150
-"""Height of a tile, in pixels, for which the font grows by one step."""
+
+RenderLabel = Callable[[LiveStream, int, int], VideoFrame | None]
+"""Function that returns the label of a stream, if any, for a tile of a width and height."""
 
 
 class _Tile:
-    def __init__(self, stream: LiveStream, box: Box) -> None:
+    def __init__(self, box: Box) -> None:
         self.box = box
-        self.text = label_text(stream.name, stream.identity)
-        self.label: list[bytes] = []
-        """Luma rows of the name."""
+        self.label: VideoFrame | None = None
         self.area: Box | None = None
         """Part of `box` that the video or the placeholder covers. None until the tile is drawn."""
         self.frame: VideoFrame | None = None
@@ -36,7 +34,8 @@ class _Tile:
 class Canvas:
     """Picture in YUV 4:2:0 that is kept between frames, so that only the tiles with a new video frame are drawn."""
 
-    def __init__(self, width: int, height: int) -> None:
+    def __init__(self, width: int, height: int, render_label: RenderLabel | None) -> None:
+        self._render_label = render_label
         self._box = Box(0, 0, width, height)
         self._strides = [plane.line_size for plane in VideoFrame(width, height, "yuv420p").planes]
         self._planes = [bytearray(stride * (height >> bool(index))) for index, stride in enumerate(self._strides)]
@@ -45,7 +44,7 @@ class Canvas:
 
     def set_layout(self, boxes: Mapping[LiveStream, Box]) -> None:
         if boxes != {stream: tile.box for stream, tile in self._tiles.items()}:
-            self._tiles = {stream: _Tile(stream, box) for stream, box in boxes.items()}
+            self._tiles = {stream: _Tile(box) for stream, box in boxes.items()}
             self._fill(self._box, BLACK)
 
     def draw(self, stream: LiveStream, frame: VideoFrame | None) -> None:
@@ -56,15 +55,14 @@ class Canvas:
         area = tile.box.fit(16, 9) if frame is None else tile.box.fit(frame.width, frame.height)
         if area != tile.area:
             self._fill(tile.box, BLACK)
-            label = render_label(tile.text, min(3, 1 + area.height // LINES_PER_FONT_PIXEL), area.width)
-            tile.label = label if len(label) <= area.height else []
+            tile.label = self._render_label(stream, area.width, area.height) if self._render_label else None
         tile.area, tile.frame = area, frame
         if frame is None:
             self._fill(area, PLACEHOLDER)
         else:
             self._copy(tile.scaler.reformat(frame, area.width, area.height, "yuv420p", threads=1), area)
-        if tile.label:
-            self._draw_label(tile.label, area)
+        if label := tile.label:
+            self._copy(label, Box(area.x, area.y + area.height - label.height, label.width, label.height))
 
     def to_frame(self) -> VideoFrame:
         frame = VideoFrame(self._box.width, self._box.height, "yuv420p")
@@ -78,14 +76,6 @@ class Canvas:
             starts, width = self._rows(index, box)
             for start, offset in zip(starts, range(0, len(source), plane.line_size), strict=False):
                 target[start : start + width] = source[offset : offset + width]
-
-    def _draw_label(self, rows: list[bytes], area: Box) -> None:
-        """Draw a label into the lower left corner of an area."""
-        width, height = len(rows[0]) & ~1, len(rows) & ~1
-        box = Box(area.x, area.y + area.height - height, width, height)
-        self._fill(box, BLACK)
-        for start, row in zip(self._rows(0, box)[0], rows, strict=False):
-            self._planes[0][start : start + width] = row[:width]
 
     def _fill(self, box: Box, luma: int) -> None:
         for index, value in enumerate((luma, NO_COLOR, NO_COLOR)):

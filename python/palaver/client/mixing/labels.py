@@ -1,49 +1,121 @@
-"""Name labels for the tiles of a mix, in a built-in bitmap font, because PyAV's wheels cannot draw text."""
+"""Name labels for the tiles of a mix, drawn by the system's Pango, which shapes text and finds a font for each script.
+
+PyAV's wheels cannot draw text, and Pango's Python bindings have no wheels, so this module calls the library with ctypes.
+"""
 
 from __future__ import annotations
 
-import unicodedata
-from typing import Final
+import ctypes
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from ctypes import byref, c_char_p, c_double, c_int, c_void_p
+from functools import cache
+from typing import Any, Final
 
-GLYPH_WIDTH: Final = 5
-GLYPH_HEIGHT: Final = 7
-_FONT: Final = """
-A 0e11111f111111  B 1e11111e11111e  C 0e11101010110e  D 1e11111111111e  E 1f10101e10101f  F 1f10101e101010
-G 0e11101711110f  H 1111111f111111  I 0e04040404040e  J 0702020202120c  K 11121418141211  L 1010101010101f
-M 111b1515111111  N 11191513111111  O 0e11111111110e  P 1e11111e101010  Q 0e11111115120d  R 1e11111e141211
-S 0f10100e01011e  T 1f040404040404  U 1111111111110e  V 11111111110a04  W 11111115151b11  X 11110a040a1111
-Y 11110a04040404  Z 1f01020408101f  0 0e11131519110e  1 040c040404040e  2 0e11010204081f  3 1e01010e01011e
-4 02060a121f0202  5 1f101e0101110e  6 0608101e11110e  7 1f010204080808  8 0e11110e11110e  9 0e11110f01020c
-. 00000000000c0c  , 000000000c0408  - 0000001f000000  _ 0000000000001f  ' 04040800000000  @ 0e11171517100e
-( 02040808080402  ) 08040202020408  + 0004041f040400  / 01010204081010  : 000c0c000c0c00  ? 0e110102040004
-! 04040404040004  & 0c12140815120d  # 0a0a1f0a1f0a0a  Ø 0d12151515091e  Ł 1010141810101f  Æ 0f14141f141417
-"""
-"""Characters, each followed by its rows from the top. A row is a byte in hexadecimal, with the leftmost pixel in bit 4."""
-GLYPHS: Final = {
-    " ": bytes(GLYPH_HEIGHT),
-    **dict(zip(_FONT.split()[::2], map(bytes.fromhex, _FONT.split()[1::2]), strict=True)),
+from av import VideoFrame
+
+from palaver.client.recording_folder import LiveStream
+
+LIBRARY: Final = "libpangocairo-1.0.0.dylib" if sys.platform == "darwin" else "libpangocairo-1.0.so.0"
+FUNCTIONS: Final[dict[str, tuple[Any, ...]]] = {
+    "cairo_create": (c_void_p, c_void_p),
+    "cairo_destroy": (None, c_void_p),
+    "cairo_image_surface_create_for_data": (c_void_p, c_void_p, c_int, c_int, c_int, c_int),
+    "cairo_move_to": (None, c_void_p, c_double, c_double),
+    "cairo_paint": (None, c_void_p),
+    "cairo_set_source_rgb": (None, c_void_p, c_double, c_double, c_double),
+    "cairo_surface_destroy": (None, c_void_p),
+    "g_object_unref": (None, c_void_p),
+    "pango_cairo_font_map_get_default": (c_void_p,),
+    "pango_cairo_show_layout": (None, c_void_p, c_void_p),
+    "pango_font_description_free": (None, c_void_p),
+    "pango_font_description_from_string": (c_void_p, c_char_p),
+    "pango_font_map_create_context": (c_void_p, c_void_p),
+    "pango_layout_get_pixel_extents": (None, c_void_p, c_void_p, c_void_p),
+    "pango_layout_get_unknown_glyphs_count": (c_int, c_void_p),
+    "pango_layout_new": (c_void_p, c_void_p),
+    "pango_layout_set_ellipsize": (None, c_void_p, c_int),
+    "pango_layout_set_font_description": (None, c_void_p, c_void_p),
+    "pango_layout_set_text": (None, c_void_p, c_char_p, c_int),
+    "pango_layout_set_width": (None, c_void_p, c_int),
 }
-BACKGROUND: Final = 16
-TEXT: Final = 235
-"""Luma of the text. Video uses the range from 16 to 235 (ITU-R BT.601)."""
+"""Result type and argument types of each function of LIBRARY, and of the libraries that it loads."""
+PANGO_SCALE: Final = 1024
+PANGO_ELLIPSIZE_END: Final = 3
+CAIRO_FORMAT_RGB24: Final = 1
+MIN_FONT_PIXELS: Final = 8
+LINES_PER_FONT_PIXEL: Final = 32
+"""Height of a tile, in pixels, for which the font grows by one pixel."""
 
 
-def label_text(name: str, identity: str) -> str:
-    """Return a participant's name in the capitals of the font, or the identity if the font lacks most of the name."""
-    for text in name, identity:
-        letters = [char for char in unicodedata.normalize("NFKD", text).upper() if not unicodedata.combining(char)]
-        label = "".join(char if char in GLYPHS else "?" for char in letters).strip()
-        if 2 * label.count("?") < len(label.replace(" ", "")):
-            break
-    return label
+def render_label(
+    stream: LiveStream, tile_width: int, tile_height: int, report_missing: Callable[[str], Any]
+) -> VideoFrame | None:
+    """Return a participant's name in white on black, shortened to the tile, or None if it cannot be drawn or does not fit.
+
+    Only a participant without a name is labelled with the identity. The frame is in YUV 4:2:0.
+    """
+    pango = _load(LIBRARY)
+    if pango is None:
+        report_missing("the tiles have no names: install Pango (libpangocairo-1.0-0 in Debian) and fonts")
+        return None
+    words = (stream.name or stream.identity).split()
+    font_pixels = MIN_FONT_PIXELS + tile_height // LINES_PER_FONT_PIXEL
+    margin = font_pixels // 3
+    if not words or tile_width <= 2 * margin:
+        return None
+    with ExitStack() as cleanup:
+        layout = _create_layout(pango, " ".join(words), font_pixels, cleanup)
+        if unknown := pango.pango_layout_get_unknown_glyphs_count(layout):
+            report_missing(f"the fonts lack characters of the name {' '.join(words)!r}: install the Noto fonts")
+            if unknown >= sum(map(len, words)):  # Pango would draw only boxes
+                return None
+        pango.pango_layout_set_width(layout, (tile_width - 2 * margin) * PANGO_SCALE)
+        pango.pango_layout_set_ellipsize(layout, PANGO_ELLIPSIZE_END)
+        extents = (c_int * 4)()
+        pango.pango_layout_get_pixel_extents(layout, None, byref(extents))
+        left, _, width, height = extents  # right-to-left text is aligned to the right
+        width, height = min(tile_width, width + 2 * margin) & ~1, (height + 1) & ~1
+        return _draw(pango, layout, margin - left, width, height) if 0 < height <= tile_height else None
 
 
-def render_label(text: str, scale: int, max_width: int) -> list[bytes]:
-    """Return the luma rows of a label whose font pixels are squares of `scale` pixels. Omit characters beyond `max_width`."""
-    text = text[: max(0, (max_width // scale - 3) // (GLYPH_WIDTH + 1))]
-    if not text:
-        return []
-    rows = ["".join(f"{GLYPHS[char][row]:05b}0" for char in text) for row in range(GLYPH_HEIGHT)]
-    margin = ["0" * len(rows[0])] * 2
-    pixels = {"0": bytes([BACKGROUND]) * scale, "1": bytes([TEXT]) * scale}
-    return [b"".join(map(pixels.__getitem__, f"00{row}0")) for row in margin + rows + margin for _ in range(scale)]
+@cache
+def _load(name: str) -> ctypes.CDLL | None:
+    try:
+        library = ctypes.CDLL(name)
+    except OSError:
+        return None
+    for function_name, (result, *arguments) in FUNCTIONS.items():
+        function = getattr(library, function_name)
+        function.restype, function.argtypes = result, arguments
+    return library
+
+
+def _create_layout(pango: ctypes.CDLL, text: str, font_pixels: int, cleanup: ExitStack) -> int:
+    """Return a pointer to the layout of a plain text. The pointer is valid until `cleanup` is closed."""
+    context = pango.pango_font_map_create_context(pango.pango_cairo_font_map_get_default())
+    cleanup.callback(pango.g_object_unref, context)
+    layout: int = pango.pango_layout_new(context)
+    cleanup.callback(pango.g_object_unref, layout)
+    font = pango.pango_font_description_from_string(f"sans-serif {font_pixels}px".encode())
+    cleanup.callback(pango.pango_font_description_free, font)
+    pango.pango_layout_set_font_description(layout, font)
+    pango.pango_layout_set_text(layout, text.encode(errors="replace"), -1)
+    return layout
+
+
+def _draw(pango: ctypes.CDLL, layout: int, left: int, width: int, height: int) -> VideoFrame:
+    frame = VideoFrame(width, height, "bgr0" if sys.byteorder == "little" else "0rgb")
+    (plane,) = frame.planes
+    surface = pango.cairo_image_surface_create_for_data(
+        plane.buffer_ptr, CAIRO_FORMAT_RGB24, width, height, plane.line_size
+    )
+    context = pango.cairo_create(surface)
+    pango.cairo_paint(context)  # the initial source is black
+    pango.cairo_set_source_rgb(context, 1, 1, 1)
+    pango.cairo_move_to(context, left, 0)
+    pango.pango_cairo_show_layout(context, layout)
+    pango.cairo_destroy(context)
+    pango.cairo_surface_destroy(surface)
+    return frame.reformat(format="yuv420p", threads=1)

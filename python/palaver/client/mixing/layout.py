@@ -36,12 +36,13 @@ class Box(NamedTuple):
 
 
 class SpeakerSelector:
-    """Tracker of the current speaker, by the audio levels of the streams."""
+    """Tracker of the current and the recent speakers, by the audio levels of the streams."""
 
     def __init__(self) -> None:
         self.speaker = ""
         """Stream of the current speaker. Empty until somebody has spoken."""
-        self._challenger = ""
+        self.recent: tuple[str, ...] = ()
+        """Streams that have been the loudest, however briefly, from the latest to the earliest."""
         self._challenger_seconds = 0.0
 
     def update(self, levels: Mapping[str, float], seconds: float) -> None:
@@ -49,34 +50,49 @@ class SpeakerSelector:
         loudest = max(levels, key=levels.__getitem__, default="")
         if levels.get(loudest, 0) < SPEECH_LEVEL:
             return
-        if loudest != self._challenger:
-            self._challenger, self._challenger_seconds = loudest, 0.0
+        if loudest not in self.recent[:1]:
+            self.recent = loudest, *(id for id in self.recent if id != loudest)
+            self._challenger_seconds = 0.0
         self._challenger_seconds += seconds
         if not self.speaker or self._challenger_seconds >= SPEAKER_SECONDS:
             self.speaker = loudest
 
 
-def arrange(streams: Sequence[LiveStream], speaker: str | None, width: int, height: int) -> dict[LiveStream, Box]:
-    """Return the tile of each visible stream. Shared screens are large; without one, so is the `speaker` unless it is None."""
+def arrange(
+    streams: Sequence[LiveStream], speaker: str | None, width: int, height: int, recent: Sequence[str] = ()
+) -> dict[LiveStream, Box]:
+    """Return the tile of each visible stream. Shared screens are large; without one, so is the `speaker` unless it is None.
+
+    `recent` has the ids of the streams that have spoken, the latest first.
+    """
     cameras = [stream for stream in streams if stream.source == "camera"]
     large = [stream for stream in streams if stream.source == "screen" and stream.has_video][:MAX_TILES]
+    presenters = {stream.identity for stream in large}
     if not large and cameras and speaker is not None:
         large = [max(cameras, key=lambda stream: (stream.id == speaker, stream.has_video))]
         cameras.remove(large[0])
     if not large or not cameras:
-        return _grid(large or _most_relevant(cameras, speaker, MAX_TILES), Box(0, 0, width, height))
+        return _grid(large or _most_relevant(cameras, recent, presenters, MAX_TILES), Box(0, 0, width, height))
     if width >= height:
         side = _even(width * SIDE_SHARE)
         main, strip = Box(0, 0, width - side, height), Box(width - side, 0, side, height)
     else:
         side = _even(height * SIDE_SHARE)
         main, strip = Box(0, 0, width, height - side), Box(0, height - side, width, side)
-    return _grid(large, main) | _grid(_most_relevant(cameras, speaker, MAX_SIDE_TILES), strip)
+    return _grid(large, main) | _grid(_most_relevant(cameras, recent, presenters, MAX_SIDE_TILES), strip)
 
 
-def _most_relevant(cameras: list[LiveStream], speaker: str | None, count: int) -> list[LiveStream]:
-    """Return at most `count` streams in their original order, preferring the speaker and cameras that are on."""
-    chosen = sorted(cameras, key=lambda stream: (stream.id != speaker, not stream.has_video))[:count]
+def _most_relevant(
+    cameras: list[LiveStream], recent: Sequence[str], presenters: set[str], count: int
+) -> list[LiveStream]:
+    """Return at most `count` streams in their order: the latest speaker, presenters, earlier speakers, cameras that are on."""
+    ranks = {id: rank for rank, id in enumerate(recent)}
+
+    def priority(stream: LiveStream) -> tuple[float, ...]:
+        rank = ranks.get(stream.id, math.inf)
+        return rank > 0, stream.identity not in presenters, rank, not stream.has_video
+
+    chosen = sorted(cameras, key=priority)[:count]
     return [stream for stream in cameras if stream in chosen]
 
 

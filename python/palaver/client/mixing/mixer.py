@@ -1,4 +1,4 @@
-"""Mixer that turns the folder of a recording into one MP4 file with H.264 and AAC.
+"""Mixer that turns the folder of a recording into one file: MP4 with H.264 and AAC, OGG with Opus, or MP3.
 
 The mixer reads all files once, side by side, in blocks of BLOCK_SECONDS. Its time is proportional to the recorded media, and its
 memory to the number of simultaneous streams. The file begins with the first recorded media and ends with the last.
@@ -6,15 +6,16 @@ memory to the number of simultaneous streams. The file begins with the first rec
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import shutil
 import zlib
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from fractions import Fraction
-from itertools import count
+from itertools import count, cycle
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,10 +23,13 @@ import av
 from av.error import FFmpegError
 from msgspec import Struct
 
-from palaver.client.mixing.audio_mixer import AudioMixer, level
+from palaver.client.mixing.audio_decoder import RATE
+from palaver.client.mixing.audio_mixer import AudioMixer, Side, level
 from palaver.client.mixing.canvas import Canvas
+from palaver.client.mixing.cpu_pacer import CpuPacer
+from palaver.client.mixing.labels import render_label
 from palaver.client.mixing.layout import Box, SpeakerSelector, arrange
-from palaver.client.mixing.stream_reader import RATE, StreamReader
+from palaver.client.mixing.stream_reader import StreamReader
 from palaver.client.recording import RecordingError
 from palaver.client.recording_folder import (
     INDEX,
@@ -36,7 +40,8 @@ from palaver.client.recording_folder import (
     read_index,
     read_scenes,
 )
-from palaver.protocol.mixes import Layout, Mp4Options
+from palaver.observe.cpu_usage import CpuQuotas
+from palaver.protocol.mixes import Channels, Format, Layout, Mp4Options, format_of
 
 BLOCK_SAMPLES: Final = RATE // 5
 BLOCK_SECONDS: Final = BLOCK_SAMPLES / RATE
@@ -44,6 +49,7 @@ REPORT_BLOCKS: Final = 25
 """Number of blocks after which progress is reported and the free disk space is checked."""
 BT_601: Final = "smpte170m"
 """FFmpeg's name for the color matrix of WebRTC video. Without the tag, players assume BT.709 for large pictures."""
+AUDIO_ENCODERS: Final[dict[Format, str]] = {"mp4": "aac", "ogg": "libopus", "mp3": "libmp3lame"}
 
 
 class NothingRecorded(RecordingError):
@@ -66,9 +72,13 @@ def mix_recording(
     layout: Layout,
     options: Mp4Options,
     report_progress: Callable[[float], None] = lambda part: None,
+    *,
+    channels: Channels = "mixed",
+    labels: bool = True,
 ) -> MixResult:
     """Mix a recording into `target`, or into a numbered file beside it if `target` exists. Raise RecordingError.
 
+    The suffix of `target` selects the format, with which the options must have no `encoding_problem`.
     `report_progress` gets the part of the work that is done, from 0 to 1. The file gets its name only when it is complete.
     """
     try:
@@ -76,7 +86,8 @@ def mix_recording(
     except (OSError, ValueError) as error:
         raise RecordingError(f"{folder / INDEX} cannot be read: {getattr(error, 'strerror', error)}") from error
     missing = dict.fromkeys(index.missing)
-    files = [*_readable_files(folder, index.files, missing.setdefault)]
+    pacer = CpuPacer(CpuQuotas().read)
+    files = [*_readable_files(folder, index.files, missing.setdefault, pacer.pace)]
     if not files:
         raise NothingRecorded("; ".join(["the recording has no media", *missing]))
     job = f"{zlib.crc32(os.fsencode(folder.resolve() / target.name)):08x}"
@@ -85,8 +96,20 @@ def mix_recording(
         target.parent.mkdir(parents=True, exist_ok=True)
         for abandoned in target.parent.glob(f".{job}.*.part"):  # a killed mixer cannot clean up
             abandoned.unlink(missing_ok=True)
-        with av.open(str(partial), "w", format="mp4", container_options={"movflags": "+faststart"}) as output:
-            mixer = _Mixer(folder, files, output, layout, options, missing.setdefault)
+        format = format_of(target.name)
+        muxer_options = {"movflags": "+faststart"} if format == "mp4" else {}
+        with av.open(str(partial), "w", format=format, container_options=muxer_options) as output:
+            mixer = _Mixer(
+                folder,
+                files,
+                output,
+                layout=layout,
+                options=options,
+                channels=channels,
+                labels=labels,
+                pacer=pacer,
+                report_missing=missing.setdefault,
+            )
             for part in mixer.run():
                 if (free := shutil.disk_usage(target.parent).free) < RESERVED_BYTES:
                     raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
@@ -114,28 +137,38 @@ class _Mixer:
         folder: Path,
         files: list[RecordedFile],
         output: Any,
+        *,
         layout: Layout,
         options: Mp4Options,
+        channels: Channels,
+        labels: bool,
+        pacer: CpuPacer,
         report_missing: Callable[[str], Any],
     ) -> None:
         self.start = min(entry.start for entry in files)
         self._blocks = max(1, math.ceil((max(_end(entry) for entry in files) - self.start) / BLOCK_SECONDS))
         self.seconds = round(self._blocks * BLOCK_SECONDS, 3)
-        self._layout, self._options, self._output = layout, options, output
+        self._layout, self._options, self._output, self._pacer = layout, options, output, pacer
         by_stream: dict[str, list[RecordedFile]] = {}
         for entry in files:
             by_stream.setdefault(entry.stream or entry.file, []).append(entry)
-        self._readers = {id: StreamReader(folder, entries, report_missing) for id, entries in by_stream.items()}
+        self._readers = {
+            id: StreamReader(folder, entries, report_missing, pacer.pace) for id, entries in by_stream.items()
+        }
         self._scenes = deque(_scenes(folder, files))
+        self._sides = _sides(by_stream, self._scenes, channels)
+        if channels == "agent" and "left" not in self._sides.values():
+            report_missing("the left channel is silent, because the recording names no agent")
         self._streams: list[LiveStream] = []
         self._tiles: dict[LiveStream, Box] = {}
         self._speakers = SpeakerSelector()
-        self._arranged_for = ""
-        """Speaker for whom `_tiles` was computed."""
-        self._canvas = Canvas(options.width, options.height)
+        self._arranged_for = self._speakers.speaker, self._speakers.recent
+        """Speakers for whom `_tiles` was computed."""
+        render = functools.partial(render_label, report_missing=report_missing)
+        self._canvas = Canvas(options.width, options.height, render if labels else None)
         self._audio_mixer = AudioMixer()
         self._frames = 0
-        self._video = None if layout == "audio" else _add_video(output, options)
+        self._video = None if layout == "audio" else _add_video(output, options, pacer.threads)
         self._audio = _add_audio(output, options) if options.audio else None
 
     def run(self) -> Iterator[float]:
@@ -163,12 +196,14 @@ class _Mixer:
         blocks = {
             id: block for id, reader in self._readers.items() if (block := reader.audio_block(start, BLOCK_SAMPLES))
         }
-        if self._layout == "speaker":
+        if self._video:
             voices = (stream.id for stream in self._streams if stream.source == "camera" and stream.id in blocks)
             self._speakers.update({id: level(blocks[id]) for id in voices}, BLOCK_SECONDS)
         if self._audio:
-            for frame in self._audio_mixer.mix([*blocks.values()], BLOCK_SAMPLES):
+            placed = [(block, self._sides.get(id)) for id, block in blocks.items()]
+            for frame in self._audio_mixer.mix(placed, BLOCK_SAMPLES):
                 self._output.mux(self._audio.encode(frame))
+        self._pacer.pace()
 
     def _encode_picture(self, video: Any) -> None:
         # The middle of the frame's interval, so that jitter in a camera of the same rate does not drop frames.
@@ -177,28 +212,31 @@ class _Mixer:
         for stream in self._tiles:
             reader = self._readers.get(stream.id)
             self._canvas.draw(stream, reader.picture(time) if reader and stream.has_video else None)
+            self._pacer.pace()
         frame = self._canvas.to_frame()
         frame.pts, frame.time_base = self._frames, Fraction(1, self._options.fps)
         self._frames += 1
         self._output.mux(video.encode(frame))
+        self._pacer.pace()
 
     def _update_layout(self, time: float) -> None:
         previous = self._streams
         while self._scenes and self._scenes[0].at <= time:
             self._streams = self._scenes.popleft().streams
-        if self._streams is previous and self._speakers.speaker == self._arranged_for:
+        speakers = self._speakers.speaker, self._speakers.recent
+        if self._streams is previous and speakers == self._arranged_for:
             return
         with_video = {stream.id for stream in self._streams if stream.has_video}
         for stream in previous:
             if stream.id not in with_video and stream.id in self._readers:
                 self._readers[stream.id].forget_picture()
-        self._arranged_for = self._speakers.speaker
-        speaker = self._arranged_for if self._layout == "speaker" else None
-        self._tiles = arrange(self._streams, speaker, self._options.width, self._options.height)
+        self._arranged_for = speakers
+        speaker = self._speakers.speaker if self._layout == "speaker" else None
+        self._tiles = arrange(self._streams, speaker, self._options.width, self._options.height, self._speakers.recent)
         self._canvas.set_layout(self._tiles)
 
 
-def _add_video(output: Any, options: Mp4Options) -> Any:
+def _add_video(output: Any, options: Mp4Options, threads: int) -> Any:
     settings = {"preset": "veryfast", "profile": options.profile, "colorspace": BT_601}
     settings["g"] = str(max(1, round(options.key_frame_s * options.fps)))
     if kbps := options.video_kbps:
@@ -207,27 +245,44 @@ def _add_video(output: Any, options: Mp4Options) -> Any:
         settings["crf"] = "23"
     stream = output.add_stream("libx264", rate=options.fps, options=settings)
     stream.width, stream.height, stream.pix_fmt = options.width, options.height, "yuv420p"
+    stream.codec_context.thread_count = threads
     return stream
 
 
 def _add_audio(output: Any, options: Mp4Options) -> Any:
-    stream = output.add_stream("aac", rate=options.sample_rate)
+    stream = output.add_stream(AUDIO_ENCODERS[output.format.name], rate=options.sample_rate)
     stream.layout, stream.bit_rate = "stereo", options.audio_kbps * 1000
     return stream
 
 
+def _sides(by_stream: dict[str, list[RecordedFile]], scenes: Iterable[Scene], channels: Channels) -> dict[str, Side]:
+    """Return the side on which each stream is heard, or nothing if all streams keep both channels."""
+    if channels == "mixed":
+        return {}
+    if channels == "agent":
+        agents = {stream.id for scene in scenes for stream in scene.streams if stream.is_agent}
+        return {id: "left" if id in agents else "right" for id in by_stream}
+    first_files = sorted((entries[0] for entries in by_stream.values()), key=lambda entry: entry.start)
+    turns: Iterator[Side] = cycle(("left", "right"))
+    by_identity = dict(zip(dict.fromkeys(entry.identity for entry in first_files), turns, strict=False))
+    return {id: by_identity[entries[0].identity] for id, entries in by_stream.items()}
+
+
 def _readable_files(
-    folder: Path, files: list[RecordedFile], report_missing: Callable[[str], Any]
+    folder: Path, files: list[RecordedFile], report_missing: Callable[[str], Any], pace: Callable[[], None]
 ) -> Iterator[RecordedFile]:
     """Yield the files that can be opened, with their true lengths. After a crash, the index lacks the last seconds."""
     for entry in files:
+        pace()
         try:
             with av.open(str(folder / entry.file)) as file:
                 if file.duration is not None:
                     entry.seconds = file.duration / av.time_base
                 else:
-                    times = (float(packet.pts * packet.time_base) for packet in file.demux() if packet.pts)
-                    entry.seconds = max(times, default=0.0)
+                    entry.seconds = 0.0
+                    for packet in file.demux():
+                        pace()
+                        entry.seconds = max(entry.seconds, float((packet.pts or 0) * packet.time_base))
         except (FFmpegError, OSError) as error:
             report_missing(f"{entry.file} cannot be read: {error.strerror}")
         else:

@@ -11,36 +11,34 @@ import av
 from av import VideoFrame
 from av.error import FFmpegError
 
-from palaver.client.media_file import SILENCE, video_decoder
+from palaver.client.media_file import video_decoder
+from palaver.client.mixing.audio_decoder import RATE, SAMPLE_BYTES, AudioDecoder
 from palaver.client.recording_folder import RecordedFile
 
-RATE: Final = 48_000
-SAMPLE_BYTES: Final = 4
-"""Size of one sample of one channel, as the float that the Opus decoder returns."""
-MAX_JITTER_SAMPLES: Final = RATE * 40 // 1000
-"""Maximum distance of audio from its timestamp, in samples. Correcting smaller deviations would cause clicks."""
+DEMUXER_OPTIONS: Final = {"indexmem": "4096"}
+"""Limit of FFmpeg's index for seeking, in bytes. The index would grow with every audio packet, and a mix never seeks."""
 LINGER_SECONDS: Final = 1.0
 """Time for which a file stays open after its end, in seconds, so that a mix with one frame per second gets its last frame."""
-
-Channels = tuple[bytearray, bytearray]
-"""Samples of the left and the right channel."""
 
 
 class _FileReader:
     """Decoder of one file. Opens the file on demand. Times are seconds since the start of the recording."""
 
-    def __init__(self, folder: Path, entry: RecordedFile, report_missing: Callable[[str], None]) -> None:
+    def __init__(
+        self, folder: Path, entry: RecordedFile, report_missing: Callable[[str], None], pace: Callable[[], None]
+    ) -> None:
         self.entry = entry
         self.end = entry.start + entry.seconds
         self._path = folder / entry.file
         self._report_missing = report_missing
+        self._pace = pace
         # Each kind has its own demuxer, so that a long pause of the video does not pile up audio in memory.
-        self._video = self._decode("video")
-        self._audio = self._decode("audio")
+        self._video = self._decode_video()
+        self._audio = self._decode_audio()
         self._next_picture: tuple[float, VideoFrame] | None = None
-        self._samples: Channels = bytearray(), bytearray()
+        self._samples = bytearray()
         """Decoded audio that follows the last block."""
-        self._next_audio: tuple[float, Any] | None = None
+        self._next_audio: tuple[int, bytes] | None = None
 
     def newest_picture(self, time: float) -> VideoFrame | None:
         """Return the last video frame up to `time`, or None if there has been no frame since the previous call."""
@@ -52,48 +50,54 @@ class _FileReader:
             picture, self._next_picture = self._next_picture[1], None
         return picture
 
-    def audio_block(self, start: int, count: int) -> Channels | None:
+    def audio_block(self, start: int, count: int) -> bytearray | None:
         """Return `count` samples from the sample number `start`, or None for silence. Blocks must follow each other."""
-        left, right = self._samples
-        while len(left) < count * SAMPLE_BYTES:
+        samples, size = self._samples, count * SAMPLE_BYTES
+        while len(samples) < size:
             self._next_audio = self._next_audio or next(self._audio, None)
-            if self._next_audio is None or (position := round(self._next_audio[0] * RATE)) >= start + count:
+            if self._next_audio is None or self._next_audio[0] >= start + count:
                 break
-            frame, self._next_audio = self._next_audio[1], None
-            gap = position - start - len(left) // SAMPLE_BYTES
-            if gap < -MAX_JITTER_SAMPLES:
-                continue
-            silence = bytes(gap * SAMPLE_BYTES if gap > MAX_JITTER_SAMPLES else 0)
-            for channel, plane in (left, frame.planes[0]), (right, frame.planes[-1]):
-                channel += silence
-                channel += memoryview(plane)[: frame.samples * SAMPLE_BYTES]
-        if not left:
-            return None
-        size = count * SAMPLE_BYTES
-        self._samples = left[size:], right[size:]
-        return left[:size].ljust(size, b"\0"), right[:size].ljust(size, b"\0")
+            (position, decoded), self._next_audio = self._next_audio, None
+            gap = (position - start) * SAMPLE_BYTES - len(samples)
+            samples += bytes(gap) + decoded if gap > 0 else decoded[-gap:]
+        self._samples = samples[size:]
+        return samples[:size].ljust(size, b"\0") if samples else None
 
     def close(self) -> None:
         self._video.close()
         self._audio.close()
 
-    def _decode(self, kind: str) -> Generator[tuple[float, Any], None, None]:
-        """Yield the time and content of each frame. Skip damaged frames, and end where the file breaks off."""
+    def _decode_video(self) -> Generator[tuple[float, VideoFrame], None, None]:
+        """Yield each frame with its time. Skip damaged frames."""
+        decoder = video_decoder(self.entry.codec)
+        for packet in self._demux("video"):
+            if not decoder.is_open:
+                decoder.extradata = packet.stream.codec_context.extradata
+            try:
+                for frame in decoder.decode(packet):
+                    yield self.entry.start + float((frame.pts or 0) * packet.stream.time_base), frame
+            except FFmpegError:
+                self._report_missing(f"some video frames of {self.entry.file} cannot be decoded")
+
+    def _decode_audio(self) -> Generator[tuple[int, bytes], None, None]:
+        """Yield pieces of audio, each after the number of its first sample. Treat damaged packets as lost."""
+        decoder = AudioDecoder()
+        for packet in self._demux("audio"):
+            if packet.size:
+                time = self.entry.start + (packet.pts or 0) * float(packet.time_base)
+                try:
+                    yield from decoder.decode(bytes(packet), round(time * RATE))
+                except FFmpegError:
+                    self._report_missing(f"some audio frames of {self.entry.file} cannot be decoded")
+
+    def _demux(self, kind: str) -> Generator[Any, None, None]:
+        """Yield the packets of one kind, and end where the file breaks off."""
         try:
-            with av.open(str(self._path)) as file:
+            with av.open(str(self._path), container_options=DEMUXER_OPTIONS) as file:
                 for stream in getattr(file.streams, kind)[:1]:
-                    decoder = video_decoder(self.entry.codec) if kind == "video" else stream.codec_context
-                    decoder.extradata = stream.codec_context.extradata
                     for packet in file.demux(stream):
-                        if packet.size == len(SILENCE) and bytes(packet) == SILENCE:
-                            continue
-                        try:
-                            frames = decoder.decode(packet)
-                        except FFmpegError:
-                            self._report_missing(f"some {kind} frames of {self.entry.file} cannot be decoded")
-                            continue
-                        for frame in frames:
-                            yield self.entry.start + float((frame.pts or 0) * stream.time_base), frame
+                        self._pace()  # a camera that gets a tile late has many frames to catch up on
+                        yield packet
         except (FFmpegError, OSError) as error:
             self._report_missing(f"{self.entry.file} cannot be read to its end: {error.strerror}")
 
@@ -105,9 +109,15 @@ class StreamReader:
     another; the file that began last is used then.
     """
 
-    def __init__(self, folder: Path, files: Iterable[RecordedFile], report_missing: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        files: Iterable[RecordedFile],
+        report_missing: Callable[[str], None],
+        pace: Callable[[], None],
+    ) -> None:
         ordered = sorted(files, key=lambda entry: entry.start)
-        self._waiting = deque(_FileReader(folder, entry, report_missing) for entry in ordered)
+        self._waiting = deque(_FileReader(folder, entry, report_missing, pace) for entry in ordered)
         self._open: list[_FileReader] = []
         self._picture: VideoFrame | None = None
 
@@ -131,7 +141,7 @@ class StreamReader:
         """Drop the last frame, so that it does not reappear when the video is turned on again."""
         self._picture = None
 
-    def audio_block(self, start: int, count: int) -> Channels | None:
+    def audio_block(self, start: int, count: int) -> bytearray | None:
         """Return `count` samples from the sample number `start`, or None for silence."""
         blocks = [block for reader in self._open if (block := reader.audio_block(start, count))]
         if len(blocks) < 2:
@@ -139,7 +149,7 @@ class StreamReader:
         # The newer file takes over in the middle of a block.
         split = max(0, round(self._open[-1].entry.start * RATE) - start) * SAMPLE_BYTES
         older, newer = blocks[-2:]
-        return older[0][:split] + newer[0][split:], older[1][:split] + newer[1][split:]
+        return older[:split] + newer[split:]
 
     def close(self) -> None:
         for reader in self._open:
