@@ -246,14 +246,17 @@ class Admin:
         return self.call("DELETE", _room_path(room))
 
     def start_recording(self, room: str, **options: Any) -> dict[str, Any]:
-        """Start recording a room. `mix="grid"`, `"speaker"` or `"audio"` also gives one MP4 file, which `mp4` can describe."""
+        """Start recording a room. `mix="grid"`, `"speaker"` or `"audio"` also gives one file.
+
+        `format` (`"mp4"`, `"ogg"` or `"mp3"`), `channels`, `labels` and `mp4` describe that file.
+        """
         return self.call("POST", f"{_room_path(room)}/recording", options)
 
     def stop_recording(self, room: str) -> dict[str, Any]:
         return self.call("DELETE", f"{_room_path(room)}/recording")
 
     def mixes(self, **filters: str) -> list[dict[str, Any]]:
-        """Return the status of the recordings' MP4 files at all nodes, oldest first. Filters: `room`, `id`."""
+        """Return the status of the recordings' mixes at all nodes, oldest first. Filters: `room`, `id`."""
         return self._get_all_pages("mixes", "mixes", cluster="true", **filters)
 
     def _get_all_pages(self, path: str, field: str, **query: Any) -> list[dict[str, Any]]:

@@ -8,19 +8,23 @@ import os
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import av
 import msgspec
 import pytest
 from aiohttp import web
+from aiortc import RTCDtlsTransport
+from aiortc.rtp import RtpPacket, is_rtcp
 from livekit import api
 
 from harness.livekit.client import python_client
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
 from harness.livekit.server_sdks import http_url
 from harness.media import LOOPBACK
-from harness.mp4 import BLUE, GREEN, RED, Mp4
+from harness.mp4 import BLUE, GREEN, RED, Mp4, needs_fonts
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
@@ -28,8 +32,9 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from palaver.client import TestTone, connect
+from palaver.client.recording_folder import read_index
 from palaver.protocol.mixes import Mix, Mp4Options
-from palaver.server import Admin
+from palaver.server import Admin, AdminError
 
 YELLOW = 220, 220, 20
 SMALL = api.EncodingOptions(width=320, height=180, framerate=10)
@@ -61,6 +66,7 @@ def has_ended(info: api.EgressInfo) -> bool:
     return info.status >= api.EGRESS_COMPLETE
 
 
+@needs_fonts
 async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publishers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -141,6 +147,75 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
     assert min(mp4.share(color, mp4.seconds - 0.5) for color in (RED, BLUE, GREEN, YELLOW)) > 0.15
     volumes = {hertz: mp4.volume(hertz, 0, mp4.seconds) for hertz in (400, 1000, 2500)}
     assert min(volumes[400], volumes[1000]) > max(0.02, 5 * volumes[2500])
+
+
+async def test_livekit_egress_writes_an_ogg_with_the_agent_left_and_a_lossy_caller_right(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = RTCDtlsTransport._send_rtp
+
+    async def send_with_loss(transport: RTCDtlsTransport, data: bytes) -> None:
+        if is_rtcp(data) or RtpPacket.parse(data).sequence_number % 16:
+            await send(transport, data)
+
+    monkeypatch.setattr(RTCDtlsTransport, "_send_rtp", send_with_loss)
+    agent_token = api.AccessToken(KEY_ID, SECRET).with_identity("agent").with_kind("agent")
+    agent_token.with_grants(api.VideoGrants(room_join=True, room="room"))
+    async with (
+        running_node(doors={"livekit": True}, media=MEDIA, recording={"folder": str(tmp_path)}) as node,
+        connect(node.url, node.token("caller", "room"), addresses=LOOPBACK) as caller,
+        python_client() as agent,
+        egress_client(node) as egress,
+    ):
+        await agent.join(node.url.removesuffix("/v1"), agent_token.to_jwt())
+        await agent.run("speak", 10_000, 1000)
+        await caller.join("room")
+        await caller.publish(TestTone(400))
+        request = composite("call", audio_only=True, audio_mixing=api.DUAL_CHANNEL_AGENT)
+        request.file_outputs[0].file_type = api.OGG
+        id = (await egress.start_room_composite_egress(request)).egress_id
+        folder = tmp_path / id.removeprefix("EG_")
+        await wait_until((folder / "recording.json").exists, "the recorder has joined")
+        await wait_until(lambda: sum(file.seconds > 3 for file in read_index(folder).files) == 2, "both are recorded")
+        await egress.stop_egress(api.StopEgressRequest(egress_id=id))
+        info = await wait_for(egress, id, has_ended)
+
+    assert (info.status, info.details, info.file.location) == (api.EGRESS_COMPLETE, "", str(tmp_path / "call.ogg"))
+    assert (info.room_composite.audio_mixing, info.room_composite.file_outputs[0].file_type) == (
+        api.DUAL_CHANNEL_AGENT,
+        api.OGG,
+    )
+    ogg = Mp4(tmp_path / "call.ogg")
+    assert (ogg.container, ogg.codecs) == ("ogg", ["opus"])
+    for hertz, channel in (1000, 0), (400, 1):
+        assert ogg.volume(hertz, 0, ogg.seconds, channel) > max(
+            0.02, 10 * ogg.volume(hertz, 0, ogg.seconds, 1 - channel)
+        )
+    with av.open(str(folder / "caller.webm")) as file:
+        steps = [later - earlier for earlier, later in pairwise(packet.pts for packet in file.demux() if packet.size)]
+    gaps = [number for number, step in enumerate(steps) if step > 30]
+    assert 15 in [later - earlier for earlier, later in pairwise(gaps)], "all packets between two losses are recorded"
+
+
+async def test_admin_api_takes_the_format_channels_and_labels_of_a_mix(tmp_path: Path) -> None:
+    parts: dict[str, Any] = {"doors": {"livekit": True}, "http": {"admin_token": ADMIN_TOKEN}}
+    async with running_node(media=MEDIA, recording={"folder": str(tmp_path)}, **parts) as node:
+        admin = Admin("http://{}:{}".format(*node.node.http_address), ADMIN_TOKEN)
+        for room in "a", "b":
+            await call_api(node, server_token(roomCreate=True), "CreateRoom", api.CreateRoomRequest(name=room))
+        for options, reason in (
+            ({"mix": "grid", "format": "ogg"}, "OGG has no video"),
+            ({"format": "ogg", "mp4": {"file": "call.mp3"}}, "must end in .ogg"),
+            ({"format": "ogg", "channels": "agent", "mp4": {"audioKbps": 32}}, "at least 64"),
+            ({"labels": False}, "need a layout"),
+        ):
+            with pytest.raises(AdminError, match=reason):
+                await asyncio.to_thread(admin.start_recording, "a", **options)
+        audio = (await asyncio.to_thread(admin.start_recording, "a", format="mp3", channels="agent"))["mix"]
+        video = (await asyncio.to_thread(admin.start_recording, "b", mix="grid", labels=False))["mix"]
+    # Nodes of release 0.3 reject new fields in `mp4`.
+    assert (audio["layout"], audio["channels"], audio["mp4"]) == ("audio", "agent", {"file": f"{audio['id']}/room.mp3"})
+    assert (video["labels"], video["mp4"]) == (False, {})
 
 
 async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) -> None:

@@ -12,13 +12,16 @@ from palaver.admin.schemas import ListPage, ListQuery, QueryParams
 from palaver.admin.views import page
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
-from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
 from palaver.protocol.types import Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
     mp4: Mp4Options | None = None
+    format: Annotated[Format | None, Meta(description="Default: the suffix of `mp4.file`, or `mp4`.")] = None
+    channels: Channels = "mixed"
+    labels: Labels = True
 
 
 class StartRecordingResult(Result):
@@ -62,7 +65,14 @@ class RecordingsApi:
 
     def start(self, call: OperationCall) -> StartRecordingResult:
         room = self._administration.find_room(call.path["room"])
-        has_started = self._recordings.start(room, call.body.mix, call.body.mp4)
+        has_started = self._recordings.start(
+            room,
+            call.body.mix,
+            call.body.mp4,
+            format=call.body.format,
+            channels=call.body.channels,
+            labels=call.body.labels,
+        )
         return StartRecordingResult(has_started, room.recording.mix if has_started else None)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:

@@ -208,6 +208,7 @@ class MixManager:
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "palaver", "mix", str(folder), "--json", "--layout", mix.layout),
             *("--to", str(target), "--mp4", msgspec.json.encode(replace(mix.mp4, file="")).decode()),
+            *("--channels", mix.channels, "--labels" if mix.labels else "--no-labels"),
             stdin=DEVNULL,
             stdout=PIPE,
             stderr=STDOUT,

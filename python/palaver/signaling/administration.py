@@ -32,7 +32,17 @@ from palaver.protocol.methods.room_admin import (
     SetRole,
     SetRoleResult,
 )
-from palaver.protocol.mixes import LayoutOrNone, Mix, Mp4Options, file_problem
+from palaver.protocol.mixes import (
+    Channels,
+    Format,
+    LayoutOrNone,
+    Mix,
+    Mp4Options,
+    default_file,
+    encoding_problem,
+    file_problem,
+    format_of,
+)
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
@@ -515,15 +525,27 @@ class RecordingController:
     """Function that returns why the node cannot record now, or an empty string."""
     on_mix_requested: Callable[[Mix], None] = lambda mix: None
 
-    def start(self, room: Room, layout: LayoutOrNone | None = None, mp4: Mp4Options | None = None) -> bool:
+    def start(
+        self,
+        room: Room,
+        layout: LayoutOrNone | None = None,
+        mp4: Mp4Options | None = None,
+        *,
+        format: Format | None = None,
+        channels: Channels = "mixed",
+        labels: bool = True,
+    ) -> bool:
         """Start to record a room, and return False if it is recorded already.
 
-        `layout` and `mp4` describe the MP4 file that is made afterwards. Raise ProtocolError invalid_params, conflict or
+        The other arguments describe the mix that is made afterwards. Raise ProtocolError invalid_params, conflict or
         unavailable.
         """
-        layout = layout or self.settings.recording.mix
-        if mp4 is not None:
-            _check_mp4_options(layout, mp4)
+        has_options = bool(mp4 or format or channels != "mixed" or not labels)
+        mp4 = mp4 or Mp4Options()
+        format = format or format_of(mp4.file)
+        layout = layout or (self.settings.recording.mix if format == "mp4" else "audio")
+        if has_options:
+            _check_mix_options(format, layout, mp4, channels)
         if not self.settings.recording.folder:
             raise ProtocolError(
                 "unavailable", "recording is disabled on this node: recording.folder is not set", retry="never"
@@ -538,10 +560,12 @@ class RecordingController:
             raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
         now = self.wall()
         id = make_recording_id(room.id, now, self.sessions.new_id("")[-6:])
+        if format != format_of(mp4.file):
+            mp4 = replace(mp4, file=f"{id}/{default_file(format)}")
         mix = (
             None
             if layout == "none"
-            else Mix(id, room.id, room.log.epoch, layout, mp4 or Mp4Options(), "starting", now, now)
+            else Mix(id, room.id, room.log.epoch, layout, mp4, "starting", now, now, channels=channels, labels=labels)
         )
         self.sessions.index.record(room, id, mix)
         if mix is not None:
@@ -557,12 +581,14 @@ class RecordingController:
         return has_changed
 
 
-def _check_mp4_options(layout: LayoutOrNone, mp4: Mp4Options) -> None:
-    """Raise ProtocolError invalid_params if the options of a recording's MP4 file cannot take effect."""
+def _check_mix_options(format: Format, layout: LayoutOrNone, mp4: Mp4Options, channels: Channels) -> None:
+    """Raise ProtocolError invalid_params if the options of a recording's mix cannot take effect."""
     if layout == "none":
-        raise ProtocolError("invalid_params", "mp4 needs a layout in mix", path="$.mix")
-    if layout == "audio" and not mp4.audio:
-        raise ProtocolError("invalid_params", "the layout audio needs audio", path="$.mp4.audio")
+        raise ProtocolError("invalid_params", "mp4, format, channels and labels need a layout in mix", path="$.mix")
+    if conflict := encoding_problem(format, layout, mp4, channels):
+        raise ProtocolError("invalid_params", conflict[1], path=f"$.{conflict[0]}")
+    if mp4.file and format_of(mp4.file) != format:
+        raise ProtocolError("invalid_params", f"the file must end in .{format}", path="$.mp4.file")
     if mp4.file and (problem := file_problem(mp4.file)):
         raise ProtocolError("invalid_params", f"the file {problem}", path="$.mp4.file")
 

@@ -73,6 +73,24 @@ def test_livekit_egress_presets_and_advanced_options_set_the_mp4_encoding() -> N
 
 
 @pytest.mark.parametrize(
+    ("output", "fields", "file"),
+    [
+        ({"file_type": "OGG", "filepath": "call.ogg"}, {"layout": "speaker", "preset": "H264_720P_30"}, "call.ogg"),
+        ({"file_type": "MP3", "filepath": "call"}, {}, "call.mp3"),
+        ({"file_type": "OGG", "filepath": "call.mp4"}, {}, "call.ogg"),
+        ({"filepath": "call.mp3"}, {}, "call.mp3"),
+        ({"filepath": "call"}, {"advanced": {"audio_codec": "OPUS"}}, "call.ogg"),
+        ({"filepath": "call"}, {}, "call.mp4"),
+    ],
+)
+def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_the_codec(
+    output: dict[str, Any], fields: dict[str, Any], file: str
+) -> None:
+    body = body_of(output, audio_only=True, **fields)
+    assert body == {"mix": "audio", "mp4": body["mp4"] | {"file": file}}
+
+
+@pytest.mark.parametrize(
     ("fields", "named"),
     [
         ({"output": {"s3": {"bucket": "calls"}}}, "s3"),
@@ -83,6 +101,12 @@ def test_livekit_egress_presets_and_advanced_options_set_the_mp4_encoding() -> N
         ({"output": {"filepath": "a/../../call.mp4"}}, "filepath"),
         ({"output": {"filepath": "a\0.mp4"}}, "filepath"),
         ({"output": {"filepath": "long/" * 200}}, "filepath"),
+        ({"output": {"file_type": 99}}, "file_type"),
+        ({"output": {"file_type": "OGG"}, "audio_only": True, "advanced": {"audio_frequency": 44100}}, "frequency"),
+        ({"output": {"file_type": "MP3"}, "audio_only": True, "advanced": {"audio_bitrate": 500}}, "audio_bitrate"),
+        ({"output": {"file_type": "MP3"}, "audio_only": True, "advanced": {"audio_codec": "AAC"}}, "audio_codec"),
+        ({"audio_mixing": "DUAL_CHANNEL_AGENT", "video_only": True}, "audio_mixing"),
+        ({"audio_mixing": 99}, "audio_mixing"),
         ({"file_outputs": []}, "file_outputs"),
         ({"file": {"filepath": "second.mp4"}}, "file_outputs"),
         ({"stream_outputs": [{}]}, "stream_outputs"),

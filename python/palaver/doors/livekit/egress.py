@@ -1,4 +1,4 @@
-"""LiveKit's Egress service, with which an application's server records a room to an MP4 file.
+"""LiveKit's Egress service, with which an application's server records a room to one file.
 
 An egress is a recording with a mix (protocol/mixes.py). Each method calls the admin API. The methods for web pages, single
 participants, single tracks and streams are not implemented, and neither is UpdateLayout.

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from palaver.doors.livekit.ids import room_sid
-from palaver.protocol.mixes import DEFAULT_FILE, Mix, MixState
+from palaver.protocol.mixes import DEFAULT_FILE, Channels, Mix, MixState, format_of
 
 ID_PREFIX: Final = "EG_"
 """Prefix that turns the id of a recording into an egress id."""
@@ -23,6 +23,11 @@ STATES: Final[dict[MixState, tuple[str, str]]] = {
 """LiveKit's status, and the webhook that announces it, for each state of a mix."""
 ERROR_CODES: Final[dict[MixState, int]] = {"failed": 500, "aborted": 412}
 """HTTP status that describes the error of an egress, by the state of its mix."""
+AUDIO_MIXING: Final[dict[Channels, str]] = {
+    "mixed": "DEFAULT_MIXING",
+    "agent": "DUAL_CHANNEL_AGENT",
+    "alternate": "DUAL_CHANNEL_ALTERNATE",
+}
 
 
 def egress_info(mix: Mix) -> dict[str, Any]:
@@ -50,8 +55,9 @@ def egress_info(mix: Mix) -> dict[str, Any]:
             "roomName": mix.room,
             "layout": "" if mix.layout == "audio" else mix.layout,
             "audioOnly": mix.layout == "audio",
+            "audioMixing": AUDIO_MIXING[mix.channels],
             "videoOnly": not mix.mp4.audio,
-            "fileOutputs": [{"fileType": "MP4", "filepath": filepath}],
+            "fileOutputs": [{"fileType": format_of(filepath).upper(), "filepath": filepath}],
         },
         "error": mix.error,
         "errorCode": ERROR_CODES.get(mix.state, 0),

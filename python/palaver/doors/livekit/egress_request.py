@@ -13,11 +13,23 @@ import msgspec
 from livekit.protocol import egress as api
 from livekit.protocol import models
 
+from palaver.doors.livekit.egress_info import AUDIO_MIXING
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.protocol.mixes import Mp4Options, file_problem
+from palaver.protocol.mixes import Format, Layout, Mp4Options, encoding_problem, file_problem, format_of
 
-LAYOUTS: Final = {"": "grid", "grid": "grid", "grid-dark": "grid", "speaker": "speaker", "speaker-dark": "speaker"}
+LAYOUTS: Final[dict[str, Layout]] = {
+    "": "grid",
+    "grid": "grid",
+    "grid-dark": "grid",
+    "speaker": "speaker",
+    "speaker-dark": "speaker",
+}
 """Layout of a mix by LiveKit's name. The background of a mix is always dark."""
+FILE_TYPES: Final[dict[int, Format]] = {api.MP4: "mp4", api.OGG: "ogg", api.MP3: "mp3"}
+AUDIO_CODECS: Final[dict[int, Format]] = {models.AAC: "mp4", models.OPUS: "ogg", models.AC_MP3: "mp3"}
+"""Format of a mix for each audio codec."""
+SUFFIX: Final = re.compile(r"\.(mp4|ogg|mp3)\Z")
+CHANNELS: Final = {api.AudioMixing.Value(name): channels for channels, name in AUDIO_MIXING.items()}
 PROFILES: Final = {
     models.DEFAULT_VC: "main",
     models.H264_BASELINE: "baseline",
@@ -38,6 +50,10 @@ ADVANCED_OPTIONS: Final = {
     "audio_frequency": "sampleRate",
 }
 """Option of a mix for each field of `EncodingOptions` that has the same unit."""
+FIELDS: Final = {"channels": "audio_mixing"} | {
+    f"mp4.{name}": f"advanced.{field}" for field, name in ADVANCED_OPTIONS.items()
+}
+"""Field of LiveKit's request for each option of `startRecording`, for error messages."""
 
 
 def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgressRequest:
@@ -65,15 +81,23 @@ def recording_body(request: api.RoomCompositeEgressRequest, room: str, room_id: 
         _refuse(f"the layout {request.layout[:40]!r} is not supported, only grid and speaker")
     if request.audio_only and request.video_only:
         _refuse("audio_only and video_only exclude each other")
-    file = _file_name(_output_of(request), room, room_id, now)
+    if request.audio_mixing not in CHANNELS:
+        _refuse(f"the audio_mixing {request.audio_mixing} is not supported")
+    output = _output_of(request)
+    format = _format(request, output)
+    file = _file_name(output, format, room, room_id, now)
     mp4 = {"file": file, "audio": not request.video_only, **_encoding(request)}
     try:
-        msgspec.convert(mp4, Mp4Options)
+        options = msgspec.convert(mp4, Mp4Options)
     except msgspec.ValidationError as error:
         message, _, option = str(error).partition(" - at `$.")
-        fields = {name: f"advanced.{field}" for field, name in ADVANCED_OPTIONS.items()}
-        _refuse(f"{fields.get(option.rstrip('`'), 'filepath')} is not supported: {message}")
-    return {"mix": "audio" if request.audio_only else LAYOUTS[request.layout], "mp4": mp4}
+        _refuse(f"{FIELDS.get('mp4.' + option.rstrip('`'), 'filepath')} is not supported: {message}")
+    layout: Layout = "audio" if request.audio_only else LAYOUTS[request.layout]
+    channels = CHANNELS[request.audio_mixing]
+    if problem := encoding_problem(format, layout, options, channels):
+        _refuse(f"{FIELDS[problem[0]]} is not supported: {problem[1]}")
+    # The room's owner may be a node of release 0.3, which refuses `channels`.
+    return {"mix": layout, "mp4": mp4} | ({} if channels == "mixed" else {"channels": channels})
 
 
 def _output_of(request: api.RoomCompositeEgressRequest) -> api.EncodedFileOutput:
@@ -87,12 +111,28 @@ def _output_of(request: api.RoomCompositeEgressRequest) -> api.EncodedFileOutput
     # LiveKit Meet always sends `s3`, which is empty unless its operator has configured a bucket.
     if output.s3.ListFields():
         _refuse("s3 is not supported: leave the upload out, and the file is stored below recording.folder")
-    if output.file_type not in (api.DEFAULT_FILETYPE, api.MP4):
-        _refuse("file_type must be MP4; OGG and MP3 are not supported")
     return output
 
 
-def _file_name(output: api.EncodedFileOutput, room: str, room_id: str, now: datetime) -> str:
+def _format(request: api.RoomCompositeEgressRequest, output: api.EncodedFileOutput) -> Format:
+    """Return the format that the file type selects, or else the suffix of the path, or else the audio codec."""
+    codec = request.advanced.audio_codec
+    if output.file_type:
+        field, format = "file_type", FILE_TYPES.get(output.file_type)
+    elif SUFFIX.search(output.filepath):
+        field, format = "filepath", format_of(output.filepath)
+    else:
+        field, format = "advanced.audio_codec", AUDIO_CODECS.get(codec or models.AAC)
+    if format is None:
+        _refuse(f"{field} must select MP4, OGG or MP3")
+    if format != "mp4" and not request.audio_only:
+        _refuse(f"{field} selects {format.upper()}, which needs audio_only")
+    if codec and AUDIO_CODECS.get(codec) != format:
+        _refuse("advanced.audio_codec must be AAC for MP4, OPUS for OGG, and AC_MP3 for MP3")
+    return format
+
+
+def _file_name(output: api.EncodedFileOutput, format: Format, room: str, room_id: str, now: datetime) -> str:
     """Return the path below `recording.folder`, with LiveKit's templates filled in. An absolute path starts at that folder."""
     now = now.astimezone(UTC)
     values = {
@@ -104,12 +144,12 @@ def _file_name(output: api.EncodedFileOutput, room: str, room_id: str, now: date
     path = output.filepath.removeprefix("./").lstrip("/")
     if not path or path.endswith("/"):
         path += DEFAULT_NAME
-    if path.endswith((".ogg", ".mp3", ".webm")):
-        _refuse("filepath must name an MP4 file; OGG, MP3 and WebM are not supported")
-    path = re.sub(r"\{(room_name|room_id|time|utc)\}", lambda match: values[match[1]], path.removesuffix(".mp4"))
-    if problem := file_problem(f"{path}.mp4"):
+    if path.endswith(".webm"):
+        _refuse("filepath must name an MP4, OGG or MP3 file; WebM is not supported")
+    path = re.sub(r"\{(room_name|room_id|time|utc)\}", lambda match: values[match[1]], SUFFIX.sub("", path))
+    if problem := file_problem(f"{path}.{format}"):
         _refuse(f"filepath {problem}")
-    return f"{path}.mp4"
+    return f"{path}.{format}"
 
 
 def _encoding(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
@@ -124,8 +164,6 @@ def _encoding(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
     advanced = request.advanced
     if advanced.video_codec not in PROFILES:
         _refuse("advanced.video_codec must be H.264")
-    if advanced.audio_codec not in (models.DEFAULT_AC, models.AAC):
-        _refuse("advanced.audio_codec must be AAC")
     if advanced.depth not in (0, 24):
         _refuse("advanced.depth must be 24")
     options = {name: value for field, name in ADVANCED_OPTIONS.items() if (value := getattr(advanced, field))}

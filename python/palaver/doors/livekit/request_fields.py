@@ -51,8 +51,8 @@ REQUEST_FIELDS: Final = {
     # Egress; egress_request.py refuses the values that a node cannot honour
     "RoomEgress": Fields("room", refused="participant tracks"),
     "RoomCompositeEgressRequest": Fields(
-        "room_name layout audio_only video_only file file_outputs preset advanced",
-        refused="audio_mixing custom_base_url stream stream_outputs segments segment_outputs image_outputs webhooks",
+        "room_name layout audio_only audio_mixing video_only file file_outputs preset advanced",
+        refused="custom_base_url stream stream_outputs segments segment_outputs image_outputs webhooks",
     ),
     "EncodedFileOutput": Fields("file_type filepath s3", refused="gcp azure aliOSS", without_effect="disable_manifest"),
     "EncodingOptions": Fields(
