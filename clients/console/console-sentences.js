@@ -66,7 +66,7 @@ const SENTENCES = {
   guest_admitted: ({ actor, invitation }) => [actor, "let in", invitation?.guest],
   recording_started: () => ["", "The recording began"],
   recording_ended: ({ reason }) => ["", "The recording ended", "", quoted(reason)],
-  mix_updated: ({ mix }) => ["", "MP4 file of the recording:", mix?.state, quoted(mix?.error)],
+  mix_updated: ({ mix }) => ["", "Mix of the recording:", mix?.state, quoted(mix?.error)],
   job_failed: ({ job }) => ["", "The node gave up the agent", job?.agent, quoted(job?.error)],
   message_sent: ({ who, message }) =>
     [who, "said", typeof message?.data === "string" ? quoted(message.data) : `${message?.bytes} bytes`, `(${message?.topic})`],

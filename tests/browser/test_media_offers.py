@@ -5,18 +5,26 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import av
 import pytest
+from aiohttp import web
 
 from harness.browser import BrowserClient
+from harness.manual import code_blocks
 from harness.media import LOOPBACK, Reports
 from harness.meeting_page import ROOM, Meeting
 from harness.mp4 import Mp4
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.web_app import serve_application
+from harness.whip import WHIP_ENABLED, endpoint_url
 from palaver.client import connect
+from palaver.client.media_file import video_decoder
 from palaver.client.mixing.mixer import mix_recording
 from palaver.client.recording_folder import read_index
 from palaver.client.room_recorder import RoomRecorder
+from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.mixes import Mp4Options
+from palaver.signaling.administration import OPERATOR
 
 # `client.negotiate` offers what `client.pc` has, and returns which sections the node accepts.
 CONNECTION = """{
@@ -277,12 +285,36 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
     await bytes_per_frame(carl, 272)
 
 
-async def test_vp9_video_with_spatial_layers_is_recorded_and_mixed_into_a_composite(
-    meeting: Meeting, tmp_path: Path
+async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_at_full_size(meeting: Meeting) -> None:
+    node = await meeting.node(media={"engine": "native"}, doors=WHIP_ENABLED)
+    anna = await meeting.client("anna")
+    await anna.evaluate(CONNECTION)
+    await anna.evaluate(PUBLISH_SVC.replace("CODEC", "AV1"))
+    invitation = node.node.plane.administration.invite(ROOM, CreateInvitation(role="observer"), OPERATOR)
+    (text,) = code_blocks("docs/streaming.md", "html")
+    text = text.replace("https://call.example.org/whep/CODE", endpoint_url(node, f"/whep/{invitation.code}"))
+
+    async def serve_player(request: web.Request) -> web.Response:
+        return web.Response(text=text, content_type="text/html")
+
+    player = await meeting.open(await meeting.enter_context(serve_application(web.get("/", serve_player))))
+    ben = await meeting.join("ben", role="observer")
+    await ben.page.set_viewport_size({"width": 1920, "height": 1200})  # the size of a tile selects its layer
+    for page in player.page, ben.page:
+        await page.wait_for_function(
+            "() => [...document.querySelectorAll('video')].some((video) => video.videoHeight === 544)"
+        )
+
+
+@pytest.mark.parametrize("codec", ["VP9", "AV1"])
+async def test_video_with_spatial_layers_is_recorded_at_full_size_and_mixed_into_a_composite(
+    meeting: Meeting, tmp_path: Path, codec: str
 ) -> None:
     anna, ben = await two_connections(meeting, "native")
-    await anna.evaluate(PUBLISH_SVC.replace("CODEC", "VP9").replace("MODE", "L3T3_KEY"))
-    await ben.evaluate(WATCH.replace("PRODUCER", "camera"))
+    await anna.evaluate(PUBLISH_SVC.replace("CODEC", codec))
+    await ben.evaluate(
+        WATCH.replace("PRODUCER", "camera").replace("const accepted", ASK_FOR_DEPENDENCIES + "const accepted")
+    )
     await bytes_per_frame(ben, 544)
     node, reports = await meeting.node(), Reports()
     token = node.token("recorder", room=ROOM, recorder=True)
@@ -296,6 +328,10 @@ async def test_vp9_video_with_spatial_layers_is_recorded_and_mixed_into_a_compos
         await wait_until(has_top_layer, "a file with the top layer is begun")
         recorder.stop()
         await recording
+    with av.open(str(tmp_path / read_index(tmp_path).files[-1].file)) as file:
+        decoder = video_decoder(codec)
+        heights = [frame.height for packet in file.demux(video=0) for frame in decoder.decode(packet)]
+    assert heights[:3] == [544] * 3
     result = mix_recording(tmp_path, tmp_path / "room.mp4", "grid", Mp4Options(width=320, height=180, fps=5))
     assert result.missing == [], "every frame decodes"
     mp4 = Mp4(Path(result.path))

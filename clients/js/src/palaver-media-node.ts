@@ -73,6 +73,19 @@ function* sectionsFor(pc: RTCPeerConnection, locals: Local[]): Generator<{ local
   }
 }
 
+/** Methods of a transceiver that only some browsers have (WebRTC Extensions, "RTP header extension control"). */
+interface HeaderExtensionControl {
+  getHeaderExtensionsToNegotiate(): { uri: string }[];
+  setHeaderExtensionsToNegotiate?(extensions: { uri: string; direction?: string }[]): void;
+}
+
+/** Add a receiving section. Offer the dependency descriptor, without which the node sends only the lowest spatial layer of AV1. */
+function addReceiver(pc: RTCPeerConnection, kind: string): void {
+  const transceiver = pc.addTransceiver(kind, { direction: "recvonly" }) as RTCRtpTransceiver & HeaderExtensionControl;
+  transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map(
+    (extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+}
+
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
   #nameSuffix = "";
@@ -509,7 +522,7 @@ export class MediaNodeCall extends Call {
       this.#consumers.set(producer.id, consumer);
       return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
     });
-    for (const kind of missing) recv.pc.addTransceiver(kind, { direction: "recvonly" });
+    for (const kind of missing) addReceiver(recv.pc, kind);
     const [reply, offered] = await Promise.all([
       this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
     ]);
@@ -525,7 +538,7 @@ export class MediaNodeCall extends Call {
       if (result.error) this.#onRefused(items[index]?.producer ?? "", result.error);
       else if (result.mid != null && wasAnswered) mids.set(result.id, result.mid);
       else if (!mids.has(result.id)) {
-        recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
+        addReceiver(recv.pc, result.kind);
         needsOffer = true;
       }
     }

@@ -212,10 +212,10 @@ export class Admin {
     await this.call("POST", `${pathOf(room)}/participants/${encodeURIComponent(peer)}/subscriptions`, producers);
   }
 
-  /** Start recording a room. With `mix`, the recording also gives one MP4 file, which `mp4` can describe. */
+  /** Start recording a room. With `mix`, the recording also gives one file, which the other options describe. */
   async startRecording(
     room: string,
-    options: { mix?: "none" | Mix["layout"]; mp4?: Mp4Options } = {},
+    options: { mix?: "none" | Mix["layout"]; format?: "mp4" | "ogg" | "mp3"; mp4?: Mp4Options } & Pick<Mix, "channels" | "labels"> = {},
   ): Promise<{ changed: boolean; mix?: Mix }> {
     return this.call("POST", `${pathOf(room)}/recording`, options);
   }
@@ -224,7 +224,7 @@ export class Admin {
     return this.call("DELETE", `${pathOf(room)}/recording`);
   }
 
-  /** Return the status of the recordings' MP4 files at all nodes, oldest first. */
+  /** Return the status of the recordings' mixes at all nodes, oldest first. */
   async mixes(filters: { room?: string; id?: string } = {}): Promise<Mix[]> {
     return this.#listAll("mixes", "mixes", { cluster: "true", ...filters });
   }

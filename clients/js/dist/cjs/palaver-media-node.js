@@ -41,6 +41,10 @@ function* sectionsFor(pc, locals) {
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
+function addReceiver(pc, kind) {
+    const transceiver = pc.addTransceiver(kind, { direction: "recvonly" });
+    transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map((extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+}
 class MediaNodeCall extends palaver_call_js_1.Call {
     #nameSuffix = "";
     #generation = 0;
@@ -446,7 +450,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
         });
         for (const kind of missing)
-            recv.pc.addTransceiver(kind, { direction: "recvonly" });
+            addReceiver(recv.pc, kind);
         const [reply, offered] = await Promise.all([
             this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
         ]);
@@ -464,7 +468,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             else if (result.mid != null && wasAnswered)
                 mids.set(result.id, result.mid);
             else if (!mids.has(result.id)) {
-                recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
+                addReceiver(recv.pc, result.kind);
                 needsOffer = true;
             }
         }

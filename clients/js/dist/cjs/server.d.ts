@@ -106,18 +106,19 @@ export declare class Admin {
         subscribe?: string[];
         unsubscribe?: string[];
     }): Promise<void>;
-    /** Start recording a room. With `mix`, the recording also gives one MP4 file, which `mp4` can describe. */
+    /** Start recording a room. With `mix`, the recording also gives one file, which the other options describe. */
     startRecording(room: string, options?: {
         mix?: "none" | Mix["layout"];
+        format?: "mp4" | "ogg" | "mp3";
         mp4?: Mp4Options;
-    }): Promise<{
+    } & Pick<Mix, "channels" | "labels">): Promise<{
         changed: boolean;
         mix?: Mix;
     }>;
     stopRecording(room: string): Promise<{
         changed: boolean;
     }>;
-    /** Return the status of the recordings' MP4 files at all nodes, oldest first. */
+    /** Return the status of the recordings' mixes at all nodes, oldest first. */
     mixes(filters?: {
         room?: string;
         id?: string;

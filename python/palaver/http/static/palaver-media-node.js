@@ -49,6 +49,11 @@ function* sectionsFor(pc, locals) {
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
+/** Add a receiving section. Offer the dependency descriptor, without which the node sends only the lowest spatial layer of AV1. */
+function addReceiver(pc, kind) {
+    const transceiver = pc.addTransceiver(kind, { direction: "recvonly" });
+    transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map((extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+}
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
     #nameSuffix = "";
@@ -502,7 +507,7 @@ export class MediaNodeCall extends Call {
             return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
         });
         for (const kind of missing)
-            recv.pc.addTransceiver(kind, { direction: "recvonly" });
+            addReceiver(recv.pc, kind);
         const [reply, offered] = await Promise.all([
             this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
         ]);
@@ -522,7 +527,7 @@ export class MediaNodeCall extends Call {
             else if (result.mid != null && wasAnswered)
                 mids.set(result.id, result.mid);
             else if (!mids.has(result.id)) {
-                recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
+                addReceiver(recv.pc, result.kind);
                 needsOffer = true;
             }
         }
