@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -205,7 +205,7 @@ sim: $(VENV)/.release-core ## simulate clusters with many seeds and check their 
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
-soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors ## run all six soak tests
+soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors soak-mix ## run all seven soak tests
 
 soak-cluster: ## check the cluster's guarantees in random simulated histories (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
@@ -228,6 +228,9 @@ soak-agents: $(VENV)/.tools ## kill or freeze one of 20 agent workers every seco
 soak-doors: $(VENV)/.tools ## send expensive and random inputs to every entrance, and abandon 50,000 sessions at each
 	DOOR_ROUNDS=20 $(BIN)/pytest -q tests/properties/test_door_parsers.py tests/integration/test_entrance_bytes.py
 	$(BIN)/python tests/soak/doors.py $(ARGS)
+
+soak-mix: $(VENV)/.tools ## mix two hours of media whose clocks drift, and check lip sync and memory
+	$(BIN)/python tests/soak/mix.py $(ARGS)
 
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
