@@ -68,7 +68,7 @@ const SENTENCES = {
   recording_ended: ({ reason }) => ["", "The recording ended", "", quoted(reason)],
   recording_problem: ({ reason }) => ["", reason ? "The recording has a problem:" : "The problem of the recording is over", "", quoted(reason)],
   recording_finished: ({ mix }) => ["", "Files of the recording:", mix?.state, quoted(mix?.error)],
-  mix_updated: ({ mix }) => ["", "MP4 file of the recording:", mix?.state, quoted(mix?.error)],
+  mix_updated: ({ mix }) => ["", "Mix of the recording:", mix?.state, quoted(mix?.error)],
   job_failed: ({ job }) => ["", "The node gave up the agent", job?.agent, quoted(job?.error)],
   message_sent: ({ who, message }) =>
     [who, "said", typeof message?.data === "string" ? quoted(message.data) : `${message?.bytes} bytes`, `(${message?.topic})`],

@@ -12,7 +12,7 @@ from palaver.admin.schemas import ListPage, ListQuery, QueryParams
 from palaver.admin.views import page
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
-from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
@@ -21,6 +21,9 @@ from palaver.signaling.administration import OPERATOR, ModerationService, Record
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
     mp4: Mp4Options | None = None
     s3: Annotated[S3Store | None, Meta(description="Store for the result. Default: `recording.s3_bucket`.")] = None
+    format: Annotated[Format | None, Meta(description="Default: the suffix of `mp4.file`, or `mp4`.")] = None
+    channels: Channels = "mixed"
+    labels: Labels = True
 
 
 class StartRecordingResult(Result):
@@ -65,7 +68,15 @@ class RecordingsApi:
 
     def start(self, call: OperationCall) -> StartRecordingResult:
         room = self._administration.find_room(call.path["room"])
-        has_started = self._recordings.start(room, call.body.mix, call.body.mp4, call.body.s3)
+        has_started = self._recordings.start(
+            room,
+            call.body.mix,
+            call.body.mp4,
+            call.body.s3,
+            format=call.body.format,
+            channels=call.body.channels,
+            labels=call.body.labels,
+        )
         return StartRecordingResult(has_started, room.recording.mix if has_started else None)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:

@@ -80,7 +80,8 @@ class PartProcessor:
         if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
             raise PartFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
-        arguments = ("mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options)
+        arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
+        arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels"]
         report: dict[str, Any] = {"event": ""}
         last_text = ""
         async with _process("palaver", *arguments, stderr=STDOUT) as process:
