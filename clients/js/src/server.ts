@@ -31,6 +31,27 @@ export class BadSignature extends PalaverError {
   }
 }
 
+/** Bucket and credentials for the upload of one recording. Without `endpoint`, the store is Amazon S3. */
+export interface S3Store {
+  bucket: string;
+  endpoint?: string;
+  region?: string;
+  accessKey?: string;
+  secret?: string;
+  sessionToken?: string;
+  forcePathStyle?: boolean;
+  metadata?: Record<string, string>;
+  tagging?: string;
+  contentDisposition?: string;
+}
+
+export interface RecordingOptions extends Pick<Mix, "channels" | "labels"> {
+  mix?: "none" | Mix["layout"];
+  format?: "mp4" | "ogg" | "mp3";
+  mp4?: Mp4Options;
+  s3?: S3Store;
+}
+
 /** Refusal of an admin request. `status` is the HTTP status, and `reason` is stable. */
 export class AdminError extends PalaverError {
   constructor(readonly status: number, reason: string, message: string) {
@@ -212,10 +233,10 @@ export class Admin {
     await this.call("POST", `${pathOf(room)}/participants/${encodeURIComponent(peer)}/subscriptions`, producers);
   }
 
-  /** Start recording a room. With `mix`, the recording also gives one MP4 file, which `mp4` can describe. */
+  /** Start recording a room. With `mix`, the recording also gives one file, which the other options describe. */
   async startRecording(
     room: string,
-    options: { mix?: "none" | Mix["layout"]; mp4?: Mp4Options } = {},
+    options: RecordingOptions = {},
   ): Promise<{ changed: boolean; mix?: Mix }> {
     return this.call("POST", `${pathOf(room)}/recording`, options);
   }
@@ -224,9 +245,9 @@ export class Admin {
     return this.call("DELETE", `${pathOf(room)}/recording`);
   }
 
-  /** Return the status of the recordings' MP4 files at all nodes, oldest first. */
-  async mixes(filters: { room?: string; id?: string } = {}): Promise<Mix[]> {
-    return this.#listAll("mixes", "mixes", { cluster: "true", ...filters });
+  /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
+  async mixes({ unmixed, ...filters }: { room?: string; id?: string; unmixed?: boolean } = {}): Promise<Mix[]> {
+    return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });
   }
 
   /** Return the bans of the cluster. */

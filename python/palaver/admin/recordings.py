@@ -1,4 +1,4 @@
-"""Admin operations that start and stop recordings, and list their MP4 files."""
+"""Admin operations that start and stop recordings, and list their status."""
 
 from __future__ import annotations
 
@@ -12,18 +12,23 @@ from palaver.admin.schemas import ListPage, ListQuery, QueryParams
 from palaver.admin.views import page
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
-from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
+from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
     mp4: Mp4Options | None = None
+    s3: Annotated[S3Store | None, Meta(description="Store for the result. Default: `recording.s3_bucket`.")] = None
+    format: Annotated[Format | None, Meta(description="Default: the suffix of `mp4.file`, or `mp4`.")] = None
+    channels: Channels = "mixed"
+    labels: Labels = True
 
 
 class StartRecordingResult(Result):
     changed: bool
-    mix: Annotated[Mix | None, Meta(description="Status of the MP4 file, if this request has started one.")] = None
+    mix: Annotated[Mix | None, Meta(description="Status of the mix, if this request has started one.")] = None
 
 
 class StopRecordingQuery(QueryParams, frozen=True):
@@ -33,6 +38,7 @@ class StopRecordingQuery(QueryParams, frozen=True):
 class MixQuery(ListQuery, frozen=True):
     room: Annotated[str, Meta(max_length=128, description="Only mixes of this room.")] = ""
     id: Annotated[str, Meta(max_length=128, description="Only the mix of this recording.")] = ""
+    unmixed: Annotated[bool, Meta(description="Also list the recordings without a mixed file.")] = False
 
 
 class MixPage(ListPage):
@@ -57,12 +63,20 @@ class RecordingsApi:
                       "Stop recording a room. The files are complete a moment later.", self.stop, ChangedFlagResult,
                       StopRecordingQuery),
             Operation("GET", "/v1/mixes", "listMixes",
-                      "List the recordings that give an MP4 file, oldest first.", self.list_mixes, MixPage, MixQuery),
+                      "List the recordings that give a mix, oldest first.", self.list_mixes, MixPage, MixQuery),
         )  # fmt: skip
 
     def start(self, call: OperationCall) -> StartRecordingResult:
         room = self._administration.find_room(call.path["room"])
-        has_started = self._recordings.start(room, call.body.mix, call.body.mp4)
+        has_started = self._recordings.start(
+            room,
+            call.body.mix,
+            call.body.mp4,
+            call.body.s3,
+            format=call.body.format,
+            channels=call.body.channels,
+            labels=call.body.labels,
+        )
         return StartRecordingResult(has_started, room.recording.mix if has_started else None)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
@@ -73,5 +87,6 @@ class RecordingsApi:
     def list_mixes(self, call: OperationCall) -> MixPage:
         query = call.query
         mixes = [mix for mix in self._mixes() if query.room in ("", mix.room) and query.id in ("", mix.id)]
+        mixes = [mix for mix in mixes if query.unmixed or mix.layout != "none"]
         items, cursor = page(mixes, lambda mix: mix.id, query)
         return MixPage(items, cursor=cursor, total=len(mixes))

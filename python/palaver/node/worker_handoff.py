@@ -152,7 +152,7 @@ class WorkerHandoff:
         self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
-        if owner not in self._workers or not isinstance(connection, WebSocketConnection):
+        if owner not in self._workers or not isinstance(connection, WebSocketConnection) or connection.is_local:
             return False
         if self.drain is not None and self.drain.report().order.seconds is not None:
             return False  # the owner's drain only disconnects the clients that it had at its start

@@ -1,1 +1,1 @@
-"""Mixing of a recording's files into one MP4 file, with PyAV alone."""
+"""Mixing of a recording's files into one MP4, OGG or MP3 file."""

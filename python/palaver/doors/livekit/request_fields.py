@@ -51,8 +51,8 @@ REQUEST_FIELDS: Final = {
     # Egress; egress_request.py refuses the values that a node cannot honour
     "RoomEgress": Fields("room", refused="participant tracks"),
     "RoomCompositeEgressRequest": Fields(
-        "room_name layout audio_only video_only file file_outputs preset advanced",
-        refused="audio_mixing custom_base_url stream stream_outputs segments segment_outputs image_outputs webhooks",
+        "room_name layout audio_only audio_mixing video_only file file_outputs preset advanced",
+        refused="custom_base_url stream stream_outputs segments segment_outputs image_outputs webhooks",
     ),
     "EncodedFileOutput": Fields("file_type filepath s3", refused="gcp azure aliOSS", without_effect="disable_manifest"),
     "EncodingOptions": Fields(
@@ -60,9 +60,14 @@ REQUEST_FIELDS: Final = {
         "key_frame_interval",
         refused="audio_quality video_quality",
     ),
-    "StartEgressRequest": Fields("room_name template preset advanced outputs", refused="web media storage webhooks"),
+    "StartEgressRequest": Fields("room_name template preset advanced outputs storage", refused="web media webhooks"),
     "TemplateSource": Fields("layout audio_only video_only", refused="custom_base_url"),
-    "Output": Fields("file", refused="stream segments images storage"),
+    "Output": Fields("file storage", refused="stream segments images"),
+    "StorageConfig": Fields("s3", refused="gcp azure aliOSS"),
+    "S3Upload": Fields(
+        "access_key secret session_token region endpoint bucket force_path_style metadata tagging content_disposition",
+        refused="assume_role_arn assume_role_external_id proxy",
+    ),
     "FileOutput": Fields("file_type filepath", without_effect="disable_manifest"),
     "ListEgressRequest": Fields("room_name egress_id active page_token"),
     "StopEgressRequest": Fields("egress_id"),
