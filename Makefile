@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-small-calls bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-small-calls bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -154,7 +154,7 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := gateway people rooms media small-calls networks regions calls livekit agents broadcasts cluster core start
+PAGE_BENCHES := gateway people rooms claims media small-calls networks regions calls livekit agents broadcasts cluster core start
 
 bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
@@ -186,6 +186,9 @@ bench-cluster: $(VENV)/.release-core ## compare delivery of broadcasts and detec
 bench-rooms: $(VENV)/.release-core ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
 
+bench-claims: $(VENV)/.release-core ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/internals/benchmarks.md
+	$(MEASURE) $(BIN)/python benches/new_rooms.py $(ARGS)
+
 bench-people: $(VENV)/.release-core ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 
@@ -208,7 +211,7 @@ sim: $(VENV)/.release-core ## simulate clusters with many seeds and check their 
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
-soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors ## run all six soak tests
+soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors soak-mix ## run all seven soak tests
 
 soak-cluster: ## check the cluster's guarantees in random simulated histories (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
@@ -231,6 +234,9 @@ soak-agents: $(VENV)/.tools ## kill or freeze one of 20 agent workers every seco
 soak-doors: $(VENV)/.tools ## send expensive and random inputs to every entrance, and abandon 50,000 sessions at each
 	DOOR_ROUNDS=20 $(BIN)/pytest -q tests/properties/test_door_parsers.py tests/integration/test_entrance_bytes.py
 	$(BIN)/python tests/soak/doors.py $(ARGS)
+
+soak-mix: $(VENV)/.tools ## mix two hours of media whose clocks drift, and check lip sync and memory
+	$(BIN)/python tests/soak/mix.py $(ARGS)
 
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)

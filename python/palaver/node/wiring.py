@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, cast
 from msgspec.structs import replace
 
 from palaver.doors import ProtocolAdapters
+from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
@@ -30,11 +31,14 @@ from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
+from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
+from palaver.node.mixes import RecordingCluster
 from palaver.node.page_config import page_config
+from palaver.node.part_processor import why_no_upload
 from palaver.node.parts import NodeParts
-from palaver.node.recorders import RecorderManager
+from palaver.node.recorders import RecorderManager, missing_packages
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
@@ -162,6 +166,8 @@ class NodeComponents(NodeParts):
         engine_build: EngineBuild | None = None,
     ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
+        if problem := missing_packages(settings.recording):
+            raise StartError(problem)
         live = self.live = LiveSettings(settings)
         self.worker = worker
         name = self.name = settings.node.name or socket.gethostname()
@@ -198,13 +204,12 @@ class NodeComponents(NodeParts):
                 return await answer
 
         rooms: RoomRouterDriver | None = None
+        handoff: WorkerHandoff | None = None
         media_nodes: dict[str, MediaNode] = {}
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = RoomRouterDriver(
-                create_engine, handoff, settings.cluster.weight, settings.node.region, settings.cluster.zone
-            )
+            rooms = RoomRouterDriver(create_engine, handoff, settings)
             media_nodes = rooms.media_nodes
             directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(
@@ -264,10 +269,19 @@ class NodeComponents(NodeParts):
             ask_owner=lambda room, request: self.admin.ask_owner(room, request),
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        self.machine_drain = None
+        if handoff is not None:
+            self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
+            handoff.drain = self.machine_drain
         self.recorders = RecorderManager(
             live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
         )
         plane.recordings.on_mix_requested = self.recorders.mixes.begin
+        plane.recordings.why_no_upload = why_no_upload
+        has_other_disks = settings.cluster.enabled and not (worker and worker.invitation)
+        self.recorders.mixes.cluster = RecordingCluster(
+            name, lambda request: self.admin.ask_others(request), has_other_disks
+        )
         self.agents = AgentDispatcher(
             live,
             plane.sessions,

@@ -106,6 +106,9 @@ class RoomRouter:
         self._clock = clock
         self._read = read
         self._write = write
+        self._is_sibling = is_sibling
+        self.replicates_to_siblings = True
+        """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -196,6 +199,7 @@ class RoomRouter:
         self.roster.settle_if_complete()
         self.proxies.update_slow_clients()
         self.ownership.release_unopened()
+        self.ownership.census.tick()
         self.announce_space()
         self.replica_sender.send_changes()
         self.bans.tick()
@@ -295,7 +299,7 @@ class RoomRouter:
         self.replica_sender.opened(room)
 
     def closed(self, room: str) -> None:
-        self.ownership.closed(room)
+        self.ownership.closed(room, self.replica_sender.successor(room))
         self.replica_sender.drop_replicas(room)
 
     # --- interface for Ownership ---
@@ -436,6 +440,13 @@ class RoomRouter:
     def _eligible_members(self) -> placement.Statuses:
         return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
 
+    def _successor_candidates(self) -> placement.Candidates:
+        others, own = self._eligible_members(), self.roster.own_status
+        siblings = {member.node for member in self.roster.members if self._is_sibling(member)}
+        if not self.replicates_to_siblings:
+            others = {node: status for node, status in others.items() if node not in siblings}
+        return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
+
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
         self.takeovers.record_release(room, participants, owner, reason)
@@ -447,9 +458,7 @@ class RoomRouter:
     ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        others = self._eligible_members()
-        successors = placement.successor_candidates(others, self.roster.own_status, others.keys() - self._remote_nodes)
-        self.replica_sender.set_members(members, successors, self.roster.legacy_members)
+        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)
@@ -572,7 +581,9 @@ class RoomRouter:
             wire.OwnerReply: ownership.handle_reply,
             wire.OwnershipClaim: ownership.handle_claim,
             wire.ClaimReply: ownership.handle_claim_reply,
-            wire.NotOwner: lambda member, message: ownership.forget_owner(message.room, member),
+            wire.NotOwner: ownership.handle_not_owner,
+            wire.CensusMarker: ownership.census.handle_marker,
+            wire.CensusReport: ownership.census.handle_report,
             wire.OwnedRooms: ownership.resolve_conflicts,
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
@@ -683,7 +694,11 @@ class DeferredRoomRouter:
             self.router.replica_sender.confirm_join(room, confirmed)
 
     def has_successor(self, room: str) -> bool:
-        return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+        router = self.router
+        return router is not None and any(node != router.links.me.node for node in router.roster.eligible)
+
+    def claim_locally(self, room: str) -> bool:
+        return self.router is not None and self.router.ownership.claim_locally(room)
 
     def can_relocate(self, room: str) -> bool:
         return self.router is not None and self.router.find_space(room) is not None

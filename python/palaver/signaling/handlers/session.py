@@ -41,6 +41,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, c
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
+from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
 from palaver.signaling.invitations import Invitations
@@ -127,7 +128,7 @@ class SessionHandler:
         session = message.session
         claims = self.auth.claims_of(message, params.token)
         claims.grants.check_room(params.room)
-        if session.state != "joined" and not self.is_here(params.room):
+        if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
             raise RoomOwnedByOtherNode(params.room)
         open_room = self.sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
@@ -253,6 +254,9 @@ class SessionHandler:
         except NodeFullError:
             if self.forwarding is None or not self.forwarding.can_relocate(room):
                 raise
+
+    def _claim_locally(self, room: str) -> bool:
+        return self.forwarding is not None and self.forwarding.claim_locally(room)
 
     def _check_place(self, request: JoinRequest) -> None:
         """Raise the errors of `SessionManager.check_join`, or RoomOwnedByOtherNode if this node is full and gave the room up."""
@@ -469,7 +473,9 @@ class SessionHandler:
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
-                    answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
+                    answer = await self.negotiation.ask(
+                        media.accept_offer(handle, offer.direction, mark_offer(offer.sdp, is_local=False))
+                    )
                 self._recheck_join(message, request, params)
                 if not self.streams.may_serve(request.room, media):
                     media.close_transport(handle)
