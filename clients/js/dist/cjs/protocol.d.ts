@@ -738,6 +738,10 @@ export interface Mix {
     firstMedia?: number | undefined;
     /** Duration of the file. */
     seconds?: number | undefined;
+    /** `agent`: agents left, all others right. `alternate`: participants left and right in turn. */
+    channels?: "agent" | "alternate" | "mixed" | undefined;
+    /** Whether the tiles show names. */
+    labels?: boolean | undefined;
     /** Current obstacle of an unfinished recording, if any. */
     problem?: string | undefined;
     /** Time at which the room stopped being recorded. */
@@ -747,9 +751,9 @@ export interface Mix {
     /** Periods that no part of a finished recording covers. */
     gaps?: Period[] | undefined;
 }
-/** Name and encoding of the MP4 file of a recording. */
+/** Name and encoding of the mix of a recording. */
 export interface Mp4Options {
-    /** Path below `recording.folder`, ending in `.mp4`. If the file exists, the new one gets a number. Default: `room.mp4` in the folder of the recording. */
+    /** Path below `recording.folder`, ending in `.mp4`, `.ogg` or `.mp3`. If the file exists, the new one gets a number. Default: `room.mp4` in the folder of the recording. */
     file?: string | undefined;
     width?: number | undefined;
     height?: number | undefined;

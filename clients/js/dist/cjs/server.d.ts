@@ -19,6 +19,25 @@ export declare const LEEWAY_SECONDS = 60;
 export declare class BadSignature extends PalaverError {
     constructor(message: string);
 }
+/** Bucket and credentials for the upload of one recording. Without `endpoint`, the store is Amazon S3. */
+export interface S3Store {
+    bucket: string;
+    endpoint?: string;
+    region?: string;
+    accessKey?: string;
+    secret?: string;
+    sessionToken?: string;
+    forcePathStyle?: boolean;
+    metadata?: Record<string, string>;
+    tagging?: string;
+    contentDisposition?: string;
+}
+export interface RecordingOptions extends Pick<Mix, "channels" | "labels"> {
+    mix?: "none" | Mix["layout"];
+    format?: "mp4" | "ogg" | "mp3";
+    mp4?: Mp4Options;
+    s3?: S3Store;
+}
 /** Refusal of an admin request. `status` is the HTTP status, and `reason` is stable. */
 export declare class AdminError extends PalaverError {
     readonly status: number;
@@ -107,21 +126,18 @@ export declare class Admin {
         unsubscribe?: string[];
     }): Promise<void>;
     /** Start recording a room. With `mix`, the recording also gives one file, which the other options describe. */
-    startRecording(room: string, options?: {
-        mix?: "none" | Mix["layout"];
-        format?: "mp4" | "ogg" | "mp3";
-        mp4?: Mp4Options;
-    } & Pick<Mix, "channels" | "labels">): Promise<{
+    startRecording(room: string, options?: RecordingOptions): Promise<{
         changed: boolean;
         mix?: Mix;
     }>;
     stopRecording(room: string): Promise<{
         changed: boolean;
     }>;
-    /** Return the status of the recordings' mixes at all nodes, oldest first. */
-    mixes(filters?: {
+    /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
+    mixes({ unmixed, ...filters }?: {
         room?: string;
         id?: string;
+        unmixed?: boolean;
     }): Promise<Mix[]>;
     /** Return the bans of the cluster. */
     bans(): Promise<BanView[]>;

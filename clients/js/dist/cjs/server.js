@@ -137,8 +137,8 @@ class Admin {
     async stopRecording(room) {
         return this.call("DELETE", `${pathOf(room)}/recording`);
     }
-    async mixes(filters = {}) {
-        return this.#listAll("mixes", "mixes", { cluster: "true", ...filters });
+    async mixes({ unmixed, ...filters } = {}) {
+        return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });
     }
     async bans() {
         return this.#listAll("bans", "bans");
