@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from statistics import geometric_mean, median, quantiles
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations
@@ -145,6 +145,17 @@ def other_processes_ticks(known: Collection[int]) -> dict[int, int]:
     return ticks
 
 
+def foreign_share(known: Collection[int], before: dict[int, int], began: float) -> float:
+    """Return the share of a core that other processes have used since `began`, when `other_processes_ticks` returned `before`."""
+    ticks = sum(max(0, after - before.get(pid, 0)) for pid, after in other_processes_ticks(known).items())
+    return ticks / os.sysconf("SC_CLK_TCK") / (time.monotonic() - began)
+
+
+class BurstSource(Protocol):
+    def burst(self) -> tuple[Burst, RunMeasurement | None]:
+        """Load the server briefly. Return the cost, and the report of the native load generator if that made the load."""
+
+
 class NoMessages(OSError):
     """Burst without a single message and without an error, because other processes used all processors."""
 
@@ -160,8 +171,7 @@ class MeasuredServer:
     def burst(self) -> tuple[Burst, RunMeasurement]:
         began, before = time.monotonic(), other_processes_ticks(self._known)
         measured = self._runner.run_round()
-        ticks = sum(max(0, after - before.get(pid, 0)) for pid, after in other_processes_ticks(self._known).items())
-        foreign = ticks / os.sysconf("SC_CLK_TCK") / (time.monotonic() - began)
+        foreign = foreign_share(self._known, before, began)
         report, first, last = measured.report, measured.first, measured.last
         if first is None or last is None or last.messages == first.messages:
             if report.errors or report.closes:
@@ -178,9 +188,7 @@ class MeasuredServer:
         self._runner.finish()
 
 
-def measure(
-    ours: MeasuredServer, theirs: MeasuredServer, told: Callable[[Pair], None], effort: Effort = FULL
-) -> list[Pair]:
+def measure(ours: BurstSource, theirs: BurstSource, told: Callable[[Pair], None], effort: Effort = FULL) -> list[Pair]:
     """Measure pairs after one start of the servers until enough of them were quiet. Raise NoMessages if no message arrived."""
     pairs: list[Pair] = []
     for turn in range(-effort.warm_up, effort.pairs + EXTRA_PAIRS):

@@ -92,6 +92,11 @@ class RoomClient:
         if id not in self.heard:
             await self._awaited.setdefault(id, asyncio.Event()).wait()
 
+    async def leave(self) -> None:
+        self._ended = True
+        await self._request("leave", {})
+        self.close()
+
     def close(self) -> None:
         self._ended = True
         if self._returning is not None:
