@@ -47,7 +47,7 @@ async def test_missing_track_and_frozen_recorder_are_reported_until_they_are_ove
         await wait_until(lambda: told[late] == [missing], "so is a moderator who joins later")
         assert (await node.ask("/v1/rooms/r")).json["recordingProblem"] == missing
         assert "bob" not in (await node.ask("/readyz")).text
-        running = DiagnosedNode(node_report(node.node._parts), "")
+        running = DiagnosedNode(node_report(node.node._parts), query=None, side_port=node.http)
         (finding,) = (
             each for each in reported_issues(CheckTarget(node.settings, tmp_path, running), {}) if missing in str(each)
         )
