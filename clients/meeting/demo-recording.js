@@ -46,7 +46,6 @@ export function setUpRecording(call, isPossible) {
   call.listen({
     recordingEnded: ({ reason }) => reportStop("recording.ended", reason),
     recordingProblem: ({ problem }) => showProblem(problem),
-    resumed: () => showProblem(), // the node repeats a problem that lasts
-    rejoined: () => showProblem(),
+    state: ({ state }) => state === "joined" && showProblem(), // after a reconnect, the node repeats a problem that lasts
   });
 }
