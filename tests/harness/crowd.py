@@ -123,6 +123,8 @@ class CrowdedRoom(Stage):
                 self.owner.lose()
                 self.people[0].call("sendMessage", topic="chat", data="x", keep=True)
             asking = self.connect()
+        elif request == "reportRecording":
+            asking = self.enter_with("recorder", hidden=True, recorder=True)
         admission, caller = self.plane.admission, self.plane.messages.caller(asking)
         limit, place = admission.rate_of(method)
         caller.meter.times[place] = self.now

@@ -217,6 +217,7 @@ SMALL_CHANGES = {
     "audioLevel": {"level": 0.5},
     "networkQuality": {"rttMs": 10},
     "reportAgent": {"free": 1},
+    "reportRecording": {"problem": "the disk hangs"},
     "sendMessage": {"topic": "chat", "data": "hello", "id": "m1"},
 }
 """Requests that change something, but not the sender's seat."""
@@ -229,7 +230,7 @@ def test_replication_tests_cover_every_method_that_replicates_no_participant_rec
 @pytest.mark.parametrize("method", SMALL_CHANGES)
 def test_minor_state_change_is_replicated_without_resending_the_participant_record(method: str) -> None:
     cluster = Cluster("a", "b")
-    alice = cluster.enter_at("a", "alice", agent=True)
+    alice = cluster.enter_at("a", "alice", agent=True, recorder=method == "reportRecording")
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     alice.call("networkQuality", rttMs=10)  # the first report is news to the others
     copy = cluster.nodes[cluster.successor()].router.replicas["room"]
