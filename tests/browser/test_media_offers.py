@@ -367,3 +367,26 @@ async def test_browsers_play_camera_and_microphone_of_a_participant_in_sync(meet
         for name, kind in sources.items()
     }
     assert streams["camera"] == streams["microphone"] != streams["screen"]
+
+
+async def test_camera_that_is_added_to_an_audio_call_gets_transport_feedback_and_sends_all_layers(
+    meeting: Meeting,
+) -> None:
+    await meeting.node(media={"engine": "native"})
+    anna = await meeting.client("anna")
+    has_feedback = (
+        "client.pc.getSenders().map((sender) => /transport-wide-cc/.test(JSON.stringify(sender.getParameters())))"
+    )
+    await anna.evaluate(CONNECTION)
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        await anna.evaluate("""(async () => {
+            const [microphone] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();
+            client.pc.addTransceiver(microphone, { direction: "sendonly" });
+            await client.negotiate("send");
+            while (client.pc.connectionState !== "connected") await new Promise((done) => client.pc.onconnectionstatechange = done);
+        })()""")
+        assert await anna.evaluate(has_feedback) == [False]
+        await anna.evaluate(f"{{ {THREE_SIZES.replace('draw()', 'draw(1280, 720)')} }}")
+        await anna.evaluate("client.negotiate('send')")
+        assert (await anna.evaluate(has_feedback))[1]
+        await anna.evaluate(ALL_ARE_SENT)
