@@ -21,7 +21,7 @@ from harness.program_import import import_program
 ROOT = Path(__file__).parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDED, EXTRAS = PROJECT["dependencies"], PROJECT["optional-dependencies"]
-EXTRA = [*EXTRAS["otel"], *EXTRAS["nats"]]
+EXTRA = [*EXTRAS["otel"], *EXTRAS["nats"], *EXTRAS["s3"]]
 install = import_program("install")
 
 
@@ -38,7 +38,7 @@ def imported() -> set[str]:
                 modules |= {each.name for each in node.names}
             elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
                 modules |= {node.module}
-    optional = {"opentelemetry", "requests", "nats"}
+    optional = {"opentelemetry", "requests", "nats", "botocore"}
     outside = {each.split(".")[0] for each in modules} - sys.stdlib_module_names - {"palaver"} - optional
     homes = packages_distributions() | {
         "livekit": ["livekit-protocol"],
