@@ -56,7 +56,7 @@ function draw(api, all) {
 
 /** @param {Api} api @param {string} name */
 async function drain(api, name) {
-  const text = `${name} takes no new clients, and sends the ${formatCount(own?.connections ?? 0, "one that is", "that are")} connected to other nodes. It goes on running, and can take clients again at any time.`;
+  const text = `${name} takes no new clients, and sends the ${formatCount(own?.connections ?? 0, "one that is", "that are")} connected to other nodes. It goes on running, and can take clients again at any time. If it is a worker, all workers of its machine drain.`;
   const fields = [{ name: "seconds", label: "Over how many seconds", placeholder: "as its settings say", max: 86_400 }];
   const run = async (/** @type {Record<string, string>} */ { seconds }) => {
     await api.send("POST", "drain", seconds ? { deadlineS: Number(seconds) } : {});
