@@ -37,9 +37,8 @@ _EXTENSION = re.compile(r"a=extmap:\d+(/\w+)? \S")
 _SOURCE = re.compile(r"\r\na=(?:msid:|ssrc:\d+ )\S[^\r]*")
 _DEPENDENCY_DESCRIPTOR = "#dependency-descriptor-rtp-header-extension"
 """End of the URI of the RTP header extension that describes the layers of AV1."""
-_TRANSPORT_FEEDBACK = (" transport-cc", "transport-wide-cc-extensions-01")
-"""Ends of the lines that negotiate transport-wide feedback."""
-_SENDING = ("sendonly", "sendrecv")
+_TRANSPORT_SEQUENCE_NUMBER = "transport-wide-cc-extensions-01"
+"""End of the URI of the RTP header extension on which transport-wide feedback reports."""
 _DATA_ATTRIBUTES = ("a=sctp-port:", "a=sctpmap:", "a=max-message-size:")
 MAX_CHECKED_CANDIDATES = 4
 """Maximum number of candidates of an ICE-lite peer to which the node sends connectivity checks. Such peers have one or two."""
@@ -121,11 +120,11 @@ class NegotiatedSections(Struct, frozen=True):
         if "ice-lite" in offer.session:
             lines += ["a=ice-lite", *_checked_candidates(offer.transport.candidates)]
         transport = join_lines([*offer.transport.identity, offer.transport.setup])
-        sends_video = any(
-            s.text.kind == "video" and s.text.direction(offer.session) in _SENDING for s in offer.accepted
-        )
+        # All audio sections get the same extensions, because Chromium stops offering one that any of them has lost.
+        media = (section.text for section in offer.accepted if section.text.kind != "application")
+        only_sends_audio = all(text.kind == "audio" and text.direction(offer.session) == "sendonly" for text in media)
         texts = [
-            _engine_section(accepted[section.mid], offer, transport, simulcast, sends_video)
+            _engine_section(accepted[section.mid], offer, transport, simulcast, only_sends_audio)
             if section.mid in accepted
             else join_lines([f"m={section.kind} 0 {PROTOCOL} 0", f"a=mid:{section.mid}", "a=inactive"])
             for section in self.engine
@@ -157,7 +156,9 @@ def _checked_candidates(candidates: Iterable[str]) -> list[str]:
     return found[:MAX_CHECKED_CANDIDATES]
 
 
-def _engine_section(section: OfferedSection, offer: Offer, transport: str, simulcast: bool, sends_video: bool) -> str:
+def _engine_section(
+    section: OfferedSection, offer: Offer, transport: str, simulcast: bool, only_sends_audio: bool
+) -> str:
     """Return the text of an accepted section for the engine. `transport` has the lines for ICE and DTLS."""
     text = section.text
     common = f"\r\nc=IN IP4 0.0.0.0\r\na=mid:{section.mid}{transport}"
@@ -166,7 +167,7 @@ def _engine_section(section: OfferedSection, offer: Offer, transport: str, simul
         return f"\r\nm=application 9 {text.protocol} {' '.join(text.formats)}{common}{attributes}"
     direction, has_simulcast = text.direction(offer.session), text.has("simulcast")
     types, capabilities = _engine_capabilities(
-        text.capabilities, section.formats, direction, has_simulcast, sends_video
+        text.capabilities, section.formats, direction, has_simulcast, only_sends_audio
     )
     sources = "".join(_SOURCE.findall(text.body)[:MAX_FORWARDED_LINES])
     encodings = join_lines(every_encoding(text)) if simulcast and has_simulcast else ""
@@ -176,13 +177,18 @@ def _engine_section(section: OfferedSection, offer: Offer, transport: str, simul
 
 @cached_by_capabilities
 def _engine_capabilities(
-    offered: Capabilities, formats: tuple[PayloadFormat, ...], direction: str, has_simulcast: bool, sends_video: bool
+    offered: Capabilities,
+    formats: tuple[PayloadFormat, ...],
+    direction: str,
+    has_simulcast: bool,
+    only_sends_audio: bool,
 ) -> tuple[str, str]:
     """Return the payload types for the m= line, and the lines that describe the usable formats and the header extensions."""
     types, lines = [format.payload_type for format in formats], offered.lines
-    if direction in _SENDING and not sends_video:
+    if only_sends_audio:
         # Senders adapt only video to their estimate, and the feedback would cost 20 datagrams a second for 50 of audio.
-        lines = [line for line in lines if not line.endswith(_TRANSPORT_FEEDBACK)]
+        # The line `a=rtcp-fb` stays, because the engine fixes a codec's feedback once for all sections of a connection.
+        lines = [line for line in lines if not line.endswith(_TRANSPORT_SEQUENCE_NUMBER)]
     feedback_prefixes = tuple(f"a=rtcp-fb:{type} " for type in (*types, "*"))
     feedback = [line for line in lines if line.startswith(feedback_prefixes)][:MAX_FORWARDED_LINES]
     extensions = [line for line in lines if _EXTENSION.match(line)][:MAX_FORWARDED_LINES]

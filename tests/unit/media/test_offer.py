@@ -219,12 +219,11 @@ def test_the_dependency_descriptor_is_negotiated_with_receivers_and_with_senders
 
 
 @pytest.mark.parametrize(
-    ("audio", "video", "sections"),
-    [("sendonly", "recvonly", 1), ("sendonly", "sendonly", 2), ("recvonly", "recvonly", 2)],
+    ("codec", "direction", "sections"), [("opus", "sendonly", 0), ("opus", "recvonly", 2), ("VP8", "sendonly", 2)]
 )
-def test_sent_audio_gets_transport_feedback_only_beside_sent_video(audio: str, video: str, sections: int) -> None:
+def test_connection_that_only_sends_audio_gets_no_transport_feedback(codec: str, direction: str, sections: int) -> None:
     extension = "a=extmap:3 http://www.ietf.org/id/draft-holmer-rmcat-transport-wide-cc-extensions-01"
-    answer, _ = negotiate(offer(media("opus", extension, f"a={audio}"), media("VP8", extension, f"a={video}")))
+    answer, _ = negotiate(offer(media("opus", extension, "a=sendonly"), media(codec, extension, f"a={direction}")))
     assert answer.count(extension) == sections
 
 
