@@ -3,7 +3,7 @@
     make bench-rooms                     # some minutes; prints the table
     make bench-rooms ARGS="--write"      # and puts it into docs/internals/benchmarks.md
     make bench-rooms ARGS="--only relay" # one row
-    make bench-rooms ARGS="--only workers --write"   # the table of workers, in two minutes
+    make bench-rooms ARGS="--only workers --write"   # the table of workers, in four minutes
 
 Real processes communicate over loopback: the nodes share core 0, and all clients are on core 1.
 """

@@ -38,7 +38,7 @@ DURATIONS: Final = {
     "bench-networks": Duration(7, 25),
     "bench-people": Duration(3, 20),
     "bench-regions": Duration(3, 15),
-    "bench-rooms": Duration(4, 25),
+    "bench-rooms": Duration(6, 25),
     "bench-signaling": Duration(3, 15),
     "bench-small-calls": Duration(3, 15),
     "bench-start": Duration(2, 20),
