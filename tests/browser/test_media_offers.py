@@ -383,7 +383,8 @@ async def test_camera_that_is_added_to_an_audio_call_gets_transport_feedback_and
             const [microphone] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();
             client.pc.addTransceiver(microphone, { direction: "sendonly" });
             await client.negotiate("send");
-            while (client.pc.connectionState !== "connected") await new Promise((done) => client.pc.onconnectionstatechange = done);
+            const { pc } = client;
+            while (pc.connectionState !== "connected") await new Promise((done) => pc.onconnectionstatechange = done);
         })()""")
         assert await anna.evaluate(has_feedback) == [False]
         await anna.evaluate(f"{{ {THREE_SIZES.replace('draw()', 'draw(1280, 720)')} }}")
