@@ -282,7 +282,9 @@ impl Reactor {
         result
     }
 
-    /// Carry out the engine's output: write its log records to disk, then send its messages, then queue its events.
+    /// Carry out the engine's output: write its log records to disk, then queue its events, then send its messages.
+    ///
+    /// An acknowledgement says that the application can read a message, so the acknowledgement must not leave before the event is queued.
     fn process_output(&mut self, output: &mut Output) {
         for record in output.log.drain(..) {
             let Some(disk) = &self.disk else { break };
@@ -299,17 +301,6 @@ impl Reactor {
         if self.ended.is_some() {
             output.clear();
             return;
-        }
-        for transmission in output.datagrams.drain(..).filter(|transmission| transmission.to != UNRESOLVED) {
-            if self.sockets.udp.send_to(&transmission.bytes, transmission.to).is_err() {
-                self.counters.unsent += 1;
-            }
-        }
-        if !output.streams.is_empty() {
-            let (registry, now) = (self.poll.registry(), monotonic());
-            for message in output.streams.drain(..) {
-                self.streams.send(message, registry, now, &mut self.counters);
-            }
         }
         let mut events = Vec::with_capacity(output.events.len());
         for event in output.events.drain(..) {
@@ -337,6 +328,17 @@ impl Reactor {
         }
         if !events.is_empty() {
             self.shared.events.push_all(events);
+        }
+        for transmission in output.datagrams.drain(..).filter(|transmission| transmission.to != UNRESOLVED) {
+            if self.sockets.udp.send_to(&transmission.bytes, transmission.to).is_err() {
+                self.counters.unsent += 1;
+            }
+        }
+        if !output.streams.is_empty() {
+            let (registry, now) = (self.poll.registry(), monotonic());
+            for message in output.streams.drain(..) {
+                self.streams.send(message, registry, now, &mut self.counters);
+            }
         }
     }
 
