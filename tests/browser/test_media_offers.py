@@ -231,6 +231,7 @@ BYTES_PER_FRAME = """(async () => {
     const bytes = ({ bytesReceived, retransmittedBytesReceived = 0 }) => bytesReceived - retransmittedBytesReceived;
     return (bytes(after) - bytes(before)) / (after.framesDecoded - before.framesDecoded);
 })()"""
+FRAMES_DECODED = """client.pc.getStats().then((stats) => [...stats.values()].find(({ type }) => type === "inbound-rtp").framesDecoded)"""
 ASK_FOR_DEPENDENCIES = """const [video] = client.pc.getTransceivers();
     video.setHeaderExtensionsToNegotiate(video.getHeaderExtensionsToNegotiate().map((extension) =>
         extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
@@ -281,8 +282,16 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
     small, large = await asyncio.gather(bytes_per_frame(ben, 136), bytes_per_frame(carl, 544))
     assert small < large / 2
     assert await anna.evaluate(SCALABILITY) == "L3T3_KEY"
-    await carl.call("preferredLayers", {"id": "camera", "height": 272, "temporal": 1})
+    await carl.call("preferredLayers", {"id": "camera", "height": 272, "temporal": 0})
     await bytes_per_frame(carl, 272)
+    await carl.call("preferredLayers", {"id": "camera", "height": 272, "temporal": 2})
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        while True:  # the lower temporal layers have at most half of the frames
+            before = await asyncio.gather(ben.evaluate(FRAMES_DECODED), carl.evaluate(FRAMES_DECODED))
+            await bytes_per_frame(carl, 272)
+            after = await asyncio.gather(ben.evaluate(FRAMES_DECODED), carl.evaluate(FRAMES_DECODED))
+            if after[1] - before[1] > 0.8 * (after[0] - before[0]):
+                break
 
 
 async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_at_full_size(meeting: Meeting) -> None:

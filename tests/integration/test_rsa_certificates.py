@@ -44,7 +44,7 @@ async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_
             if fault is None:
                 await wait_until(lambda: connection.connectionState == "connected", "the client connects")
             else:
-                reason = {"fingerprint": "fingerprint no match", "key": "signature verification failed"}[fault]
+                reason = {"fingerprint": "matches no fingerprint", "key": "signature verification failed"}[fault]
                 await wait_until(lambda: reason in caplog.text, "the node refuses the certificate")
                 assert connection.connectionState != "connected"
         finally:

@@ -9,8 +9,8 @@
 //! | the transcript hash, for Finished and the extended master secret | `TranscriptHasher` |
 //! | the transcript that the client signs in CertificateVerify | `CertificateVerifier`, which also verifies RSA signatures |
 //!
-//! Both sides therefore authenticate exactly the bytes that were sent, and a replacement that is missed fails the handshake. str0m compares
-//! the certificate with the fingerprint in the SDP, whatever its key.
+//! Both sides therefore authenticate exactly the bytes that were sent, and a replacement that is missed fails the handshake. `fingerprints`
+//! compares the certificate with the SDP, whatever its key.
 
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, UnparsedPublicKey};
 use dimpl::crypto::aws_lc_rs::default_provider;

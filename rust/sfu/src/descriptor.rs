@@ -43,7 +43,7 @@ pub(crate) struct PayloadDescriptor {
     pub(crate) temporal: u8,
     /// Whether the frame is a switching point, at which a receiver of lower temporal layers can start to decode this temporal layer.
     pub(crate) is_switching_point: bool,
-    /// Whether a receiver can start to decode all higher temporal layers after the frame.
+    /// Whether a receiver of the frame can start to decode all higher temporal layers after the frame.
     pub(crate) opens_temporal_layers: bool,
     pub(crate) begins_picture: bool,
     pub(crate) begins_keyframe: bool,
@@ -111,7 +111,7 @@ impl PayloadDescriptor {
         if first & VP9_HAS_LAYERS != 0 {
             let layers = bytes.next()?;
             vp9.temporal = layers >> 5;
-            vp9.is_switching_point = layers & VP9_SWITCHES_UP != 0;
+            vp9.opens_temporal_layers = layers & VP9_SWITCHES_UP != 0;
             vp9.spatial = SpatialFrame {
                 layer: (layers & VP9_SPATIAL_LAYER) >> 1,
                 is_end: first & VP9_ENDS_FRAME != 0,
@@ -189,7 +189,7 @@ mod tests {
     fn key_frames_and_temporal_layers_of_vp9_are_found_and_renumbered() {
         let key = [0xaa, 0x81, 0x02, 0x10, 7, 0x18, 0]; // non-flexible, with a scalability structure
         let vp9 = PayloadDescriptor::vp9(&key).unwrap_or_default();
-        assert_eq!((vp9.picture, vp9.base, vp9.temporal, vp9.is_switching_point), (Some(0x102), Some(7), 0, true));
+        assert_eq!((vp9.picture, vp9.base, vp9.temporal, vp9.opens_temporal_layers), (Some(0x102), Some(7), 0, true));
         assert!(vp9.begins_picture && vp9.begins_keyframe);
         let mut copy = key;
         vp9.renumber(0x7fff, 9).apply(&mut copy);
@@ -198,7 +198,7 @@ mod tests {
         let upper = PayloadDescriptor::vp9(&[0xa8, 0x11, 0x12, 7, 0]).unwrap_or_default(); // the second spatial layer of a key frame
         assert!(!upper.begins_picture && !upper.begins_keyframe);
         let inter = PayloadDescriptor::vp9(&[0xe8, 0x11, 0x50, 7, 0]).unwrap_or_default();
-        assert_eq!((inter.begins_keyframe, inter.temporal, inter.is_switching_point), (false, 2, true));
+        assert_eq!((inter.begins_keyframe, inter.temporal, inter.opens_temporal_layers), (false, 2, true));
         let flexible = PayloadDescriptor::vp9(&[0xf8, 0x11, 0x20, 0x02, 0]).unwrap_or_default();
         assert_eq!((flexible.picture, flexible.base, flexible.temporal), (Some(0x11), None, 1));
         assert!((0..5).all(|length| PayloadDescriptor::vp9(&key[..length]).is_none()));

@@ -3,6 +3,7 @@
 //! A layer is a stream of its own (simulcast), or a spatial layer within one VP9 or AV1 stream (SVC). With K-SVC, only key pictures connect the
 //! spatial layers, and a subscriber receives no lower layer between them, so that a switch in either direction needs a key frame.
 
+use crate::dependencies::ForwardedLayers;
 use crate::descriptor::SpatialFrame;
 use crate::packet::Packet;
 use crate::tracks::Section;
@@ -62,6 +63,7 @@ pub(crate) struct Forwarding {
     pub(crate) action: ForwardingAction,
     /// Marker bit to send. A picture ends earlier for a subscriber who does not receive its higher spatial layers (RFC 9628 § 4.1).
     pub(crate) marker: bool,
+    pub(crate) layers: ForwardedLayers,
 }
 
 /// Layer selection for one subscription.
@@ -156,7 +158,8 @@ impl Downtrack {
 
     /// Return how to treat a packet of the source, or None for packets of other simulcast layers, which do not affect the numbering.
     pub(crate) fn decide(&mut self, packet: &Packet) -> Option<Forwarding> {
-        let mut forwarding = Forwarding { action: ForwardingAction::Forward, marker: packet.marker };
+        let mut forwarding =
+            Forwarding { action: ForwardingAction::Forward, marker: packet.marker, layers: ForwardedLayers::default() };
         let carries = |layer: u8| packet.layer == layer || packet.is_scalable;
         if packet.starts_keyframe
             && let Some(target) = self.target.filter(|&target| carries(target))
@@ -172,13 +175,16 @@ impl Downtrack {
         if descriptor.begins_picture {
             let may_rise = descriptor.is_switching_point && descriptor.temporal > self.temporal;
             let decodable = if may_rise { descriptor.temporal } else { self.temporal };
-            self.temporal =
-                self.highest_temporal().min(if descriptor.opens_temporal_layers { u8::MAX } else { decodable });
+            let opens_all = descriptor.begins_keyframe
+                || (descriptor.opens_temporal_layers && descriptor.temporal <= self.temporal);
+            self.temporal = self.highest_temporal().min(if opens_all { u8::MAX } else { decodable });
         }
+        forwarding.layers.temporal = self.temporal;
         let mut is_needed = descriptor.temporal <= self.temporal;
         if packet.is_scalable {
             is_needed &= self.select_spatial(descriptor.spatial, packet.marker);
             forwarding.marker |= descriptor.spatial.is_end && descriptor.spatial.layer == self.layer;
+            forwarding.layers.spatial = Some(self.layer);
         }
         if !is_needed {
             forwarding.action = ForwardingAction::Skip;
@@ -197,5 +203,28 @@ impl Downtrack {
         }
         // Encoders mark their highest layer as discardable, so with full SVC the flag only shows that the layers above have stopped.
         frame.layer == self.layer || (frame.layer < self.layer && (self.needs_lower_layers || !frame.is_discardable))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+    use crate::descriptor::PayloadDescriptor;
+
+    #[test]
+    fn higher_temporal_layers_of_vp9_begin_only_after_a_switching_point_that_was_forwarded() {
+        let picture = |number: u8, temporal: u8| {
+            let flags = if number == 0 { 0xac } else { 0xec };
+            let descriptor = PayloadDescriptor::vp9(&[flags, number, temporal << 5 | 0x10, 0, 0]);
+            Packet { descriptor, ..Packet::frame(number.into(), 0, Instant::now()) }
+        };
+        let mut downtrack = Downtrack { position: Some(0), target: Some(0), ..Downtrack::new(picture(0, 0).source) };
+        let forwarded = (0..).zip([0, 2, 1, 2, 0, 2, 1, 2]).filter_map(|(number, temporal)| {
+            downtrack.temporal_limit = if number < 3 { 0 } else { 2 }; // picture 3 refers to the dropped picture 2
+            (downtrack.decide(&picture(number, temporal))?.action != ForwardingAction::Skip).then_some(number)
+        });
+        assert_eq!(forwarded.collect::<Vec<_>>(), [0, 4, 5, 6, 7]);
     }
 }

@@ -129,7 +129,7 @@ impl Egress {
     /// Start to send: the DTLS handshake is complete, so the SRTP keys exist.
     pub(crate) fn open(&mut self) {
         if !self.is_open() {
-            self.ciphers = self.keys.get().and_then(ciphers); // only once, because new ciphers would repeat the SRTCP indexes
+            self.ciphers = self.keys.srtp.get().and_then(ciphers); // only once, because new ciphers would repeat the SRTCP indexes
         }
     }
 

@@ -1,5 +1,5 @@
-//! SRTP keys of a connection. str0m does not expose them, so the DTLS provider of this module reads them. The provider also accepts
-//! RSA certificates of clients (`client_certificates`).
+//! SRTP keys and peer certificate of a connection. str0m does not expose them, so the DTLS provider of this module reads them. The
+//! provider also accepts RSA certificates of clients (`client_certificates`).
 
 use std::cell::RefCell;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -25,8 +25,16 @@ pub(crate) struct SrtpKeyMaterial {
     pub(crate) is_client: bool,
 }
 
-/// Shared cell for the SRTP keys of one connection. The cell is empty until the DTLS handshake is complete.
-pub(crate) type KeySlot = Arc<OnceLock<SrtpKeyMaterial>>;
+/// Results of the DTLS handshake of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Handshake {
+    /// Certificate of the peer in DER.
+    pub(crate) certificate: OnceLock<Vec<u8>>,
+    /// SRTP keys, once the handshake is complete.
+    pub(crate) srtp: OnceLock<SrtpKeyMaterial>,
+}
+
+pub(crate) type KeySlot = Arc<Handshake>;
 
 /// Crypto provider that exposes the SRTP keys of connections built with `with_key_slot`.
 pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
@@ -139,11 +147,13 @@ impl KeyExportingDtls {
 impl DtlsInstance for KeyExportingDtls {
     fn poll_output<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
         let is_client = self.dtls.is_active();
-        let is_past_request = is_client || self.keys.get().is_some();
+        let is_past_request = is_client || self.keys.srtp.get().is_some();
         let output = if is_past_request { self.dtls.poll_output(buffer) } else { self.poll_handshake(buffer) };
         if let DtlsOutput::KeyingMaterial(material, profile) = &output {
             let keys = SrtpKeyMaterial { profile: *profile, material: material.to_vec(), is_client };
-            let _ = self.keys.set(keys); // DTLS exports them only once
+            let _ = self.keys.srtp.set(keys); // DTLS exports them only once
+        } else if let DtlsOutput::PeerCert(certificate) = &output {
+            let _ = self.keys.certificate.set(certificate.to_vec()); // dimpl reports only the first one of a chain
         }
         output
     }

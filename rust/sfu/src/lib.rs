@@ -31,6 +31,7 @@ mod dependencies;
 mod descriptor;
 mod downtrack;
 mod egress;
+mod fingerprints;
 mod frames;
 #[cfg(test)]
 #[path = "../../lab/fuzz/checks/srtp.rs"]
@@ -43,6 +44,7 @@ mod loss_control;
 mod outbox;
 mod pacer;
 mod packet;
+mod parameter_sets;
 mod peer;
 mod peer_demux;
 mod peers;

@@ -98,8 +98,7 @@ impl Packet {
             format,
             starts_keyframe: match codec {
                 Codec::Vp8 | Codec::Vp9 => descriptor.is_some_and(|descriptor| descriptor.begins_keyframe),
-                Codec::H264 => keyframes::starts_h264(&packet.payload),
-                Codec::H265 => keyframes::starts_h265(&packet.payload),
+                Codec::H264 | Codec::H265 => keyframes::starts_h26x(codec, &packet.payload),
                 Codec::Av1 => keyframes::starts_av1(&packet.payload),
                 _ => true,
             },

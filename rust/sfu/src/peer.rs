@@ -24,7 +24,8 @@ use crate::data::{
     SendQueues,
 };
 use crate::egress::Egress;
-use crate::keys::{CRYPTO, hmac, with_key_slot};
+use crate::fingerprints::Fingerprints;
+use crate::keys::{CRYPTO, KeySlot, hmac, with_key_slot};
 use crate::leaky_bucket::LeakyBucket;
 use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
@@ -81,6 +82,10 @@ pub(crate) struct Peer {
     /// Private addresses that a NAT has translated the advertised addresses to.
     translated: Vec<SocketAddr>,
     pub(crate) egress: Egress,
+    /// Fingerprints in the peer's latest SDP before the handshake.
+    fingerprints: Option<Fingerprints>,
+    /// DTLS handshake, until the peer's certificate has matched `fingerprints`.
+    unverified: Option<KeySlot>,
     /// Offer of the node that has no answer yet, and its SDP.
     pending: Option<(SdpPendingOffer, String)>,
     /// Media sections of the peer's last offer or answer. Empty after a failure, which may have changed any of them.
@@ -131,6 +136,7 @@ impl Peer {
     pub(crate) fn new(certificate: &DtlsCert, candidates: &[Candidate], is_full_agent: bool, now: Instant) -> Self {
         let builder = Rtc::builder()
             .set_crypto_provider(CRYPTO.clone())
+            .set_fingerprint_verification(false) // see `verify_certificate`
             .set_rtp_mode(true)
             .set_stats_interval(Some(QUALITY_INTERVAL))
             .set_ice_lite(!is_full_agent)
@@ -145,7 +151,9 @@ impl Peer {
             rtc,
             advertised: candidates.iter().map(Candidate::addr).collect(),
             translated: Vec::new(),
-            egress: Egress::new(keys, now),
+            egress: Egress::new(keys.clone(), now),
+            fingerprints: None,
+            unverified: Some(keys),
             pending: None,
             applied: AppliedSections::default(),
             state: None,
@@ -446,7 +454,33 @@ impl Peer {
     }
 
     pub(crate) fn poll(&mut self) -> Result<Output, RtcError> {
-        guarded(|| self.rtc.poll_output())
+        let output = guarded(|| self.rtc.poll_output())?;
+        self.verify_certificate()?;
+        Ok(output)
+    }
+
+    /// Read the fingerprints of the peer's SDP, unless its certificate has been verified.
+    pub(crate) fn read_fingerprints(&mut self, sdp: &str) -> Result<(), RtcError> {
+        if self.unverified.is_some() {
+            self.fingerprints = Some(Fingerprints::parse(sdp)?);
+        }
+        Ok(())
+    }
+
+    /// Fail if the handshake has revealed another certificate than the SDP names, or has completed without any.
+    ///
+    /// str0m gets certificate and keys only while it is polled, so none of its output passes before this check.
+    fn verify_certificate(&mut self) -> Result<(), RtcError> {
+        let Some(handshake) = &self.unverified else { return Ok(()) };
+        match (handshake.certificate.get(), &self.fingerprints) {
+            (None, _) if handshake.srtp.get().is_none() => {}
+            (Some(certificate), Some(fingerprints)) if fingerprints.contains(certificate) => self.unverified = None,
+            _ => {
+                self.rtc.disconnect();
+                return Err(RtcError::RemoteSdp("the certificate matches no fingerprint".into()));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn send_close(&mut self) {

@@ -143,12 +143,14 @@ impl Sfu {
         // A failing offer leaves str0m half changed, so a new connection tries the offer first, even if the peer exists.
         let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
         let Some(peer) = self.peers.get(id) else {
+            new_peer.read_fingerprints(offer)?;
             let answer = new_peer.answer(parsed)?;
             new_peer.applied = applied;
             self.add_peer(id, new_peer, now);
             return Ok(answer);
         };
         guarded(|| new_peer.rtc.sdp_api().accept_offer((*parsed).clone().into()))?;
+        peer.read_fingerprints(offer)?;
         peer.applied = AppliedSections::default();
         let answer = peer.answer(parsed)?;
         peer.applied = applied;
@@ -179,7 +181,9 @@ impl Sfu {
     pub fn accept(&mut self, id: PeerId, answer: &str, now: Instant) -> Result<(), NegotiationError> {
         let peer = self.peers.get(id).ok_or(NegotiationError::NothingToNegotiate)?;
         let (reduced, applied) = std::mem::take(&mut peer.applied).reduce(answer);
-        peer.accept(guarded(|| SdpAnswer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?)?;
+        let parsed = guarded(|| SdpAnswer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?;
+        peer.read_fingerprints(answer)?;
+        peer.accept(parsed)?;
         peer.applied = applied;
         // A section may have got its source before this answer. Forwarding starts with an allocation, which audio never triggers later.
         if self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
@@ -619,7 +623,10 @@ impl Sfu {
             }
         }
         for packet in packets {
-            if let Some(packet) = self.tracks.parse(id, packet, &mut self.peers) {
+            if let Some(mut packet) = self.tracks.parse(id, packet, &mut self.peers) {
+                for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
+                    self.forward(parameter_set, now);
+                }
                 self.forward(packet, now);
             }
         }

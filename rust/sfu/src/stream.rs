@@ -10,6 +10,7 @@ use str0m::rtp::{Extension, ExtensionMap, ExtensionValues};
 
 use crate::bandwidth::TransportSequenceStamp;
 use crate::capabilities::dependency_extension;
+use crate::dependencies::ForwardedLayers;
 use crate::descriptor::PayloadPatch;
 use crate::downtrack::{Forwarding, ForwardingAction};
 use crate::packet::Packet;
@@ -100,6 +101,7 @@ struct RetransmittablePacket {
     marker: bool,
     patch: PayloadPatch,
     frame: u16,
+    layers: ForwardedLayers,
     packet: Arc<Packet>,
     resent_at: Option<Instant>,
 }
@@ -181,7 +183,7 @@ impl OutgoingRtpStream {
     pub(crate) fn send(
         &mut self,
         packet: Arc<Packet>,
-        Forwarding { action, marker }: Forwarding,
+        Forwarding { action, marker, layers }: Forwarding,
         stamp: TransportSequenceStamp,
         encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
@@ -217,7 +219,7 @@ impl OutgoingRtpStream {
             scratch.resize(payload.len() + usize::from(packet.padding) - 1, 0);
             scratch.push(packet.padding);
         }
-        let header = self.add_dependencies(&header[..length], &packet, rewritten.frame);
+        let header = self.add_dependencies(&header[..length], &packet, rewritten.frame, layers);
         encryptor.encrypt_rtp(&header, self.ssrcs.ssrc, rewritten.seq, scratch, out);
         self.packets = self.packets.wrapping_add(1);
         self.octets = self.octets.wrapping_add(payload.len() as u32);
@@ -232,6 +234,7 @@ impl OutgoingRtpStream {
                 marker,
                 patch: rewritten.patch,
                 frame: rewritten.frame,
+                layers,
                 packet,
                 resent_at: None,
             });
@@ -305,7 +308,7 @@ impl OutgoingRtpStream {
         scratch.extend_from_slice(&(number as u16).to_be_bytes());
         scratch.extend_from_slice(&sent.packet.payload);
         sent.patch.apply(&mut scratch[2..]);
-        let header = self.add_dependencies(&header[..length], &sent.packet, sent.frame);
+        let header = self.add_dependencies(&header[..length], &sent.packet, sent.frame, sent.layers);
         encryptor.encrypt_rtp(&header, ssrc, self.rtx_seq, scratch, out);
         Some(out.len() - start)
     }
@@ -323,7 +326,13 @@ impl OutgoingRtpStream {
     /// Add the packet's dependency descriptor to an RTP header, if the receiver has negotiated it.
     ///
     /// The descriptor of a key frame exceeds 16 bytes, so all extensions of such a stream get two-byte headers.
-    fn add_dependencies<'a>(&self, header: &'a [u8], packet: &Packet, frame: u16) -> Cow<'a, [u8]> {
+    fn add_dependencies<'a>(
+        &self,
+        header: &'a [u8],
+        packet: &Packet,
+        frame: u16,
+        layers: ForwardedLayers,
+    ) -> Cow<'a, [u8]> {
         let Some(dependencies) = packet.dependencies.as_ref().filter(|_| self.has_dependency_descriptor()) else {
             return Cow::Borrowed(header);
         };
@@ -335,7 +344,7 @@ impl OutgoingRtpStream {
             extended.extend([first >> 4, length].iter().chain(value));
             extensions = rest;
         }
-        dependencies.write(self.extensions.dependencies, frame, &mut extended);
+        dependencies.write(self.extensions.dependencies, frame, layers, &mut extended);
         extended.resize(extended.len().next_multiple_of(4), 0);
         let words = (extended.len() - FIXED - PREFIX) / 4;
         extended[14..16].copy_from_slice(&(words as u16).to_be_bytes());

@@ -15,6 +15,7 @@ use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerSelect
 use crate::frames::PendingFrames;
 use crate::keyframe_cache::{CacheUsage, KeyframeCache, MAX_TRACK_BYTES};
 use crate::packet::Packet;
+use crate::parameter_sets::ParameterSets;
 use crate::peer::PeerId;
 use crate::peers::Peers;
 use crate::pipe_format::{MAX_LAYERS, Origin};
@@ -97,6 +98,7 @@ struct Layer {
     newest: u64,
     activity: LayerActivity,
     dependencies: DependencyReader,
+    parameter_sets: ParameterSets,
     /// RTP timestamp of the latest key frame. `keyframe_bytes` counts the received bytes of that frame.
     keyframe: Option<u32>,
     keyframe_bytes: usize,
@@ -490,6 +492,16 @@ impl Tracks {
         Some(packet)
     }
 
+    /// Return the parameter sets to forward before a packet of a publisher, and renumber the packet to make room for them.
+    pub(crate) fn missing_parameter_sets(&mut self, packet: &mut Packet) -> Vec<Packet> {
+        if !packet.is_audio()
+            && let Some(track) = self.by_source.get_mut(&packet.source)
+        {
+            return track.layers[usize::from(packet.layer)].parameter_sets.complete(packet);
+        }
+        Vec::new()
+    }
+
     /// Pass a packet of a publisher on to its subscribers, at once or with the rest of its frame.
     pub(crate) fn forward(&mut self, mut packet: Packet, peers: &mut Peers, now: Instant) {
         let source = packet.source;
@@ -750,8 +762,8 @@ impl Track {
         self.frames += u64::from(packet.marker);
         self.is_audio = packet.is_audio();
         let layer = &mut self.layers[index];
-        if let Some(dependencies) = &packet.dependencies {
-            packet.descriptor = layer.dependencies.read(dependencies, packet.seq, packet.time);
+        if let Some(dependencies) = &mut packet.dependencies {
+            packet.descriptor = layer.dependencies.read(Arc::make_mut(dependencies), packet.seq, packet.time);
             packet.starts_keyframe = packet.descriptor.is_some_and(|descriptor| descriptor.begins_keyframe);
         }
         let had_gap = packet.seq > layer.newest + 1

@@ -11,17 +11,19 @@ mod keyframes;
 #[path = "../../../sfu/src/rtcp.rs"]
 mod rtcp;
 
-use dependencies::{DependencyDescriptor, DependencyReader};
+use dependencies::{DependencyDescriptor, DependencyReader, ForwardedLayers};
 use descriptor::PayloadDescriptor;
 use libfuzzer_sys::fuzz_target;
+use str0m::format::Codec;
 
 fuzz_target!(|bytes: &[u8]| {
-    keyframes::starts_h264(bytes);
-    keyframes::starts_h265(bytes);
+    keyframes::starts_h26x(Codec::H264, bytes);
+    keyframes::starts_h26x(Codec::H265, bytes);
     rtcp::parse(bytes, |_| {});
     let mut reader = DependencyReader::default();
-    for (descriptor, seq) in bytes.chunks(64).filter_map(DependencyDescriptor::new).zip(0..) {
-        reader.read(&descriptor, seq, seq as u32);
+    for (mut descriptor, seq) in bytes.chunks(64).filter_map(DependencyDescriptor::new).zip(0..) {
+        reader.read(&mut descriptor, seq, seq as u32);
+        descriptor.write(1, 0, ForwardedLayers { spatial: Some(1), temporal: 1 }, &mut Vec::new());
     }
     for read in [PayloadDescriptor::vp8, PayloadDescriptor::vp9] {
         let Some(found) = read(bytes) else { continue };
