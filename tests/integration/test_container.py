@@ -21,7 +21,7 @@ from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 ROOT = Path(__file__).parents[2]
 TEXT = re.sub(r"\\\n\s*", " ", (ROOT / "deploy/Containerfile").read_text())
-LEFT_OUT = "aioice aiortc av"
+LEFT_OUT = "aiortc av"
 Health = Callable[[], int]
 
 
@@ -39,6 +39,21 @@ def test_container_image_installs_all_node_dependencies_except_aiortc() -> None:
     extras = project["optional-dependencies"]
     wanted = {*project["dependencies"], *extras["nats"], *extras["otel"]}
     assert set(found) == {each for each in wanted if not each.startswith(tuple(f"{one}>" for one in LEFT_OUT.split()))}
+
+
+def test_container_image_has_the_packages_for_stun() -> None:
+    program = f"""
+import socket, sys
+sys.modules.update(dict.fromkeys({LEFT_OUT.split()!r}))
+from palaver.media.address_discovery import discover_addresses
+from palaver.settings import MediaSettings
+silent = socket.socket(type=socket.SOCK_DGRAM)
+silent.bind(("127.0.0.1", 0))
+discover_addresses(MediaSettings(stun_server="stun:%s:%d" % silent.getsockname()), 0.01)
+"""
+    assert (
+        "(nothing comes back)" in subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stderr
+    )
 
 
 def test_container_build_stages_install_the_proxy_ca_certificate_before_any_download() -> None:

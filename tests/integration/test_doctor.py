@@ -168,6 +168,7 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
         "start the server",
     ),
     "media.ice_servers=stun:127.0.0.1:SILENT": ("does not answer (Connection refused)", "media.ice_servers"),
+    "media.stun_server=stun:127.0.0.1:SILENT": ("over IPv4 failed (Connection refused)", "allow outgoing UDP"),
     "auth.keys.prod=hunter2": ("(it has 7 bytes)", "must be a secret of at least 32 bytes"),
     f"auth.keys.prod={'1234' * 10}": ("4 different characters", "openssl rand -base64 32"),
     "auth.keys.prod=${THE_SECRET_THAT_SIGNS_OUR_TOKENS}": (

@@ -7,8 +7,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, cast
 from urllib.parse import urlsplit
 
+from msgspec.structs import replace
+
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
+from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import locker_of
 from palaver.errors import StartError
@@ -26,10 +28,30 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     media = target.settings.media
     if not media.embedded:
         return []
+    findings: list[Finding] = []
+    if media.stun_server:
+        from palaver.media.address_discovery import discover_addresses
+
+        try:
+            discovered, warnings = await run_in_daemon_thread(discover_addresses, media, target.timeout)
+        except StartError as error:
+            return [Finding(str(error))]
+        findings += (*map(warning, warnings), *_check_address_change(target, discovered))
+        media = replace(media, engine="native", stun_server="", advertise=(*discovered, *media.advertise))
     is_stopped = target.running is None and locker_of(target.state_dir / LOCK_FILE) is None
-    if is_stopped and (findings := await _try_media_node(media)):
-        return findings
-    return [] if media.engine == "aiortc" else await _check_addresses(target)
+    if is_stopped and (problems := await _try_media_node(media)):
+        return findings + problems
+    return [] if media.engine == "aiortc" else [*findings, *await _check_addresses(target, media)]
+
+
+def _check_address_change(target: CheckTarget, discovered: Sequence[str]) -> Iterator[Finding]:
+    """Report a public address that the running node did not have at its start."""
+    announced = target.running.report.discovered_addresses if target.running else []
+    if announced and not {*discovered} <= {*announced}:
+        yield Finding(
+            f"the public address of this machine has changed from {', '.join(announced)} to {', '.join(discovered)}: "
+            "restart the node, so that clients send media there"
+        )
 
 
 async def _try_media_node(media: MediaSettings) -> list[Finding]:
@@ -46,10 +68,10 @@ async def _try_media_node(media: MediaSettings) -> list[Finding]:
         await node.close()
 
 
-async def _check_addresses(target: CheckTarget) -> Iterable[Finding]:
+async def _check_addresses(target: CheckTarget, media: MediaSettings) -> Iterable[Finding]:
     from palaver.media.addresses import media_addresses
 
-    url, media = target.settings.gateway.url, target.settings.media
+    url = target.settings.gateway.url
     if not url:
         return []
     try:
@@ -66,5 +88,6 @@ def check_reachability(url: str, address: str, advertised: Sequence[str], media:
         yield Finding(
             f"clients connect from outside through {url}, but are told to send media to {', '.join(advertised)}, which is "
             f"only reachable in this network: set media.advertise to the address at which port {media.port} is "
-            "reachable from outside, over UDP and TCP, and media.advertise_port if the port has another number there"
+            "reachable from outside, over UDP and TCP (or media.stun_server to a server outside this network), "
+            "and media.advertise_port if the port has another number there"
         )

@@ -6,15 +6,15 @@ The checks send the same requests as clients: a binding (RFC 8489), and an alloc
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
+from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
 from palaver.doctor.finding import Finding
+from palaver.net.stun import StunServer, parse_server, request_binding
 from palaver.protocol.types import IceServer
 from palaver.signaling.media import ice_servers
 
@@ -26,31 +26,6 @@ The request precedes the TURN allocation, which would only time out if no server
 REFUSAL_CODES: Final = (401, 403)
 IDENTITY: Final = "palaver-doctor"
 """Participant identity in the TURN credentials that the check creates."""
-
-
-_URL: Final = re.compile(
-    r"(?P<kind>stun|turn)(?P<tls>s?):(?:\[(?P<six>[^]]+)\]|(?P<name>[^:?]+))(?::(?P<port>[0-9]+))?(?:\?transport=(?P<transport>\w+))?",
-    re.IGNORECASE,
-)
-
-
-class StunServer(NamedTuple):
-    url: str
-    is_turn: bool
-    is_tls: bool
-    is_tcp: bool
-    host: str
-    port: int
-
-
-def parse_server(url: str) -> StunServer:
-    """Parse a STUN or TURN URL (RFC 7064, RFC 7065) that has passed the validation of the settings."""
-    match = _URL.fullmatch(url)
-    assert match is not None, "palaver.settings.addresses is stricter"
-    is_tls = bool(match["tls"])
-    is_tcp = is_tls or (match["transport"] or "").lower() == "tcp"
-    port = int(match["port"] or (5349 if is_tls else 3478))
-    return StunServer(url, match["kind"].lower() == "turn", is_tls, is_tcp, match["six"] or match["name"], port)
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -76,12 +51,11 @@ async def _check_server(
         async with asyncio.timeout(seconds):
             address = await resolve_host(server.host, server.port)
             if not server.is_turn:
-                await _request_binding(address)
+                await run_in_daemon_thread(request_binding, address, seconds)
                 return None
             if not server.is_tcp:
                 with suppress(TimeoutError):  # the server may support only TURN
-                    async with asyncio.timeout(REFUSAL_SECONDS):
-                        await _request_binding(address)
+                    await run_in_daemon_thread(request_binding, address, REFUSAL_SECONDS)
             await _allocate(server, address, username, credential)
     except TransactionFailed as error:
         code, reason = error.response.attributes.get("ERROR-CODE", (0, "no reason"))
@@ -136,35 +110,3 @@ class _TurnAllocationProtocol(asyncio.DatagramProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.ended.set()
-
-
-class _StunResponseProtocol(asyncio.DatagramProtocol):
-    def __init__(self) -> None:
-        self.answer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def datagram_received(self, data: bytes, addr: object) -> None:
-        if not self.answer.done():
-            self.answer.set_result(None)
-
-    def error_received(self, exc: Exception) -> None:
-        if not self.answer.done():
-            self.answer.set_exception(exc)
-
-
-async def _request_binding(address: tuple[str, int]) -> None:
-    """Send a STUN binding request every half second until the server answers.
-
-    Uses a connected socket, because only then the system reports that no server listens. Raises OSError in this case.
-    """
-    from aioice.stun import Class, Message, Method
-
-    loop = asyncio.get_running_loop()
-    transport, protocol = await loop.create_datagram_endpoint(_StunResponseProtocol, remote_addr=address)
-    request = bytes(Message(message_method=Method.BINDING, message_class=Class.REQUEST))
-    try:
-        while not protocol.answer.done():
-            transport.sendto(request)
-            await asyncio.wait([protocol.answer], timeout=0.5)
-        protocol.answer.result()
-    finally:
-        transport.close()

@@ -67,6 +67,8 @@ class EmbeddedMediaNode(ABC):
     max_sections = MAX_SECTIONS
     """Maximum number of media sections in an SDP."""
     pipe_addresses: tuple[str, ...] = ()
+    discovered_addresses: tuple[str, ...] = ()
+    """Public IP addresses that media.stun_server reported at the start."""
     _own_addresses: tuple[str, ...] = ()
     """Addresses of the media port as `host:port`, including those that clients are not told."""
     codecs: Sequence[Codec]

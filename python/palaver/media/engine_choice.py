@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from palaver.errors import StartError
+from palaver.media.address_discovery import discover_addresses
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
 from palaver.observe.cpu_usage import available_cores
 from palaver.settings import MediaSettings, Settings
@@ -41,13 +42,17 @@ def with_free_port(settings: Settings) -> MediaSettings:
 def media_node(
     settings: MediaSettings, node: str, events: MediaEventListener, *, ipv6_prefix: int = 64
 ) -> EmbeddedMediaNode:
-    """Return the media node for these settings and gateway.ipv6_prefix. Raise StartError if it cannot run."""
+    """Return the media node for these settings and gateway.ipv6_prefix. Raise StartError if it cannot run.
+
+    Blocks while waiting for media.stun_server.
+    """
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
     try:
         return _native_node(settings, node, events, ipv6_prefix)
     except StartError as error:
-        if settings.engine == "native" or settings.advertise_port or settings.port not in (0, DEFAULT_PORT):
+        needs_native = settings.engine == "native" or settings.advertise_port or settings.stun_server
+        if needs_native or settings.port not in (0, DEFAULT_PORT):
             raise
         sfu = _aiortc_node(settings, node, events)
         _add_limitation(sfu, "media use aiortc, which only supports a handful of participants", str(error))
@@ -69,6 +74,12 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
         raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
 
     threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS)
+    discovered: tuple[str, ...] = ()
+    if settings.stun_server:
+        discovered, warnings = discover_addresses(settings)
+        log.info("found the public media addresses", extra={"addresses": ", ".join(discovered)})
+        for warning in warnings:
+            log.warning("%s", warning)
 
     def listen_on(port: int) -> NativeMediaNode:
         return NativeMediaNode(
@@ -76,7 +87,7 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
             events,
             settings.addresses,
             port=port,
-            advertised=settings.advertise,
+            advertised=(*discovered, *settings.advertise),  # some encoders try only the first candidate
             advertised_port=settings.advertise_port,
             ipv6_prefix=ipv6_prefix,
             threads=threads,
@@ -91,6 +102,7 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
         sfu = listen_on(0)
         what = f"media.port {DEFAULT_PORT} is taken, so media use port {sfu.port}"
         _add_limitation(sfu, what, "allow that port in the firewall, or set another media.port")
+    sfu.discovered_addresses = discovered
     if not settings.pipes:
         sfu.pipe_addresses = ()
     log.info("media use the native engine", extra={"port": sfu.port, "threads": threads})

@@ -52,6 +52,7 @@ def node_report(node: NodeParts) -> NodeSetupReport:
         away=_failing_services(node),
         attention=_health_issues(node.health),
         proxies=public_proxy_variables(),
+        discovered_addresses=[] if node.media is None else [*node.media.discovered_addresses],
     )
 
 

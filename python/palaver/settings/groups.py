@@ -480,6 +480,11 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Number of threads over which the native engine spreads its calls. 0: one for each core that the node may use, or its "
         "CPU quota rounded up if that is less.",
     ] = 0
+    stun_server: Annotated[
+        str,
+        "STUN server, as stun:host[:port], from which a starting node learns its public IP addresses. The native engine "
+        "announces these addresses ahead of media.advertise. Empty: no server is asked.",
+    ] = ""
 
 
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -40,6 +40,8 @@ def remarks(settings: Settings) -> Iterator[str]:
         yield "media.max_bits_per_second has no effect, because only the native engine counts the bytes that it sends"
     if settings.media.advertise and settings.media.engine == "aiortc":
         yield 'media.advertise has no effect with media.engine = "aiortc", which announces its local addresses'
+    if settings.media.stun_server and not settings.media.embedded:
+        yield "media.stun_server has no effect without media.embedded; STUN servers for clients belong in media.ice_servers"
     for path, secret in _all_secrets(settings):
         if _PLACEHOLDER.fullmatch(normalize_secret(secret)):
             yield (
@@ -113,7 +115,8 @@ def _ice_remarks(media: MediaSettings) -> Iterator[str]:
 def _media_port_remarks(media: MediaSettings) -> Iterator[str]:
     """Yield a warning if libwebrtc discards the node's ICE candidates because of their port (its function VerifyCandidate)."""
     port, addresses = media.advertise_port or media.port, media.advertise or media.addresses
-    is_usable_below_1024 = port in (80, 443) and not (addresses and all(map(is_private, addresses)))
+    may_be_public = media.stun_server or not addresses or not all(map(is_private, addresses))
+    is_usable_below_1024 = port in (80, 443) and may_be_public
     if media.embedded and media.engine != "aiortc" and 0 < port < 1024 and not is_usable_below_1024:
         yield (
             f"{'media.advertise_port' if media.advertise_port else 'media.port'} is {port}, to which Chrome sends no media: "

@@ -201,6 +201,10 @@ def _network_hint(text: str) -> str:
     return f"; use {network} for the whole network, or {text.partition('/')[0]} for the single address"
 
 
+def _is_stun_url(text: str) -> bool:
+    return is_ice_url(text) and text.lower().startswith("stun:")
+
+
 def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
     for name, scheme in (("ice_servers", "stun"), ("turn_servers", "turn")):
         for index, url in enumerate(getattr(media, name)):
@@ -208,6 +212,10 @@ def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
                 suggestion = suggest_ice_url(url, scheme)
                 hint = f"; did you mean {suggestion}?" if suggestion else ""
                 yield invalid_value(f"media.{name}", ICE_URL_RULE, url, index=index, hint=hint)
+    if (url := media.stun_server) and not _is_stun_url(url):
+        suggestion = suggest_ice_url(url, "stun")
+        hint = f"; did you mean {suggestion}?" if suggestion and _is_stun_url(suggestion) else ""
+        yield invalid_value("media.stun_server", "stun:host[:port]", url, hint=hint)
     if media.turn_username or media.turn_password:
         yield from _broken_turn_user_rules(media)
     elif media.turn_servers and not media.turn_secret:
@@ -235,6 +243,8 @@ def _broken_turn_user_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
 def _broken_media_engine_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
     if media.threads and media.engine == "aiortc":
         yield InvalidSetting(("media.threads", "media.engine"), "media.threads requires the native engine")
+    if media.stun_server and media.engine == "aiortc":
+        yield InvalidSetting(("media.stun_server", "media.engine"), "media.stun_server requires the native engine")
     if media.advertise_port and media.engine == "aiortc":
         message = "media.advertise_port requires the native engine, because aiortc chooses its ports itself"
         yield InvalidSetting(("media.advertise_port", "media.engine"), message)

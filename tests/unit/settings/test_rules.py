@@ -43,6 +43,8 @@ def problems(*values: tuple[str, object], dev: bool = False) -> list[str]:
         ("gateway.trusted_proxies", "10.0.0.1/8", "must be IP addresses or networks, not '10.0.0.1/8'"),
         ("gateway.trusted_proxies", "10.0.0.1/8", "; use 10.0.0.0/8 for the whole network, or 10.0.0.1 for"),
         ("media.addresses", "localhost", "media.addresses must be IP addresses, not 'localhost'"),
+        ("media.stun_server", "a.example:3478", "; did you mean stun:a.example:3478?"),
+        ("media.stun_server", "stuns:a.example", "media.stun_server must be stun:host[:port]"),
         ("http.port", 7880, "http.port must differ from gateway.port (7880) on the same host"),
         ("gateway.tls_key", "k.pem", "gateway.tls_key also requires gateway.tls_certificate"),
         ("gateway.tls_certificate", "c.pem", "gateway.tls_certificate also requires gateway.tls_key"),
@@ -66,6 +68,11 @@ def test_invalid_setting_is_reported_with_its_rule(path: str, value: object, mes
 )
 def test_valid_setting_values_pass_validation(path: str, value: object) -> None:
     assert problems((path, value)) == []
+
+
+def test_stun_server_requires_the_native_engine() -> None:
+    (found,) = problems(("media.stun_server", "stun:a.example"), ("media.engine", "aiortc"))
+    assert "media.stun_server requires the native engine" in found
 
 
 @pytest.mark.parametrize(

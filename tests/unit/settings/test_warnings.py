@@ -63,3 +63,15 @@ def test_ice_server_port_that_firefox_blocks_gets_a_warning() -> None:
 def test_disabled_worker_replicas_get_a_warning_only_without_workers(workers: str, expected: list[str]) -> None:
     settings = load(environ={**KEY, "PALAVER_GATEWAY__WORKER_REPLICAS": "false", "PALAVER_GATEWAY__WORKERS": workers})
     assert list(remarks(settings)) == expected
+
+
+def test_stun_server_without_a_media_node_gets_a_warning() -> None:
+    environ = {**KEY, "PALAVER_MEDIA__STUN_SERVER": "stun:a.example", "PALAVER_MEDIA__EMBEDDED": "false"}
+    (warning,) = remarks(load(environ=environ))
+    assert warning.startswith("media.stun_server has no effect")
+
+
+def test_port_443_at_a_private_address_gets_no_warning_with_a_stun_server() -> None:
+    environ = {**KEY, "PALAVER_MEDIA__PORT": "443", "PALAVER_MEDIA__ADDRESSES": "10.0.0.3"}
+    assert list(remarks(load(environ=environ)))
+    assert not list(remarks(load(environ=environ | {"PALAVER_MEDIA__STUN_SERVER": "stun:a.example"})))
