@@ -42,7 +42,10 @@ ALL = HOST | {
     "storage": {"className": "fast"},
     "autoscaling": {"enabled": True},
     "maxUnavailable": "20%",
-    "media": {"enabled": True, "nodePort": 31_883},
+    "media": {"enabled": True, "nodePort": 31_883, "stunServer": "stun:stun.example.org"},
+    "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}],
+    "volumes": [{"name": "recordings", "persistentVolumeClaim": {"claimName": "recordings"}}],
+    "volumeMounts": [{"name": "recordings", "mountPath": "/recordings"}],
     "networkPolicy": {
         "clients": [{"namespaceSelector": {"matchLabels": {"name": "ingress"}}}],
         "operators": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
@@ -168,7 +171,7 @@ def test_frozen_node_fails_its_readiness_probe_before_livekits_sdks_give_up(made
 @needs_go
 def test_helm_chart_exposes_media_on_a_host_port_and_advertises_the_host_address() -> None:
     for values, address in (({}, "192.0.2.2"), ({"advertise": "203.0.113.7"}, "203.0.113.7")):
-        made = render(HOST | {"media": {"enabled": True} | values})
+        made = render(HOST | {"replicas": 1, "media": {"enabled": True} | values})
         (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
         settings, problems = read(environ=environ_of(container))
         assert (settings and settings.media.advertise, problems) == ((address,), [])
@@ -178,6 +181,77 @@ def test_helm_chart_exposes_media_on_a_host_port_and_advertises_the_host_address
         assert open_ports == {(settings.media.port, "UDP"), (settings.media.port, "TCP")}
         rules = made["NetworkPolicy", "calls"]["spec"]["ingress"]
         assert {"ports": [{"port": "media", "protocol": "UDP"}, {"port": "media-tcp"}]} in rules
+
+
+def container_of(made: Objects) -> dict[str, Any]:
+    (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
+    return container
+
+
+@needs_go
+@pytest.mark.parametrize("made", [ALL], indirect=True)
+def test_helm_chart_passes_stun_server_variables_and_volumes_to_the_nodes(made: Objects) -> None:
+    settings, _ = read(environ=environ_of(container_of(made)))
+    assert settings is not None
+    assert (settings.media.stun_server, settings.media.advertise) == ("stun:stun.example.org", ("192.0.2.2",))
+    assert environ_of(container_of(made))["HTTPS_PROXY"] == "http://proxy:3128"
+    assert container_of(made)["volumeMounts"][-1:] == ALL["volumeMounts"]
+    assert made["StatefulSet", "calls"]["spec"]["template"]["spec"]["volumes"][-1:] == ALL["volumes"]
+
+
+@needs_go
+@pytest.mark.parametrize("values", [{}, {"replicas": 1, "autoscaling": {"enabled": True}}])
+def test_helm_chart_refuses_one_media_address_for_several_nodes(values: dict[str, Any]) -> None:
+    with pytest.raises(AssertionError, match="each node needs its own"):
+        render(HOST | values | {"media": {"enabled": True, "advertise": "203.0.113.7"}})
+
+
+@needs_go
+@pytest.mark.parametrize("name", ["PALAVER_HTTP__PORT", "PALAVER_CLUSTER__ZONE"])
+def test_helm_chart_refuses_a_variable_that_it_sets_itself(name: str) -> None:
+    with pytest.raises(AssertionError, match=f"env must not have {name}"):
+        render(HOST | {"env": [{"name": name, "value": "1"}]})
+
+
+@needs_go
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('[node]\nregion = "eu"\n[cluster]\n  zone="eu-1"\n', ("eu", "eu-1")),
+        ("node.region = 'eu'\ncluster = {port = 7882, zone = 'eu-1'}\n", ("eu", "eu-1")),
+        (
+            '# node.region = "eu"\ncluster.zone = ""\nauth.keys.a_region = "a secret of more than thirty-two bytes"\n',
+            ("us", "us-2"),
+        ),
+    ],
+)
+def test_labels_of_the_machine_do_not_replace_region_and_zone_of_the_settings(
+    text: str, expected: tuple[str, str], tmp_path: Path
+) -> None:
+    (tmp_path / "palaver.toml").write_text(text)
+    settings, problems = read(
+        tmp_path / "palaver.toml", environ=environ_of(container_of(render(HOST | {"settings": text})))
+    )
+    assert settings is not None, problems
+    assert (settings.node.region, settings.cluster.zone) == expected
+
+
+@needs_go
+def test_upgrade_that_changes_the_media_ports_replaces_the_container() -> None:
+    """Patching a container merges its ports by number, which loses TCP. Release 0.3 always named the container palaver."""
+    variants = [{}, *({"enabled": True, "nodePort": port} for port in (0, 31_883, 31_884))]
+    names = [container_of(render(HOST | {"media": media}))["name"] for media in variants]
+    assert names[0] == "palaver"
+    assert len({*names}) == len(variants)
+
+
+@pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
+def test_upgrade_that_would_patch_the_node_ports_of_the_media_service_is_refused() -> None:
+    service = render_with_go(ALL)["Service", "calls-media"]
+    assert render_with_go(ALL, {"Service/calls-media": service})["Service", "calls-media"] == service
+    service["spec"]["ports"][1]["nodePort"] += 1
+    with pytest.raises(AssertionError, match="kubectl delete service --namespace talk calls-media"):
+        render_with_go(ALL, {"Service/calls-media": service})
 
 
 @needs_go
@@ -288,6 +362,8 @@ def test_every_helm_chart_value_has_a_comment_and_a_schema_entry() -> None:
         {"host": "https://call.example.org"},
         {"hots": "x"},
         {"replicas": 0},
+        {"media": {"stunServer": "stun.example.org"}},
+        {"env": {"HTTPS_PROXY": "http://proxy"}},
         {"drainSeconds": "30s"},
         {"trustedProxies": ["proxy"]},
         {"maxUnavailable": "1"},

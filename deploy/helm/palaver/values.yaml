@@ -15,12 +15,12 @@ image:
 # Number of nodes without autoscaling. With three nodes, one can fail while another is being replaced.
 replicas: 3
 
-# Region of the nodes. Rooms and calls stay in the region of their clients. The default is the label topology.kubernetes.io/region
-# of each node's machine, which Kubernetes passes on to pods since version 1.35.
+# Region of the nodes. Rooms and calls stay in the region of their clients. The default is node.region in settings, or else
+# the label topology.kubernetes.io/region of each node's machine, which Kubernetes passes on to pods since version 1.35.
 region: ""
 
 # Zone of all nodes, for a release that nodeSelector confines to one zone. A room and its replica are in different zones. The default
-# is the label topology.kubernetes.io/zone of each node's machine, also since version 1.35.
+# is cluster.zone in settings, or else the label topology.kubernetes.io/zone of each node's machine, also since version 1.35.
 zone: ""
 
 # Addresses (HOST:7882) of nodes of other releases that form one cluster with this one, such as those of other regions. All releases
@@ -35,6 +35,15 @@ authority: palaver-authority
 
 # Additional settings in the format of palaver.toml. Settings that this chart makes itself take precedence.
 settings: ""
+
+# Additional environment variables of the nodes, as in a container, such as [{name: HTTPS_PROXY, value: "http://proxy:3128"}].
+env: []
+
+# Additional volumes, as in a pod, such as [{name: recordings, persistentVolumeClaim: {claimName: recordings}}].
+volumes: []
+
+# Mounts of the additional volumes in the nodes, such as [{name: recordings, mountPath: /recordings}].
+volumeMounts: []
 
 # Time over which a stopping node moves its clients to other nodes, in seconds. A longer time spreads the load of the reconnects.
 drainSeconds: 30
@@ -78,7 +87,11 @@ media:
   # Node port from 30000 to 32767 that replaces port 7883, or 0 for none. Namespaces that enforce the Pod Security level baseline or
   # restricted need a node port, because these levels forbid ports of the machine.
   nodePort: 0
-  # IP address at which clients reach the media port. The default is the machine's address according to Kubernetes.
+  # STUN server outside your network, such as stun:stun.example.org:3478, from which each node learns the public address of its
+  # machine. Needed for clients on the internet if machines have private addresses, as in the large clouds.
+  stunServer: ""
+  # IP address at which clients reach the media port, only for a single replica. The default is the machine's address according to
+  # Kubernetes. Nodes announce this address after the one from stunServer.
   advertise: ""
 
 # Autoscaling by the number of sessions. Requires an adapter for Prometheus that provides the metric palaver_signaling_sessions.

@@ -24,6 +24,14 @@ labels:
 {{ .Values.media.nodePort | default 7883 | int }}
 {{- end }}
 
+{{/*
+A client-side patch, such as that of Helm 3, merges ports by their number alone, and so loses either UDP or TCP (Kubernetes issue
+39188). The name of the container therefore changes with its media ports, which makes a patch replace the whole container.
+*/}}
+{{- define "palaver.container" -}}
+palaver{{ if .Values.media.enabled }}-{{ .Values.media.nodePort | int | default "media" }}{{ end }}
+{{- end }}
+
 {{- define "palaver.image" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}

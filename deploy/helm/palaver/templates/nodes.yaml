@@ -82,46 +82,18 @@ spec:
             - {name: authority, mountPath: /authority, readOnly: true}
             - {name: scratch, mountPath: /scratch}
       containers:
-        - name: palaver
+        - name: {{ include "palaver.container" . }}
           {{- include "palaver.image" . | nindent 10 }}
           args: [serve, --config, /etc/palaver/palaver.toml]
           env:
-            - {name: CREDENTIALS_DIRECTORY, value: /run/credentials}
-            - {name: PALAVER_GATEWAY__HOST, value: "::"}
-            - {name: PALAVER_GATEWAY__PORT, value: "7880"}
-            - {name: PALAVER_GATEWAY__URL, value: {{ printf "wss://%s/v1" (required "host is needed: the name that clients connect to" .Values.host) | quote }}}
-            - {name: PALAVER_GATEWAY__TRUSTED_PROXIES, value: {{ join "," .Values.trustedProxies | quote }}}
-            - {name: PALAVER_GATEWAY__DRAIN_SECONDS, value: {{ .Values.drainSeconds | quote }}}
-            - {name: PALAVER_HTTP__HOST, value: "::"}
-            - {name: PALAVER_HTTP__PORT, value: "7881"}
-            - {name: PALAVER_MEDIA__EMBEDDED, value: {{ .Values.media.enabled | quote }}}
-            {{- if .Values.media.enabled }}
-            - {name: PALAVER_MEDIA__PORT, value: {{ include "palaver.mediaPort" . | quote }}}
-            - name: PALAVER_MEDIA__ADVERTISE
-              {{- if .Values.media.advertise }}
-              value: {{ .Values.media.advertise | quote }}
-              {{- else }}
-              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-              {{- end }}
+            {{- $variables := include "palaver.variables" . }}
+            {{- $variables | nindent 12 }}
+            {{- range .Values.env }}
+            {{- if regexMatch (printf `name: %s[,\n]` (regexQuoteMeta .name)) $variables }}
+            {{- fail (printf "env must not have %s, which the chart sets from its other values" .name) }}
             {{- end }}
-            - {name: PALAVER_CLUSTER__ENABLED, value: "true"}
-            - {name: PALAVER_CLUSTER__INVITATION, value: "file:/var/lib/palaver/invitation"}
-            - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882{{ range .Values.seeds }},{{ . }}{{ end }}"}
-            - name: PALAVER_CLUSTER__HOST
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # Kubernetes copies the topology labels of a machine to its pods since version 1.35; they are empty in older versions.
-            - name: PALAVER_CLUSTER__ZONE
-              {{- if .Values.zone }}
-              value: {{ .Values.zone | quote }}
-              {{- else }}
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-              {{- end }}
-            - name: PALAVER_NODE__REGION
-              {{- if .Values.region }}
-              value: {{ .Values.region | quote }}
-              {{- else }}
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
-              {{- end }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: clients, containerPort: 7880}
             - {name: http, containerPort: 7881}
@@ -147,11 +119,17 @@ spec:
             - {name: state, mountPath: /var/lib/palaver}
             - {name: settings, mountPath: /etc/palaver, readOnly: true}
             - {name: credentials, mountPath: /run/credentials, readOnly: true}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - {name: settings, configMap: {name: {{ .Release.Name }}}}
         - {name: credentials, secret: {secretName: {{ .Values.secret }}, defaultMode: 0440}}
         - {name: authority, secret: {secretName: {{ .Values.authority }}, defaultMode: 0440}}
         - {name: scratch, emptyDir: {medium: Memory}}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: state}
       spec:

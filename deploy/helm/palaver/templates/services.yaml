@@ -34,6 +34,15 @@ spec:
     - {name: gossip, port: 7882, protocol: UDP, targetPort: gossip}
     - {name: links, port: 7882, targetPort: links}
 {{- if and .Values.media.enabled .Values.media.nodePort }}
+{{- /* A client-side patch would change only one of the two ports: see palaver.container. */}}
+{{- with lookup "v1" "Service" .Release.Namespace (printf "%s-media" .Release.Name) }}
+{{- range .spec.ports }}
+{{- if ne (int .nodePort) (int $.Values.media.nodePort) }}
+{{- $remedy := printf "kubectl delete service --namespace %s %s-media" $.Release.Namespace $.Release.Name }}
+{{- fail (printf "the media service has node port %d instead of media.nodePort: run `%s`, and upgrade again" (int .nodePort) $remedy) }}
+{{- end }}
+{{- end }}
+{{- end }}
 ---
 # Service that routes media to the node on the same machine. A draining node is not ready, but still has calls.
 apiVersion: v1
