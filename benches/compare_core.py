@@ -257,7 +257,7 @@ def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> 
         ["members", *(f"{size:,}" for size in ENGINE_SIZES)],
         [[what, *(engine_figure(figures, name, size) for size in ENGINE_SIZES)] for what, name in ENGINE],
     )
-    notes = [str(skipped), growth, "### A node of the cluster", engine]
+    notes = [str(skipped), growth, "### The gossip of one node", engine]
     return Section("core", origin, rows, "\n\n".join(notes).strip())
 
 

@@ -61,7 +61,9 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         "127.0.0.1"
     )
     port: Annotated[Port, "Port of the gateway; 0 picks a free one and prints it."] = 7880
-    path: Annotated[str, "URL path of the gateway; requests for any other path are answered with 404."] = "/v1"
+    path: Annotated[
+        str, "URL path of the WebSocket for Palaver's clients. The doors and the health check at / have fixed paths."
+    ] = "/v1"
     origins: Annotated[
         Texts,
         "Origins of pages that may connect, as scheme://host[:port]. https://*.example.org matches every name below "
@@ -293,7 +295,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 10
     error_window_seconds: Annotated[PositiveSeconds, "Time window for the limit errors_per_window."] = 10.0
     requests_per_second: Annotated[
-        Count, "Sustained requests per second of one connection, for all methods except iceCandidate."
+        Count,
+        "Sustained requests per second of one connection, except candidates, statistics and pings, which have their own limits.",
     ] = 200
     request_burst: Annotated[Count, "Burst size for requests_per_second."] = 1000
     told_bytes_per_second: Annotated[
