@@ -231,7 +231,8 @@ BYTES_PER_FRAME = """(async () => {
     const bytes = ({ bytesReceived, retransmittedBytesReceived = 0 }) => bytesReceived - retransmittedBytesReceived;
     return (bytes(after) - bytes(before)) / (after.framesDecoded - before.framesDecoded);
 })()"""
-FRAMES_DECODED = """client.pc.getStats().then((stats) => [...stats.values()].find(({ type }) => type === "inbound-rtp").framesDecoded)"""
+FRAMES_DECODED = """client.pc.getStats()
+    .then((stats) => [...stats.values()].find(({ type }) => type === "inbound-rtp").framesDecoded)"""
 ASK_FOR_DEPENDENCIES = """const [video] = client.pc.getTransceivers();
     video.setHeaderExtensionsToNegotiate(video.getHeaderExtensionsToNegotiate().map((extension) =>
         extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
