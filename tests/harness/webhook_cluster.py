@@ -17,13 +17,17 @@ from palaver.webhooks.event_encoder import JournalRecord
 class WebhookCluster(Cluster):
     """Cluster in which each node stores its events until `send` delivers them."""
 
+    livekit_nodes: tuple[str, ...] = ()
+    """Names of the nodes that have LiveKit's webhook format."""
+
     def __init__(self, *names: str) -> None:
         self.webhooks: dict[str, WebhookService] = {}
         self.taken: list[dict[str, Any]] = []
         super().__init__(*names, settings=node_settings(events={"messages": ("*",)}))
 
     def observer_at(self, name: str) -> Observer:
-        settings = WebhookSettings(urls=("http://a.example",), key="k")
+        format = "livekit" if name in self.livekit_nodes else "palaver"
+        settings = WebhookSettings(urls=("http://a.example",), key="k", format=format)
         self.webhooks[name] = WebhookService(
             settings=settings, state_dir="", node=name, secret=lambda: "secret", events=EventSettings()
         )

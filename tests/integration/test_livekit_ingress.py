@@ -62,6 +62,7 @@ async def test_livekit_ingress_from_ffmpeg_reaches_a_subscriber_and_sends_webhoo
             for name in ("ingress_started", "ingress_ended"):
                 event = await asyncio.wait_for(events.get(), TIMEOUT_SECONDS)
                 assert (event.event, event.ingress_info.ingress_id) == (name, info.ingress_id)
+                assert event.room.name == ROOM
                 assert event.ingress_info.state.started_at == listed.state.started_at > 0
             (listed,) = (await ingress.list_ingress(api.ListIngressRequest())).items
             assert listed == info

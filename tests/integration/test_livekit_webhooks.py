@@ -46,5 +46,7 @@ async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str)
     joined, published, left = events[1]["participant"], events[2]["track"], events[4]["participant"]
     for name in ("sid", "identity", "metadata", "attributes", "state"):
         assert joined[name] == participant[name]
+    assert (events[2]["room"], events[2]["participant"]) == (room, participant)
+    assert [event["room"].get("numParticipants", 0) for event in events] == [0, 1, 1, 1, 0, 0]
     assert published["sid"] == participant["tracks"][0]["sid"]
     assert (left["state"], left["disconnectReason"]) == ("DISCONNECTED", "CLIENT_INITIATED")

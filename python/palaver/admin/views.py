@@ -128,7 +128,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         recording=room.recording.requested_id,
         recording_problem=room.recording.problem,
         agents=[job_view(room, job) for job in room.jobs.values()],
-        publishers=len({producer.peer for producer in room.media.producers if producer.kind != "data"}),
+        publishers=room.media.count_publishers(),
     )
     if room.plan is not None:
         view.wait_s, view.empty_s = room.plan.wait_seconds, room.plan.empty_seconds

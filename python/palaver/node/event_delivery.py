@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from palaver.admin import EventsApi
-from palaver.doors.livekit.webhooks import livekit_events
 from palaver.errors import StartError
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import StateLock
@@ -28,6 +27,11 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         """Return the current signing key. If a reload has removed it, return the one from the start."""
         return live.auth.keys.get(settings.webhooks.key, initial_secret)
 
+    convert = None
+    if settings.webhooks.format == "livekit":
+        from palaver.doors.livekit.webhooks import livekit_events  # loads Protobuf
+
+        convert = livekit_events
     return WebhookService(
         settings=settings.webhooks,
         state_dir=settings.node.state_dir,
@@ -35,7 +39,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         secret=secret,
         events=settings.events,
         left=abandoned_journals(settings, worker),
-        convert=livekit_events if settings.webhooks.format == "livekit" else None,
+        convert=convert,
         is_replicated=settings.cluster.enabled,
     )
 

@@ -17,6 +17,7 @@ from palaver.protocol.types import (
     JoinedAt,
     Kind,
     LayerReason,
+    MediaLoss,
     PeerGrants,
     Resolution,
     Role,
@@ -70,6 +71,7 @@ class PeerLeft(Event):
     reason: Literal["left", "timeout", "kicked", "replaced", "closed"]
     by: str | None = None
     identity: str = ""
+    media_loss: MediaLoss | None = None
 
 
 class PeerSuspended(Event):

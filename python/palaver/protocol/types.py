@@ -69,6 +69,8 @@ LayerReason = Literal["asked", "publisher", "line", "codec"]
 too little bandwidth ("line"), or no common codec ("codec")."""
 Restart = Literal["ice", "connection"]
 """Scope of a restart of the connection to the media node: new ICE credentials, or a new peer connection."""
+MediaLoss = Literal["node", "connection"]
+"""Cause of a failed media connection: its media node was lost or drained, or the connection itself broke."""
 CallKind = Literal["node", "p2p"]
 """Topology of a call: through the SFU ("node"), or peer to peer."""
 Role = Literal["owner", "moderator", "presenter", "participant", "observer"]

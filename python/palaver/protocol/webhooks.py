@@ -6,9 +6,9 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from palaver.protocol.methods.producer import CodecName, Encrypted, LayerSizes
+from palaver.protocol.methods.producer import CodecName, Encrypted, LayerSizes, ProducerInfo
 from palaver.protocol.mixes import Mix
-from palaver.protocol.types import JoinedAt, Result, Role, Source
+from palaver.protocol.types import JoinedAt, MediaLoss, Result, Role, Source
 
 EventName = Literal[
     "room_started",
@@ -40,6 +40,10 @@ EventName = Literal[
     "mix_updated",
     "job_failed",
 ]
+LIVEKIT_EVENTS: Final = frozenset[EventName](
+    {"room_started", "room_finished", "participant_joined", "participant_left", "track_published", "track_unpublished"}
+)
+"""Names of the events that LiveKit also has."""
 TrackType = Literal["AUDIO", "VIDEO", "DATA"]
 TrackSource = Literal["UNKNOWN", "CAMERA", "MICROPHONE", "SCREEN_SHARE", "SCREEN_SHARE_AUDIO"]
 
@@ -156,6 +160,20 @@ class WebhookMessage(Result):
     to: Annotated[list[str], Meta(description="Peer ids of the recipients. Omitted: everybody.")] = []
 
 
+class WebhookState(Result):
+    """State of the room and of the event's participant after an event. The fields are those of the admin API."""
+
+    participants: int = 0
+    publishers: int = 0
+    recorded: bool = False
+    max_peers: int | None = None
+    wait_s: float | None = None
+    empty_s: float | None = None
+    grants: dict[str, Any] = {}
+    traits: dict[str, str] = {}
+    producers: list[ProducerInfo] = []
+
+
 class WebhookEvent(Result):
     event: EventName
     id: Annotated[str, Meta(description="Event id, unchanged in repeated deliveries.")]
@@ -179,3 +197,7 @@ class WebhookEvent(Result):
     invitation: WebhookInvitation | None = None
     mix: Mix | None = None
     job: WebhookJob | None = None
+    media_loss: Annotated[
+        MediaLoss | None, Meta(description="Reason why the participant of `participant_left` had lost its media.")
+    ] = None
+    state: Annotated[WebhookState | None, Meta(description="Only if `webhooks.format` is `livekit`.")] = None

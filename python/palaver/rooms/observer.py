@@ -10,6 +10,7 @@ from msgspec import Struct
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
+from palaver.protocol.types import MediaLoss
 from palaver.protocol.webhooks import (
     EventName,
     WebhookActor,
@@ -19,6 +20,7 @@ from palaver.protocol.webhooks import (
     WebhookLock,
     WebhookMessage,
     WebhookMute,
+    WebhookState,
 )
 
 
@@ -121,6 +123,9 @@ class RoomChangeEvent(Struct, frozen=True):
     """Whether the event, such as a ban, concerns a room that need not be open. An empty room name means all rooms."""
     attributes: Mapping[str, str] = {}
     """Attributes of the room at the time of the event."""
+    media_loss: MediaLoss | None = None
+    read_state: Callable[[], WebhookState] = WebhookState
+    """Function that returns the state after the event, which few observers need. Valid only while the observer runs."""
 
 
 Observer = Callable[[RoomChangeEvent], None]

@@ -21,6 +21,7 @@ from palaver.protocol.types import (
     Candidate,
     Encoding,
     Kind,
+    MediaLoss,
     Params,
     Resolution,
     Role,
@@ -372,6 +373,8 @@ class WebRtcTransport(Struct, eq=False):
     """Mean opinion score from the media node's latest measurement of the transport."""
     negotiated_with: object = None
     """Media node of the last negotiation by this process, which has been told of all producers and consumers since."""
+    loss: MediaLoss | None = None
+    """Cause of the state "failed". None in other states, and if the client has closed the connection."""
 
     @property
     def next_generation(self) -> int:
@@ -763,6 +766,16 @@ class Participant(Struct, eq=False):
             self.traits,
             self.quality.score,
         )
+
+    @property
+    def media_loss(self) -> MediaLoss | None:
+        """Reason why the participant has lost its media, or None if no transport has failed or another one is connected."""
+        loss = None
+        for transport in self.transports.values():
+            if transport.state == "connected":
+                return None
+            loss = loss or transport.loss
+        return loss
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
         """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""

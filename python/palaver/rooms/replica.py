@@ -17,7 +17,7 @@ from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProduc
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import CallKind, Encoding, Kind, Role, Source
+from palaver.protocol.types import CallKind, Encoding, Kind, MediaLoss, Role, Source
 from palaver.rooms.event_dispatcher import RetainedMessages
 from palaver.rooms.jobs import Job
 from palaver.rooms.observer import RoomIncarnation
@@ -95,6 +95,7 @@ class TransportRecord(Record, frozen=True):
     restarts: list[float]
     early_candidates: list[CandidateBatch]
     awaits_answer: bool = False
+    loss: MediaLoss | None = None
 
 
 class ProducerRecord(Record, frozen=True):

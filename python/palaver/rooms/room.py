@@ -7,6 +7,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from itertools import pairwise
 from typing import Final, Literal
 
@@ -21,8 +22,8 @@ from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import CallKind, Role
-from palaver.protocol.webhooks import WebhookActor, WebhookLock
+from palaver.protocol.types import CallKind, MediaLoss, Role
+from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.fault_injection import FaultInjector
@@ -519,6 +520,7 @@ class Room:
         note: str = "",
         changes: int = 1,
         details: EventDetails | None = None,
+        media_loss: MediaLoss | None = None,
     ) -> None:
         """Report an event of this room to webhooks and the event stream.
 
@@ -545,8 +547,23 @@ class Room:
                 details,
                 self.undelivered_events,
                 attributes=self.attributes,
+                media_loss=media_loss,
+                read_state=partial(self._webhook_state, participant, reason),
             )
         )
+
+    def _webhook_state(self, participant: Participant | None, reason: str) -> WebhookState:
+        state = WebhookState(
+            len(self.participants), self.media.count_publishers(), bool(self.recorders), self.max_peers
+        )
+        if self.plan is not None:
+            state.wait_s, state.empty_s = self.plan.wait_seconds, self.plan.empty_seconds
+        if participant is not None:
+            state.grants, state.traits = participant.effective_grants, participant.traits
+            state.producers = [producer.info for producer in participant.producers.values()]
+            if reason == "replaced" and participant.identity not in self.peer_of:
+                state.participants += 1  # the new session follows at once, and applications clean up empty rooms
+        return state
 
     def _actor(self, peer: str) -> WebhookActor | None:
         if peer.startswith(API_CALLER):
@@ -822,7 +839,7 @@ class Room:
         self, participant: Participant, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
         """Remove a participant and close their media. `by` is named in the `peerLeft` event, `cause` in the webhook event."""
-        peer = participant.peer
+        peer, media_loss = participant.peer, participant.media_loss
         self.recording.on_leave(participant, reason)
         self._close_all_of(participant, reason)
         if reason not in ("timeout", "replaced"):
@@ -831,7 +848,7 @@ class Room:
             keep_messages(self, job, self.log.seq)
         if participant.is_listed:
             visible_by = by and self.dispatcher.visible_actor(by)
-            self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity), but=peer)
+            self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity, media_loss), but=peer)
         if reason != "left":  # a participant who leaves voluntarily gets a reply and needs no events
             self.dispatcher.deliver_to(participant)
         self.dispatcher.remove(participant)
@@ -844,4 +861,4 @@ class Room:
         self.dispatcher.trim_log()
         self.bump_version(participant)
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
-        self.observe("participant_left", participant, reason=reason, by=actor, note=note)
+        self.observe("participant_left", participant, reason=reason, by=actor, note=note, media_loss=media_loss)

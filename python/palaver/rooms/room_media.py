@@ -206,6 +206,10 @@ class RoomMedia:
 
     # --- media ---
 
+    def count_publishers(self) -> int:
+        """Return the number of participants who publish audio or video."""
+        return len({producer.peer for producer in self.producers if producer.kind != "data"})
+
     def viewers_of(self, producer: Producer) -> frozenset[str] | None:
         """Return the ids of the peers that may see a producer, or None if all may."""
         return None if producer.is_public else self._viewers(producer)

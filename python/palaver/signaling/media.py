@@ -705,11 +705,12 @@ class MediaEventHandler:
             return
         room, participant = found
         transport = participant.transports.get(handle.transport)
+        is_broken = state == "failed"
         if state == "closed":
             state = "failed"  # Clients have no state "closed". After "failed", they create a new offer, too.
         if transport is None or transport.state == state:
             return
-        transport.state = state
+        transport.state, transport.loss = state, "connection" if is_broken else None
         if state != "connected":
             room.media.lose_data_channels(handle.peer, handle.transport)
         if state == "failed" and room.speakers.remove(handle.peer):
@@ -800,5 +801,5 @@ def mark_transports_failed(participants: Iterable[Participant]) -> list[tuple[Pa
         if transport.generation is not None and transport.state != "failed"
     ]
     for _, transport in lost:
-        transport.state, transport.awaits_answer = "failed", False
+        transport.state, transport.loss, transport.awaits_answer = "failed", "node", False
     return lost

@@ -15,6 +15,7 @@ from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
 from palaver.protocol.types import LIVEKIT_METADATA, Kind
 from palaver.protocol.webhooks import (
+    LIVEKIT_EVENTS,
     SOURCES,
     EventName,
     TrackType,
@@ -27,6 +28,7 @@ from palaver.protocol.webhooks import (
     WebhookMute,
     WebhookParticipant,
     WebhookRoom,
+    WebhookState,
     WebhookTrack,
 )
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
@@ -69,9 +71,9 @@ class EventEncoder:
         last: int,
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
-        with_metadata: bool = False,
+        for_livekit: bool = False,
     ) -> None:
-        """Create the encoder. `with_metadata` adds the room's metadata to each event, which LiveKit's format needs."""
+        """Create the encoder. `for_livekit` adds the room's metadata and state to events, which LiveKit's format needs."""
         self.last = last
         """Number of this node's newest event in the journal. The next encoded event gets `last + 1`."""
         self._node = node
@@ -81,7 +83,7 @@ class EventEncoder:
         """Numbers for the ids of room incarnations, counted up from a random start. The journal's indexes then grow at one place,
         whereas each random id would change a page of its own."""
         self._incarnations: dict[str, RoomIncarnation] = {}
-        self._with_metadata = with_metadata
+        self._for_livekit = for_livekit
         self._metadata: dict[str, str] = {}
         """Metadata of the open rooms at their last event, by room name, which the events at a shutdown repeat."""
         self._no_room = RoomIncarnation(f"ND_{next(self._random_ids)}", "", 0)
@@ -97,11 +99,11 @@ class EventEncoder:
             return self.record_end(observed.incarnation, observed.reason)
         incarnation.sid = incarnation.sid or f"RM_{next(self._sid_numbers).to_bytes(ID_BYTES).hex()}"
         ends = observed.event in ("room_finished", "moved_away")
-        metadata = observed.attributes.get(LIVEKIT_METADATA, "") if self._with_metadata else ""
+        metadata = observed.attributes.get(LIVEKIT_METADATA, "") if self._for_livekit else ""
         if ends:
             del self._incarnations[observed.room]
             self._metadata.pop(observed.room, None)
-        elif self._with_metadata and not observed.is_independent:
+        elif self._for_livekit and not observed.is_independent:
             self._metadata[observed.room] = metadata
         match observed.event:
             case "moved_here":
@@ -111,18 +113,26 @@ class EventEncoder:
             case event:
                 return self._record(incarnation, observed, event, ends or observed.is_independent, metadata)
 
-    def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> JournalRecord:
+    def encode_again(
+        self, incarnation: RoomIncarnation, seq: int, event: bytes, read_state: Callable[[], WebhookState]
+    ) -> JournalRecord:
         """Return a journal record for an event taken over from a room's former owner, which may not have delivered the event.
 
-        The event keeps its id and its sequence number `seq` in the room, and gets this node's next event number.
+        The event keeps its id and its sequence number `seq` in the room, and gets this node's next event number. An event of
+        release 0.3.0 gets the room's current state from `read_state`, because the room would seem empty otherwise.
         """
         webhook_event = msgspec.json.decode(event, type=WebhookEvent)
         self.last += 1
         webhook_event.number = self.last
+        self._add_state(webhook_event, read_state)
         body = msgspec.json.encode(webhook_event)
         return JournalRecord(
             self.last, RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, seq), self._wall(), body
         )
+
+    def _add_state(self, event: WebhookEvent, read_state: Callable[[], WebhookState]) -> None:
+        if self._for_livekit and event.state is None and event.event in LIVEKIT_EVENTS:
+            event.state = read_state()
 
     def incarnation_of(self, room: str) -> str | None:
         """Return the id (`sid`) of the room's current lifetime from opening to closing, or None if the room has had no events."""
@@ -166,7 +176,9 @@ class EventEncoder:
             observed.by,
             observed.note,
             observed.changes,
+            media_loss=observed.media_loss,
         )
+        self._add_state(webhook_event, observed.read_state)
         if (details := observed.details) is not None:
             if isinstance(details, RoomProperties):
                 room.attributes, room.max_peers = details.attributes, details.max_peers or None

@@ -198,7 +198,7 @@ class WebhookService:
         room = observed.undelivered_events
         if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
             for seq, event in sorted(room.events.items()):
-                self._store(self._encoder.encode_again(observed.incarnation, seq, event), room)
+                self._store(self._encoder.encode_again(observed.incarnation, seq, event, observed.read_state), room)
         self._store(self._encoder.encode(observed), room)
 
     def _store(self, record: JournalRecord, room: UndeliveredEvents | None) -> None:

@@ -1,4 +1,4 @@
-"""Every method, field and grant of LiveKit's server APIs is honoured, refused or documented. A new one fails these tests."""
+"""Every method, field and grant of LiveKit's server APIs and webhooks is honoured, refused or documented. A new one fails here."""
 
 from __future__ import annotations
 
@@ -10,13 +10,20 @@ from pathlib import Path
 import msgspec
 import pytest
 from google.protobuf.descriptor import Descriptor
+from google.protobuf.json_format import Parse
 from livekit.api import access_token
-from livekit.protocol import agent_dispatch, egress, ingress, models, room
+from livekit.protocol import agent_dispatch, egress, ingress, models, room, webhook
 
 from harness.node import running_node
+from harness.webhook_cluster import WebhookCluster
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
+from palaver.doors.livekit.webhooks import livekit_events
 from palaver.doors.requests import VideoGrantsClaim
+from palaver.protocol.mixes import Mix
+from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
+from palaver.rooms.room import PreparedRoomSettings
+from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
 
 PAGE = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text("utf-8")
@@ -101,3 +108,36 @@ def test_each_claim_of_a_livekit_token_is_read_or_documented_as_unsupported() ->
         undocumented(set(agent_dispatch.RoomAgentDispatch.DESCRIPTOR.fields_by_name) - read_by(AgentDispatchClaim))
         == []
     )
+
+
+def collect_webhooks() -> list[webhook.WebhookEvent]:
+    """Return the strictly parsed webhooks of a recorded room with an ingress, in which everything optional has a value."""
+    cluster = type("LiveKitCluster", (WebhookCluster,), {"livekit_nodes": ("a",)})("a")
+    plane = cluster.nodes["a"].plane
+    cluster.enter_at("a", "recorder", recorder=True)
+    opened = plane.sessions.rooms["room"]
+    opened.plan = PreparedRoomSettings(empty_seconds=7, wait_seconds=70)
+    opened.update_settings({"lk.metadata": "roses"}, 9, None, "")
+    client = cluster.connect_at("a")
+    client.join(token=cluster.token("stage"), name="Stage", traits={"lk.protocol": "1", "lk.capabilities": "1"})
+    opened.find_participant("stage").attributes = {"lk.kind": "ingress", "lk.metadata": "{}", LIVEKIT_INGRESS: "IN_1"}
+    client.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+    client.call("createProducer", id="DTR_1_a", transport="t", kind="data", source="data")
+    opened.observe("mix_updated", details=Mix(id="call", room="room", epoch=opened.log.epoch))
+    plane.administration.close_room(opened, OPERATOR)
+    cluster.advance(0.1)
+    bodies = [body for record in cluster.waiting("a") for body in livekit_events(record.body)]
+    return [Parse(body, webhook.WebhookEvent()) for body in bodies]
+
+
+def test_each_field_of_a_livekit_webhook_has_a_value_or_is_documented_as_empty() -> None:
+    """`TrackInfo` and `EgressInfo` are those of the clients and of the server API, which other tests cover."""
+    webhooks = collect_webhooks()
+    assert all(event.room.name == "room" and event.room.sid for event in webhooks)
+    table = PAGE.partition("## Webhooks")[2].partition("\n#")[0]
+    documented = {name: set(re.findall(r"`(\w+)`", row)) for name, row in re.findall(r"\n\| `(\w+)` \|(.*)", table)}
+    parts = [(event, event.room, event.participant, event.ingress_info, event.ingress_info.state) for event in webhooks]
+    for messages in zip(*parts, strict=True):
+        descriptor = messages[0].DESCRIPTOR
+        filled = {field.json_name for message in messages for field, _ in message.ListFields()}
+        assert {field.json_name for field in descriptor.fields} - filled == documented[descriptor.name]

@@ -303,7 +303,7 @@ def _request_rejoin(room: Room, peer: str) -> None:
     transport = None if handle is None else room.participants[peer].transports.get(handle.transport)
     if transport is not None:
         log.info("a LiveKit client must join again, because it has missed data", extra={"room": room.id, "peer": peer})
-        transport.state = "failed"
+        transport.state, transport.loss = "failed", "connection"
         room.media.lose_data_channels(peer, transport.id)
         room.mark_changed(peer)
         room.media.announce_transport_state(peer, transport)

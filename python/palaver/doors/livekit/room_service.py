@@ -25,7 +25,7 @@ from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
 from palaver.doors.livekit.data_track_router import describe_data_tracks
 from palaver.doors.livekit.ids import participant_sid, peer_of, producer_of, room_sid
-from palaver.doors.livekit.room_view import attribute_changes, client_of, permission_of, profile_of
+from palaver.doors.livekit.room_view import as_uint32, attribute_changes, client_of, permission_of, profile_of
 from palaver.doors.livekit.track import MIME_TYPES, SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of, error_of
@@ -389,11 +389,11 @@ def describe_room(view: RoomView) -> Room:
         sid=room_sid(view.epoch),
         name=view.id,
         metadata=view.attributes.get(LIVEKIT_METADATA, ""),
-        max_participants=view.max_peers or 0,
+        max_participants=as_uint32(view.max_peers or 0),
         num_participants=view.participants,
         num_publishers=view.publishers,
-        empty_timeout=int(view.wait_s or 0),
-        departure_timeout=int(view.empty_s or 0),
+        empty_timeout=as_uint32(view.wait_s or 0),
+        departure_timeout=as_uint32(view.empty_s or 0),
         enabled_codecs=[Codec(mime=mime) for mime in MIME_TYPES],
         creation_time=view.epoch // 1_000_000,  # epochs are Unix times in microseconds
         creation_time_ms=view.epoch // 1000,

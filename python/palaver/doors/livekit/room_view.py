@@ -9,6 +9,7 @@ import msgspec
 from livekit.protocol.models import (
     ClientInfo,
     ConnectionQuality,
+    DisconnectReason,
     ParticipantInfo,
     ParticipantPermission,
     Room,
@@ -27,10 +28,9 @@ from livekit.protocol.rtc import (
 from palaver.doors.livekit.data_track_router import describe_data_track, describe_data_tracks
 from palaver.doors.livekit.ids import participant_sid, room_sid
 from palaver.doors.livekit.track import LIVEKIT_SOURCES, Track, TrackDetails
-from palaver.doors.livekit.webhooks import DISCONNECT_REASONS
 from palaver.protocol import events
 from palaver.protocol.methods.session import JoinResult, PeerInfo
-from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, layer_sizes
+from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, MediaLoss, layer_sizes
 
 SPEAKING_LEVEL: Final = 0.5
 """Audio level reported for every active speaker if the room's media node measures no levels, from 0 to 1."""
@@ -44,6 +44,19 @@ CAPABILITIES_TRAIT: Final = "lk.capabilities"
 """Name of the trait with the numbers of a client's `capabilities`, separated by commas."""
 MAX_CAPABILITIES: Final = 10
 """Maximum number of capabilities of a client. More would not fit into a trait."""
+DISCONNECT_REASONS: Final[Mapping[tuple[str, MediaLoss | None], DisconnectReason]] = {
+    ("left", None): DisconnectReason.CLIENT_INITIATED,
+    ("left", "node"): DisconnectReason.MEDIA_FAILURE,
+    ("left", "connection"): DisconnectReason.MEDIA_FAILURE,
+    ("replaced", None): DisconnectReason.DUPLICATE_IDENTITY,
+    ("replaced", "node"): DisconnectReason.MIGRATION,
+    ("replaced", "connection"): DisconnectReason.MEDIA_FAILURE,
+    ("timeout", None): DisconnectReason.CONNECTION_TIMEOUT,
+    ("kicked", None): DisconnectReason.PARTICIPANT_REMOVED,
+    ("closed", None): DisconnectReason.ROOM_DELETED,
+    ("shutdown", None): DisconnectReason.SERVER_SHUTDOWN,
+}
+"""LiveKit's reason, by the reason of a leave and the loss of media before the leave. The rows with None are the defaults."""
 OBSERVER_GRANTS: Final = {"canPublish": False, "canPublishData": False}
 
 
@@ -83,7 +96,7 @@ class RoomView:
             active_recording=joined.room.recorded is True,
         )
         self.room.creation_time, self.room.creation_time_ms = joined.room.epoch // 10**6, joined.room.epoch // 1000
-        self.room.max_participants = _as_uint32(joined.room.max_peers or 0)
+        self.room.max_participants = as_uint32(joined.room.max_peers or 0)
         self._unseen = (joined.room.audience or 0) - you.unlisted - self.grants.get("hidden", False)
         """Number of participants whom the room counts, minus those in `participants`. Hidden participants do not count."""
         self.recount()
@@ -167,9 +180,8 @@ class RoomView:
         else:
             self.last_version += 1
             info = ParticipantInfo(sid=participant_sid(peer), identity=left.identity, version=self.last_version)
-        info.MergeFrom(
-            ParticipantInfo(state=ParticipantInfo.DISCONNECTED, disconnect_reason=DISCONNECT_REASONS[left.reason])
-        )
+        info.state = ParticipantInfo.DISCONNECTED
+        info.disconnect_reason = disconnect_reason(left.reason, left.media_loss)
         return _update([info])
 
     # --- events ---
@@ -256,7 +268,7 @@ class RoomView:
                 yield self.update([track.peer])
             case events.RoomUpdated():
                 self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
-                self.room.max_participants = _as_uint32(event.max_peers or 0)
+                self.room.max_participants = as_uint32(event.max_peers or 0)
                 yield self.room_update()
             case events.AudienceSize():
                 self._unseen = event.size + event.listed - len(self.participants)
@@ -283,6 +295,11 @@ class RoomView:
 
 def _update(participants: Iterable[ParticipantInfo]) -> SignalResponse:
     return SignalResponse(update=ParticipantUpdate(participants=participants))
+
+
+def disconnect_reason(reason: str, media_loss: MediaLoss | None) -> DisconnectReason:
+    default = DISCONNECT_REASONS.get((reason, None), DisconnectReason.UNKNOWN_REASON)
+    return DISCONNECT_REASONS.get((reason, media_loss), default)
 
 
 def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
@@ -319,8 +336,8 @@ def read_numbers(text: str) -> list[int]:
     return [int(entry) for entry in text.split(",") if entry.isascii() and entry.isdigit() and len(entry) < 10]
 
 
-def _as_uint32(number: int) -> int:
-    return min(number, 2**32 - 1)
+def as_uint32(number: float) -> int:
+    return int(min(number, 2**32 - 1))
 
 
 def with_metadata(attributes: Mapping[str, str], metadata: str) -> dict[str, str]:
