@@ -15,6 +15,8 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from palaver.gateway.public_url import requested_origin
+
 _HTML = "text/html; charset=utf-8"
 _TYPES = {"css": "text/css; charset=utf-8", "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml"}
 """Media types by file suffix. Fixed here, because the system's table may be wrong and browsers reject such modules."""
@@ -117,16 +119,22 @@ def requested_host(authority: str) -> str | None:
 
 
 def gateway_url_for(
-    gateway: str, headers: Mapping[str, str], is_secure: bool = False, forwards_websockets: bool = False
+    gateway: str,
+    headers: Mapping[str, str],
+    is_secure: bool = False,
+    forwards_websockets: bool = False,
+    public_url: str = "",
 ) -> str:
     """Return the gateway's URL for a page that was requested with these headers. `is_secure`: the request used TLS.
 
     A page loaded by https:// cannot open a ws:// URL. The result then points to the page's own host, where a proxy or the side
     port forwards WebSockets. If the side port does (`forwards_websockets`), the page's host also replaces an IPv6 address,
-    which a Content-Security-Policy cannot contain.
+    which a Content-Security-Policy cannot contain. `public_url` (gateway.url) is for pages from its own host and port: the
+    gateway would refuse the origin of others.
     """
-    secure = is_secure or headers.get("X-Forwarded-Proto", "").split(",")[0].strip().lower() == "https"
-    host = headers.get("X-Forwarded-Host", headers.get("Host", "")).split(",")[0].strip()
+    secure, host = requested_origin(headers, is_secure)
+    if host and host.lower() == urlsplit(public_url).netloc.lower():
+        gateway = public_url
     url = urlsplit(gateway)
     is_blocked = (secure and url.scheme == "ws") or (forwards_websockets and url.netloc.startswith("["))
     if is_blocked and _HOST.match(host):

@@ -269,7 +269,8 @@ class SidePortHttpServer:
     def _config_for(self, request: web.Request) -> dict[str, Any]:
         config = dict(self._page_config(requested_host(request.headers.get("Host", ""))))
         url = str(config.get("gateway", ""))
-        gateway = gateway_url_for(url, request.headers, request.secure, self._forwards_websockets)
+        public_url = "" if self._gateway is None else self._gateway.settings.url
+        gateway = gateway_url_for(url, request.headers, request.secure, self._forwards_websockets, public_url)
         return config | {"gateway": gateway}
 
     def _file_handler(self, path: str) -> Handler:

@@ -21,6 +21,7 @@ from palaver.doors.livekit.room_service import CODES, AdminApiClient
 from palaver.doors.livekit.track import SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of
+from palaver.gateway.public_url import door_url
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.text import broken_rule
 from palaver.protocol.types import LIVEKIT_INGRESS, Text
@@ -151,9 +152,7 @@ class IngressService:
             raise TwirpError("invalid_argument", "participant_name is too long, or has control characters")
 
     def _url(self, http: AdmittedRequest) -> str:
-        """Return the URL of WHIP under the name by which the caller has reached this node."""
-        is_secure = self._settings.gateway.tls_certificate or http.http.headers.get("X-Forwarded-Proto") == "https"
-        return f"{'https' if is_secure else 'http'}://{http.http.host}/whip"
+        return door_url(self._settings.tree, http.http.headers, "/whip")
 
     async def _describe(self, info: IngressInfo, http: AdmittedRequest) -> IngressInfo:
         """Add the URL and the current state to a stored ingress."""
