@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+from harness.node import running_node
+from palaver.cli.check_config import check_config
 from palaver.errors import SettingsError
 from palaver.net.outgoing import RequestFailed, proxy_for, public_proxy_variables, split_credentials
 from palaver.settings import load, remarks
@@ -93,3 +97,32 @@ def test_settings_messages_about_an_invalid_url_omit_its_password(setting: str, 
     except SettingsError as error:
         messages = [str(error)]
     assert "sesame" not in str([messages, redacted_url(url), *receiver_names([url]).values()])
+
+
+@pytest.mark.parametrize(
+    ("variables", "named"),
+    [
+        ({"HTTPS_PROXY": "socks5://proxy.example"}, ["HTTPS_PROXY"]),
+        ({"http_proxy": "https://proxy.example"}, ["HTTP_PROXY"]),
+        ({"ALL_PROXY": "http://proxy.example"}, ["ALL_PROXY"]),
+        ({"ALL_PROXY": "socks5://proxy.example", **PROXIES}, []),
+        ({"HTTPS_PROXY": "socks5://proxy.example", "NO_PROXY": "*"}, []),
+    ],
+)
+def test_unusable_proxy_variable_causes_a_warning(variables: dict[str, str], named: list[str]) -> None:
+    assert [remark.split()[0] for remark in remarks(load(environ={}), variables) if "PROXY" in remark] == named
+
+
+async def test_check_config_and_a_starting_node_warn_of_an_unusable_proxy_without_its_password(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    monkeypatch.setenv("https_proxy", "socks5://me:sesame@proxy.example")
+    monkeypatch.setenv("no_proxy", "")
+    (file := tmp_path / "palaver.toml").touch()
+    check_config(file, state_dir=tmp_path)
+    async with running_node(media={"embedded": False}):
+        for output in (capsys.readouterr().err, caplog.text):
+            assert "HTTPS_PROXY must be http://" in output and "sesame" not in output

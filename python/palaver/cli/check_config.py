@@ -46,7 +46,7 @@ def check_config(
     settings, problems = read(file, environ=environ, state=state_dir)
     warnings: list[str] = []
     if settings is not None:
-        warnings += [*remarks(settings), *_expiry_warnings(settings)]
+        warnings += [*remarks(settings, environ), *_expiry_warnings(settings)]
         errors = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
         problems = [Problem(str(file), None, message) for message in errors]
     if problems:

@@ -10,7 +10,7 @@ import base64
 import ipaddress
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
@@ -85,6 +85,24 @@ def public_proxy_variables(environ: Mapping[str, str] = os.environ) -> dict[str,
         except RequestFailed:
             variables[name] = "invalid://"
     return {name: value for name, value in variables.items() if value}
+
+
+def proxy_warnings(environ: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each proxy variable that makes requests fail or is ignored. The values may be secret."""
+    if _read_variable("no_proxy", environ) == "*":
+        return
+    unset = []
+    for scheme in ("http", "https"):
+        name = _PROXY_VARIABLES[scheme]
+        if not (value := _read_variable(name, environ)):
+            unset.append(name.upper())
+            continue
+        try:
+            _parse_proxy(name, value)
+        except RequestFailed as error:
+            yield f"{error}: requests to {scheme}:// URLs outside NO_PROXY fail, such as webhooks and auth.ask"
+    if unset and _read_variable("all_proxy", environ):
+        yield f"ALL_PROXY is ignored, so outgoing requests bypass that proxy: set {' and '.join(unset)}"
 
 
 def _read_variable(name: str, environ: Mapping[str, str]) -> str:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from palaver.net.outgoing import is_loopback
+from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, MediaSettings, Settings
@@ -25,7 +26,7 @@ MIN_DISTINCT_CHARACTERS: Final = 8
 """Number of distinct characters below which a secret counts as guessable. One random hex secret in 10 million has fewer."""
 
 
-def remarks(settings: Settings) -> Iterator[str]:
+def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield warnings about valid but probably unintended settings, for `palaver check-config` and the log at startup."""
     if not (settings.auth.keys or settings.auth.jwks):
         yield "auth.keys is empty, so no client could join"
@@ -34,6 +35,7 @@ def remarks(settings: Settings) -> Iterator[str]:
     yield from _cluster_remarks(settings.cluster)
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
+    yield from proxy_warnings(environ)
     yield from _ice_remarks(settings.media)
     yield from _media_port_remarks(settings.media)
     if settings.media.max_bits_per_second and settings.media.engine == "aiortc":
