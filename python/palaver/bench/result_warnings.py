@@ -5,6 +5,7 @@ A sentence names a cause only if the run has evidence of the cause, such as an e
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
@@ -101,6 +102,8 @@ UNSENT_SHARE: Final = 0.01
 LIMITS_HINT: Final = "benches/gateway.toml sets all limits that high (docs/load-testing.md)"
 ABRUPT_CLOSES: Final = {"closed by the server", "connection reset"}
 """Failure reasons that the load generator reports if the server drops a connection during the join without an error reply."""
+NO_LOCAL_PORT: Final = tuple(f"(os error {number})" for number in (errno.EADDRNOTAVAIL, errno.EADDRINUSE))
+"""Endings of the load generator's failure reasons if `connect` or `bind` finds no free local port."""
 LIMIT_DETECTION_SECONDS: Final = 1.0
 """Time that a flow may need to reach a rate limit again after its first lost message, in seconds."""
 LARGE_BYTES: Final = 4096
@@ -245,6 +248,11 @@ def _join_warnings(results: LoadTestResults) -> Iterator[str]:
     if "token_invalid" in reasons:
         yield "the node does not know the key of the tokens: select its settings with --config, or its --state-dir"
     limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
+    if any(reason.endswith(NO_LOCAL_PORT) for reason in reasons):
+        yield (
+            "the load generator has run out of local ports: widen net.ipv4.ip_local_port_range (sysctl), or run a part of "
+            "the clients on a second machine"
+        )
     if ABRUPT_CLOSES & reasons.keys():
         yield (
             "connections were closed without a reason, as by a proxy, or by a node above "

@@ -110,3 +110,11 @@ def test_load_test_blames_the_byte_rate_limit_for_disconnects_with_large_message
     scenario = with_options(RELAY, "relay", bytes=20_000)
     notes = figures(scenario, closes=[(4013, 3)]).notes
     assert any("--set limits.received_bytes_per_second=1000000000" in note for note in notes)
+
+
+@pytest.mark.parametrize(
+    "reason", ["Cannot assign requested address (os error 99)", "Address already in use (os error 98)"]
+)
+def test_load_test_names_the_remedies_if_it_runs_out_of_local_ports(reason: str) -> None:
+    (note,) = figures(RELAY, failed=5, errors=[(reason, 5, "", 0)]).notes
+    assert "ip_local_port_range" in note and "second machine" in note
