@@ -217,6 +217,8 @@ class AgentDispatchClaim(Struct, frozen=True, rename="camel", omit_defaults=True
     metadata: Annotated[str, Meta(max_length=MAX_STATE)] = ""
     restart_policy: str = ""
     """LiveKit's restart policy. With "JRP_NEVER", a lost agent is not replaced."""
+    deployment: str | None = None
+    """Group of LiveKit workers that must run the agent. Read only to refuse the token, because nodes have no such groups."""
 
 
 class RoomConfigClaim(Struct, frozen=True, rename="camel", omit_defaults=True):

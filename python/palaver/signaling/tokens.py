@@ -337,11 +337,21 @@ def claims_of(
         decided_at=issued_at if decided_at is None else decided_at,
         decided_end=None if payload.orig_exp is _NULL else _decode_optional(payload.orig_exp, _seconds),
         call=None if payload.call is _NULL else _decode_optional(payload.call, _call_kind),
-        room_config=None if payload.room_config is _NULL else _decode_optional(payload.room_config, _room_config),
+        room_config=None if payload.room_config is _NULL else _read_room_config(payload.room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
         has_default_metadata_grant=video.can_update_own_metadata is None,
     )
+
+
+def _read_room_config(claim: Raw) -> RoomConfigClaim | None:
+    """Decode `roomConfig`. Raise ProtocolError token_invalid if a job would go to other workers than the claim asks for."""
+    config = _decode_optional(claim, _room_config)
+    if config is not None and any(agent.deployment not in (None, "", "default") for agent in config.agents):
+        raise _invalid_claims(
+            "deployment is not supported: use an agentName for each deployment", "$.roomConfig.agents"
+        )
+    return config
 
 
 def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:

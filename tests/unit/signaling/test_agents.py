@@ -495,6 +495,13 @@ def test_join_token_with_a_room_config_starts_only_the_agents_that_the_open_room
     assert [job.agent for job in office.room.jobs.values()] == ["helper", "translator"]
 
 
+def test_join_token_that_asks_for_an_agent_of_a_deployment_is_refused(office: Office) -> None:
+    config = {"agents": [{"agentName": "helper", "deployment": "staging"}]}
+    with pytest.raises(Refusal, match="deployment is not supported"):
+        office.connect().join(token=make_token(KEY_ID, SECRET, "bob", "room", **VALIDITY, roomConfig=config))
+    assert not office.room.jobs
+
+
 def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publisher() -> None:
     office = Office(node_settings(doors={"livekit": True}))
     office.run(0.5)
