@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 from livekit import api
 from livekit.protocol import agent
-from livekit.protocol.models import ParticipantPermission
+from livekit.protocol.models import DisconnectReason, ParticipantPermission
 from livekit.protocol.rtc import LeaveRequest
 
 from harness.livekit.client import python_client
@@ -24,6 +24,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.rooms.jobs import Job
 from palaver.server import make_token
+from palaver.signaling.administration import OPERATOR
 
 CONFIG = {"agents": [{"agentName": "helper"}], "metadata": "shop"}
 PATIENT = {"silent_seconds": 60.0, "reconnect_seconds": 60.0, "backoff_seconds": 0.0}
@@ -62,8 +63,10 @@ class Worker:
 
 
 @asynccontextmanager
-async def worker_socket(node: RunningNode, **registration: Any) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, 'worker', agent=True)}"}
+async def worker_socket(
+    node: RunningNode, identity: str = "worker", **registration: Any
+) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+    headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, identity, agent=True)}"}
     async with aiohttp.ClientSession() as http, http.ws_connect(f"{http_url(node)}/agent", headers=headers) as socket:
         await Worker(socket).send(register=agent.RegisterWorkerRequest(agent_name="helper", **registration))
         yield socket
@@ -211,3 +214,16 @@ async def test_livekit_rpc_above_15_kib_reaches_an_agent_that_was_listed_in_the_
         assert await caller.run("call", assignment.job.dispatch_id, "hello") == "alice says hello"
         payload = "x" * 40_000
         assert await caller.run("call", assignment.job.dispatch_id, payload) == f"alice says {payload}"
+
+
+async def test_agent_of_a_banned_livekit_worker_leaves_and_another_worker_gets_its_job() -> None:
+    async with call() as node, running_worker(node) as worker:
+        assignment = await worker.accept()
+        async with joined(node, assignment.token) as process:
+            await receive(process, "join")
+            _, ended = node.node.plane.administration.ban("worker", "", None, "", OPERATOR)
+            assert ended == 1
+            assert (await receive(process, "leave")).leave.reason == DisconnectReason.PARTICIPANT_REMOVED
+        async with running_worker(node, identity="spare") as spare:
+            assert (await spare.accept()).job.dispatch_id == assignment.job.dispatch_id
+            assert list_jobs(node)[0].failures == 0

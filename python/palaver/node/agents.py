@@ -50,6 +50,7 @@ from palaver.rooms.jobs import (
     list_missed_messages,
 )
 from palaver.rooms.participant import Participant
+from palaver.rooms.rights import WorkerClaim
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import NO_CALLERS, SessionManager
 from palaver.settings import LiveSettings
@@ -515,9 +516,19 @@ class AgentDispatcher:
         if worker is None or worker.report is None:
             return JobOfferResult()
         worker.report.offered += 1
-        room.notify(request.offer, to=worker.peer)
+        room.notify(self._name_worker(request.offer, worker, registry), to=worker.peer)
         self._sessions.deliver_all()
         return JobOfferResult(worker.identity)
+
+    def _name_worker(self, offer: JobOffered, worker: Participant, registry: str) -> JobOffered:
+        """Return an offer whose token names the worker, so that a ban of the worker also applies to the agent."""
+        assert worker.session.claims is not None, "the worker has joined"
+        grants = {"agent": True, "job": offer.number, "worker": WorkerClaim.of(worker.session.claims, registry)}
+        try:
+            token = mint_for_room(self._settings.auth, offer.job, offer.room, self._wall(), **grants)
+        except LookupError:  # unlike the room's owner, this node has no secret
+            return offer
+        return msgspec.structs.replace(offer, token=token)
 
     def get_attempt(self, registry: str, query: AttemptQuery) -> AttemptResult:
         """Return what the workers in a registry room of this node report about an agent."""

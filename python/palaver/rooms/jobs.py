@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -120,6 +120,13 @@ class AgentHeartbeat(Struct):
 def find_agent(room: Room, job: Job) -> Participant | None:
     """Return the participant that is a job's agent, connected or not, or None if the agent is not in the room."""
     return room.find_participant(job.id)
+
+
+def list_agents(room: Room) -> Iterator[tuple[Job, Participant]]:
+    """Yield the jobs whose agent is in the room, each with its agent."""
+    for job in room.jobs.values():
+        if (agent := find_agent(room, job)) is not None:
+            yield job, agent
 
 
 def has_agent(room: Room, job: Job, now: float, silent_seconds: float) -> bool:

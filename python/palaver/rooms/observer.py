@@ -71,6 +71,8 @@ class RemovalCause(Struct, frozen=True):
 
     by: WebhookActor
     note: str = ""
+    keeps_job: bool = False
+    """Whether another agent continues the job of a removed agent."""
 
 
 class RoomIncarnation(Struct):

@@ -233,6 +233,25 @@ class RoomConfigClaim(Struct, frozen=True, rename="camel", omit_defaults=True):
     """Agents that the room requests when the holder joins, unless the room has them already."""
 
 
+class WorkerClaim(Struct, frozen=True, array_like=True):
+    """Claim `worker` of an agent's token: the parts of its worker's token to which bans and revocations apply."""
+
+    identity: Annotated[str, Meta(max_length=128)]
+    room: Annotated[str, Meta(max_length=128)]
+    """Registry room that the worker has joined with its own token; empty for LiveKit's workers."""
+    token_id: Annotated[str, Meta(max_length=128)]
+    decided_at: float | None
+
+    @classmethod
+    def of(cls, worker: Claims, room: str = "") -> WorkerClaim:
+        return cls(worker.identity, room, worker.token_id, worker.decided_at)
+
+    def as_claims(self) -> Claims:
+        """Return claims that stand for the worker's token in checks of bans and revocations."""
+        grants = Grants(room=self.room)
+        return Claims(self.identity, 0.0, "", grants, "participant", token_id=self.token_id, decided_at=self.decided_at)
+
+
 class Claims(Struct, frozen=True):
     identity: str
     expires_at: float
@@ -258,6 +277,8 @@ class Claims(Struct, frozen=True):
     """Serial number of the job offer that an agent accepts by joining with this token; 0 for all other participants."""
     has_default_metadata_grant: bool = False
     """Whether the token lacks the grant canUpdateOwnMetadata, so that `grants` has the node's default. Renewals omit it, too."""
+    worker: WorkerClaim | None = None
+    """Worker that runs the agent of a job."""
 
     @property
     def original_expiry(self) -> float:

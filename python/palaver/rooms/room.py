@@ -842,7 +842,7 @@ class Room:
         peer, media_loss = participant.peer, participant.media_loss
         self.recording.on_leave(participant, reason)
         self._close_all_of(participant, reason)
-        if reason not in ("timeout", "replaced"):
+        if reason not in ("timeout", "replaced") and not (cause is not None and cause.keeps_job):
             self.jobs.pop(participant.identity, None)
         elif (job := self.jobs.get(participant.identity)) is not None:
             keep_messages(self, job, self.log.seq)

@@ -47,10 +47,18 @@ from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
-from palaver.rooms.jobs import check_not_reserved
+from palaver.rooms.jobs import REGISTRY, check_not_reserved, list_agents, release_job
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, check_kind_unchanged, combine_grants, sources_of
+from palaver.rooms.rights import (
+    RANK,
+    SOURCES,
+    ClaimOverrides,
+    WorkerClaim,
+    check_kind_unchanged,
+    combine_grants,
+    sources_of,
+)
 from palaver.rooms.room import Room, RoomLock, make_recording_id, new_lock
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -287,6 +295,7 @@ class ModerationService:
         if target is not None:
             self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
+        removed_elsewhere += self._remove_agents_of_workers(in_force)
         has_converged = not records or not self.ban_store.has_others()
         return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
 
@@ -301,7 +310,8 @@ class ModerationService:
         self.catch_up()
         records = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
         (ban,) = self._store_records(records, actor, self.sessions.rooms.get(room))
-        return ban, self._remove_identity(identity, records, actor, reason, ban.id)
+        ended = self._remove_identity(identity, records, actor, reason, ban.id)
+        return ban, ended + self._remove_agents_of_workers([ban])
 
     def catch_up(self) -> None:
         """Load the bans and revocations that the node's other worker processes have stored, and remove the affected participants.
@@ -324,17 +334,41 @@ class ModerationService:
     def enforce_in(self, id: str) -> None:
         """Apply the bans and revocations in force to a room that this node has taken over, in case its owner missed some."""
         room, now = self.sessions.rooms.get(id), self.wall()
-        identities = () if room is None else room.peer_of
+        if room is None:
+            return
+        workers = filter(None, (_worker_of(agent) for _, agent in list_agents(room)))
+        identities = [*room.peer_of, *(worker.identity for worker in workers)]
         records = {record.id: record for identity in identities for record in self.ban_store.covering(identity, now)}
         self._enforce([*records.values()])
 
     def _enforce(self, records: list[BanRecord]) -> None:
+        records = [record for record in records if not record.has_expired(self.wall())]
         for record in records:
-            if not record.has_expired(self.wall()):
-                is_operator = record.rank == OPERATOR_RANK
-                actor = OPERATOR if is_operator else Principal(record.by, EXTERNAL_ACTOR, record.rank)
-                ban_id = record.id if record.kind == "ban" else None
-                self._remove_identity(record.identity, [record], actor, record.reason, ban_id)
+            self._remove_identity(record.identity, [record], _author_of(record), record.reason, _ban_id_of(record))
+        self._remove_agents_of_workers(records)
+
+    def _remove_agents_of_workers(self, records: list[BanRecord]) -> int:
+        """Remove the agents whose workers these bans exclude, and pass their jobs on. Return the number of agents."""
+        by_identity: dict[str, list[BanRecord]] = {}
+        for record in records:
+            if not record.room or record.room.startswith(REGISTRY):
+                by_identity.setdefault(record.identity, []).append(record)
+        if not by_identity:
+            return 0
+        removed = 0
+        agents = [(room, *entry) for room in self.sessions.index.staffed.values() for entry in list_agents(room)]
+        for room, job, agent in agents:
+            if (worker := _worker_of(agent)) is None:
+                continue
+            for record in by_identity.get(worker.identity, ()):
+                if record.bans_from(worker.room) or record.revokes(worker.as_claims(), worker.room):
+                    release_job(room, job, job.number)
+                    self._end_sessions(
+                        [agent.session], _author_of(record), record.reason, _ban_id_of(record), keeps_jobs=True
+                    )
+                    removed += 1
+                    break
+        return removed
 
     def _remove_identity(
         self, identity: str, records: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
@@ -437,11 +471,17 @@ class ModerationService:
         return BanRecord(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
 
     def _end_sessions(
-        self, sessions: list[SignalingSession], actor: Principal, reason: str, ban_id: str | None
+        self,
+        sessions: list[SignalingSession],
+        actor: Principal,
+        reason: str,
+        ban_id: str | None,
+        *,
+        keeps_jobs: bool = False,
     ) -> None:
         """Send `youKicked` to the sessions that are in a room, end all sessions, and close their connections."""
         sinks = [(session.sink, session.room is not None) for session in sessions]
-        causes = [RemovalCause(_actor_in(session.room, actor), reason) for session in sessions]
+        causes = [RemovalCause(_actor_in(session.room, actor), reason, keeps_jobs) for session in sessions]
         for session, cause in zip(sessions, causes, strict=True):
             room, target = session.room, session.participant
             if room is not None and target is not None:
@@ -496,6 +536,19 @@ def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool
     if target is None:
         return rank >= RANK["owner"]
     return rank >= RANK["moderator"] and rank > (target.rank if room else _rank_by_token(target))
+
+
+def _author_of(record: BanRecord) -> Principal:
+    return OPERATOR if record.rank == OPERATOR_RANK else Principal(record.by, EXTERNAL_ACTOR, record.rank)
+
+
+def _ban_id_of(record: BanRecord) -> str | None:
+    return record.id if record.kind == "ban" else None
+
+
+def _worker_of(agent: Participant) -> WorkerClaim | None:
+    claims = agent.session.claims
+    return None if claims is None else claims.worker
 
 
 def _rank_of(session: SignalingSession) -> int:

@@ -40,7 +40,7 @@ from palaver.protocol.types import (
     Source,
     Text,
 )
-from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, viewer_claims, withdrawals_of
+from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, WorkerClaim, viewer_claims, withdrawals_of
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -234,6 +234,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     kind: Raw = _NULL
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
     job: Raw = _NULL
+    worker: Raw = _NULL
 
     @property
     def audiences(self) -> list[str]:
@@ -255,6 +256,7 @@ _token_id: Final = msgspec.json.Decoder(Annotated[str, Meta(min_length=1, max_le
 _role_name: Final[Callable[[Raw], Role]] = msgspec.json.Decoder(Role).decode
 _call_kind: Final[Callable[[Raw], CallKind]] = msgspec.json.Decoder(CallKind).decode
 _job_number: Final = msgspec.json.Decoder(Count).decode
+_worker: Final = msgspec.json.Decoder(WorkerClaim).decode
 _text: Final = msgspec.json.Decoder(str).decode
 _display_name: Final = msgspec.json.Decoder(Text).decode
 _attribute_table: Final = msgspec.json.Decoder(Attributes).decode
@@ -340,6 +342,7 @@ def claims_of(
         room_config=None if payload.room_config is _NULL else _read_room_config(payload.room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
+        worker=_decode_optional(payload.worker, _worker) if grants.agent else None,
         has_default_metadata_grant=video.can_update_own_metadata is None,
     )
 
@@ -539,6 +542,7 @@ class TokenVerifier:
             **({"call": claims.call} if claims.call else {}),
             **({"roomConfig": msgspec.to_builtins(claims.room_config)} if claims.room_config else {}),
             **({"job": claims.job} if claims.job else {}),
+            **({"worker": msgspec.to_builtins(claims.worker)} if claims.worker else {}),
             **({"aud": self._settings.audience} if self._settings.audience else {}),
             **top_level,
         }
@@ -698,10 +702,12 @@ def mint(
 ) -> str:
     """Return an HS256 token that lets `identity` join `room` (None: any room).
 
-    `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job` and `seat` go to the top level. `now` is in seconds
-    since the Unix epoch.
+    `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job`, `seat` and `worker` go to the top level. `now` is in
+    seconds since the Unix epoch.
     """
-    top_level = {key: grants[key] for key in ("chaos", "diag", "job", "seat") if key in grants}
+    top_level = {
+        key: msgspec.to_builtins(grants[key]) for key in ("chaos", "diag", "job", "seat", "worker") if key in grants
+    }
     admin = {"roomAdmin": True} if role in ("owner", "moderator") else {}
     claims: dict[str, Any] = {
         "iat": int(now),

@@ -50,6 +50,7 @@ from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import SERVER_TOKEN_STATUS, claims_of
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import MAX_ERROR, AgentReportParams, JobOfferStatus
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
@@ -60,6 +61,7 @@ from palaver.rooms.jobs import (
     REPORT_SECONDS,
     ROOM_AGENT,
 )
+from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import GOING_AWAY
 
@@ -320,6 +322,10 @@ class AgentWorker(ClientEventListener):
 
     async def _offer(self, offer: events.JobOffered) -> None:
         """Offer a job to the worker, and assign the job if the worker accepts and no other worker was faster."""
+        try:
+            self._plane.auth.check_bans(self._request.claims, None)
+        except ProtocolError:  # the socket closes with the next check of its token
+            return
         attributes = {AGENT_STORE: offer.state} if offer.state else {}
         if offer.attempt > 1 and (chat := await fetch_chat(self._admin, offer.room, offer.job)):
             attributes[CHAT] = msgspec.json.encode(chat).decode()
@@ -353,7 +359,8 @@ class AgentWorker(ClientEventListener):
                 self._add_outcome(offer.job, offer.number, "done")
             return
         number = claims_of(offer.token).job_offer
-        create_token = partial(self._create_token, offer.job, offer.room, job=number)
+        worker = WorkerClaim.of(self._request.claims)
+        create_token = partial(self._create_token, offer.job, offer.room, job=number, worker=worker)
         accepted = self._accepted[id] = AcceptedJob(self._request.connect, offer, partial(self._release, id))
         try:
             # The reservation sets the agent's name and attributes, whether or not the agent may change them later.

@@ -165,6 +165,8 @@ class AuthHandler:
         where, now = room or claims.grants.room, self.wall()
         self.ban_store.check_token(claims, now, where)
         self.ban_store.check_ban(claims.identity, where, now)
+        if claims.worker is not None:
+            self.check_bans(claims.worker.as_claims(), None)
 
     def verify_server(self, token: str) -> Claims:
         """Return the claims of a token that an application's server uses for administration. Such a token may lack an identity.
