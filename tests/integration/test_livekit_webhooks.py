@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import signal
+from pathlib import Path
 
+import pytest
 from aiohttp import web
 
+from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.encoder import encoder
+from harness.livekit.client import python_client
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
 from harness.node import running_node
 from harness.raw_client import CALL_EVENTS, connected_client, joined_client
-from harness.settings import KEY_ID
-from harness.waiting import TIMEOUT_SECONDS
+from harness.settings import KEY_ID, SECRET
+from harness.video_measurements import NATIVE
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
+from harness.webhook_receiver import webhook_receiver
+from harness.whip import endpoint_url
+from palaver.server import make_token
 
 
 @with_each_sdk
@@ -50,3 +60,30 @@ async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str)
     assert [event["room"].get("numParticipants", 0) for event in events] == [0, 1, 1, 1, 0, 0]
     assert published["sid"] == participant["tracks"][0]["sid"]
     assert (left["state"], left["disconnectReason"]) == ("DISCONNECTED", "CLIENT_INITIATED")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("fault", ["SIGTERM", "SIGKILL"])
+@pytest.mark.parametrize("entrance", ["b", "a"])
+async def test_livekit_webhooks_name_the_loss_of_a_media_node_as_the_reason_of_a_leave(
+    tmp_path: Path, fault: str, entrance: str
+) -> None:
+    """Node a has the media. The encoder connects to the node `entrance`."""
+    async with webhook_receiver() as receiver, python_client() as lena:
+        settings = ("doors.whip=true", "doors.livekit=true", "gateway.drain_seconds=1", "webhooks.format=livekit")
+        settings += (f"webhooks.urls={receiver.url}", f"webhooks.key={KEY_ID}")
+
+        def reasons() -> dict[str, str]:
+            left = [event for event in receiver.taken if event["event"] == "participant_left"]
+            people = [event["participant"] for event in reversed(left) if event["room"]["name"] == "room"]
+            return {person["identity"]: person["disconnectReason"] for person in people}
+
+        with process_cluster(tmp_path, "a", *(f"--set={setting}" for setting in settings), *NATIVE) as cluster:
+            home = cluster.start("b", "--set", "media.embedded=false").running
+            await wait_until_clients_know_all_nodes(cluster)
+            await lena.join(home.url.removesuffix("/v1"), make_token(KEY_ID, SECRET, "lena", "room"))
+            with encoder(endpoint_url(cluster.nodes[entrance].running, "/whip/room"), home.token("stage"), tmp_path):
+                await lena.receives("stage", "audio")
+                cluster.nodes["a"].process.send_signal(signal.Signals[fault])
+                await wait_until(lambda: len(reasons()) == 2, "both have left")
+            assert reasons() == {"lena": "MIGRATION", "stage": "MEDIA_FAILURE"}

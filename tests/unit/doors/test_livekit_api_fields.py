@@ -1,4 +1,4 @@
-"""Every method, field and grant of LiveKit's server APIs and webhooks is honoured, refused or documented. A new one fails here."""
+"""Every method, field and grant of LiveKit's server APIs and webhooks is honoured, refused or documented."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ from livekit.api import access_token
 from livekit.protocol import agent_dispatch, egress, ingress, models, room, webhook
 
 from harness.node import running_node
+from harness.settings import KEY_ID, SECRET
 from harness.webhook_cluster import WebhookCluster
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
 from palaver.doors.livekit.webhooks import livekit_events
 from palaver.doors.requests import VideoGrantsClaim
-from palaver.protocol.mixes import Mix
+from palaver.protocol.mixes import Mix, Mp4Options
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
 from palaver.rooms.room import PreparedRoomSettings
+from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
 
@@ -119,11 +121,12 @@ def collect_webhooks() -> list[webhook.WebhookEvent]:
     opened.plan = PreparedRoomSettings(empty_seconds=7, wait_seconds=70)
     opened.update_settings({"lk.metadata": "roses"}, 9, None, "")
     client = cluster.connect_at("a")
-    client.join(token=cluster.token("stage"), name="Stage", traits={"lk.protocol": "1", "lk.capabilities": "1"})
-    opened.find_participant("stage").attributes = {"lk.kind": "ingress", "lk.metadata": "{}", LIVEKIT_INGRESS: "IN_1"}
+    claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
+    token = make_token(KEY_ID, SECRET, "stage", "room", kind="ingress", metadata="{}", **claims)
+    client.join(token=token, name="Stage", traits={"lk.protocol": "1", "lk.capabilities": "1"})
+    client.call("createProducer", id="DTR_1_0123456789ab", transport="t", kind="data", source="data")
     client.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
-    client.call("createProducer", id="DTR_1_a", transport="t", kind="data", source="data")
-    opened.observe("mix_updated", details=Mix(id="call", room="room", epoch=opened.log.epoch))
+    opened.observe("mix_updated", details=Mix("call", "room", opened.log.epoch, "grid", Mp4Options(), "starting", 1, 1))
     plane.administration.close_room(opened, OPERATOR)
     cluster.advance(0.1)
     bodies = [body for record in cluster.waiting("a") for body in livekit_events(record.body)]

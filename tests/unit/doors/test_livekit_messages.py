@@ -7,7 +7,7 @@ import gzip
 from unittest.mock import Mock
 
 import pytest
-from livekit.protocol.models import ParticipantInfo, TrackSource, VideoQuality
+from livekit.protocol.models import DisconnectReason, ParticipantInfo, TrackSource, VideoQuality
 from livekit.protocol.rtc import JoinRequest, SignalResponse, WrappedJoinRequest
 
 from palaver.doors.entrance import HttpError
@@ -158,12 +158,13 @@ def test_each_room_event_becomes_a_livekit_participant_update_with_a_higher_vers
         (events.ProducerPaused("mic", "p1"), {"TR_mic": True}),
         (events.ProducerAdded("cam", "p1", "video", "camera", False), {"TR_mic": True, "TR_cam": False}),
         (events.ProducerClosed("mic", "p1"), {"TR_cam": False}),
-        (events.PeerLeft("p1", "left", identity="otto"), {}),
+        (events.PeerLeft("p1", "replaced", identity="otto", media_loss="node"), {}),
     ):
         participant = updated([*view.apply(event)])
         assert {track.sid: track.muted for track in participant.tracks} == tracks
         versions.append(participant.version)
     assert participant.state == ParticipantInfo.DISCONNECTED
+    assert participant.disconnect_reason == DisconnectReason.MIGRATION
     assert versions == sorted(set(versions))
 
 

@@ -974,6 +974,7 @@ export interface PeerLeft {
     reason: "closed" | "kicked" | "left" | "replaced" | "timeout";
     by?: string | null | undefined;
     identity?: string | undefined;
+    mediaLoss?: "connection" | "node" | null | undefined;
 }
 export interface PeerQuality {
     peer: string;
@@ -1610,6 +1611,10 @@ export interface WebhookEvent {
     invitation?: WebhookInvitation | null | undefined;
     mix?: Mix | null | undefined;
     job?: WebhookJob | null | undefined;
+    /** Reason why the participant of `participant_left` had lost its media. */
+    mediaLoss?: "connection" | "node" | null | undefined;
+    /** Only if `webhooks.format` is `livekit`. */
+    state?: WebhookState | null | undefined;
 }
 /** Invitation link for guests, without its secret code. The guests' identities begin with `guest-` and the invitation's id. */
 export interface WebhookInvitation {
@@ -1693,6 +1698,18 @@ export interface WebhookRuling {
     /** Unix time. Tokens issued before are revoked. */
     before?: number | null | undefined;
     reason?: string | undefined;
+}
+/** State of the room and of the event's participant after an event. The fields are those of the admin API. */
+export interface WebhookState {
+    participants?: number | undefined;
+    publishers?: number | undefined;
+    recorded?: boolean | undefined;
+    maxPeers?: number | null | undefined;
+    waitS?: number | null | undefined;
+    emptyS?: number | null | undefined;
+    grants?: Record<string, unknown> | undefined;
+    traits?: Record<string, string> | undefined;
+    producers?: ProducerInfo[] | undefined;
 }
 export interface WebhookTrack {
     /** Producer id. */
