@@ -28,13 +28,15 @@ from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
 
-PAGE = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text("utf-8")
+DOCS = Path(__file__).parents[3] / "docs"
+GUIDE = (DOCS / "coming-from-livekit.md").read_text("utf-8")
+REFERENCE = (DOCS / "livekit-reference.md").read_text("utf-8")
 DOCUMENTED = {
     word
-    for code in re.findall(r"`([^`]+)`", PAGE.partition("<!-- /features -->")[2])
+    for code in re.findall(r"`([^`]+)`", GUIDE.partition("<!-- /features -->")[2] + REFERENCE)
     for word in re.findall(r"\w+", code)
 }
-"""Names that the page mentions after its list of what works."""
+"""Names that the reference mentions, or the guide after its list of what works."""
 SERVICES = [
     service for module in (room, agent_dispatch, ingress) for service in module.DESCRIPTOR.services_by_name.values()
 ]
@@ -137,7 +139,7 @@ def test_each_field_of_a_livekit_webhook_has_a_value_or_is_documented_as_empty()
     """`TrackInfo` and `EgressInfo` are those of the clients and of the server API, which other tests cover."""
     webhooks = collect_webhooks()
     assert all(event.room.name == "room" and event.room.sid for event in webhooks)
-    table = PAGE.partition("## Webhooks")[2].partition("\n#")[0]
+    table = REFERENCE.partition("## Webhooks")[2].partition("\n#")[0]
     documented = {name: set(re.findall(r"`(\w+)`", row)) for name, row in re.findall(r"\n\| `(\w+)` \|(.*)", table)}
     parts = [(event, event.room, event.participant, event.ingress_info, event.ingress_info.state) for event in webhooks]
     for messages in zip(*parts, strict=True):

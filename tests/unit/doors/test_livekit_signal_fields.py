@@ -168,7 +168,7 @@ def test_livekit_adapter_source_code_mentions_every_field_listed_as_supported() 
 
 
 def test_manual_documents_every_field_that_differs_from_livekit() -> None:
-    page = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text()
-    named = {name.lower().replace("_", "") for name in re.findall(r"`(\w+)`", page.partition("## What differs")[2])}
+    page = (Path(__file__).parents[3] / "docs/livekit-reference.md").read_text()
+    named = {name.lower().replace("_", "") for name in re.findall(r"`(\w+)`", page)}
     different = {field for fields in DIFFERENT.values() for field in fields.split()}
     assert {field for field in different if field.replace("_", "") not in named} == set()

@@ -17,7 +17,7 @@ class Fields(NamedTuple):
     honoured: str
     refused: str = ""
     without_effect: str = ""
-    """Hints that a node accepts and does not need. docs/coming-from-livekit.md must name each of them."""
+    """Hints that a node accepts and does not need. docs/livekit-reference.md must name each of them."""
 
 
 REQUEST_FIELDS: Final = {
