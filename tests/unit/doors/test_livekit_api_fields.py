@@ -1,4 +1,4 @@
-"""Every method, field and grant of LiveKit's server APIs is honoured, refused or documented. A new one fails these tests."""
+"""Every method, field and grant of LiveKit's server APIs and webhooks is honoured, refused or documented."""
 
 from __future__ import annotations
 
@@ -10,22 +10,33 @@ from pathlib import Path
 import msgspec
 import pytest
 from google.protobuf.descriptor import Descriptor
+from google.protobuf.json_format import Parse
 from livekit.api import access_token
-from livekit.protocol import agent_dispatch, egress, ingress, models, room
+from livekit.protocol import agent_dispatch, egress, ingress, models, room, webhook
 
 from harness.node import running_node
+from harness.settings import KEY_ID, SECRET
+from harness.webhook_cluster import WebhookCluster
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
+from palaver.doors.livekit.webhooks import livekit_events
 from palaver.doors.requests import VideoGrantsClaim
+from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
+from palaver.rooms.room import PreparedRoomSettings
+from palaver.server import make_token
+from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
 
-PAGE = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text("utf-8")
+DOCS = Path(__file__).parents[3] / "docs"
+GUIDE = (DOCS / "coming-from-livekit.md").read_text("utf-8")
+REFERENCE = (DOCS / "livekit-reference.md").read_text("utf-8")
 DOCUMENTED = {
     word
-    for code in re.findall(r"`([^`]+)`", PAGE.partition("<!-- /features -->")[2])
+    for code in re.findall(r"`([^`]+)`", GUIDE.partition("<!-- /features -->")[2] + REFERENCE)
     for word in re.findall(r"\w+", code)
 }
-"""Names that the page mentions after its list of what works."""
+"""Names that the reference mentions, or the guide after its list of what works."""
 SERVICES = [
     service for module in (room, agent_dispatch, ingress) for service in module.DESCRIPTOR.services_by_name.values()
 ]
@@ -101,3 +112,37 @@ def test_each_claim_of_a_livekit_token_is_read_or_documented_as_unsupported() ->
         undocumented(set(agent_dispatch.RoomAgentDispatch.DESCRIPTOR.fields_by_name) - read_by(AgentDispatchClaim))
         == []
     )
+
+
+def collect_webhooks() -> list[webhook.WebhookEvent]:
+    """Return the strictly parsed webhooks of a recorded room with an ingress, in which everything optional has a value."""
+    cluster = type("LiveKitCluster", (WebhookCluster,), {"livekit_nodes": ("a",)})("a")
+    plane = cluster.nodes["a"].plane
+    cluster.enter_at("a", "recorder", recorder=True)
+    opened = plane.sessions.rooms["room"]
+    opened.plan = PreparedRoomSettings(empty_seconds=7, wait_seconds=70)
+    opened.update_settings({"lk.metadata": "roses"}, 9, None, "")
+    client = cluster.connect_at("a")
+    claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
+    token = make_token(KEY_ID, SECRET, "stage", "room", kind="ingress", metadata="{}", **claims)
+    client.join(token=token, name="Stage", traits={"lk.protocol": "1", "lk.capabilities": "1"})
+    client.call("createProducer", id="DTR_1_0123456789ab", transport="t", kind="data", source="data")
+    client.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+    opened.observe("mix_updated", details=Mix("call", "room", opened.log.epoch, "grid", Mp4Options(), "starting", 1, 1))
+    plane.administration.close_room(opened, OPERATOR)
+    cluster.advance(0.1)
+    bodies = [body for record in cluster.waiting("a") for body in livekit_events(record.body)]
+    return [Parse(body, webhook.WebhookEvent()) for body in bodies]
+
+
+def test_each_field_of_a_livekit_webhook_has_a_value_or_is_documented_as_empty() -> None:
+    """`TrackInfo` and `EgressInfo` are those of the clients and of the server API, which other tests cover."""
+    webhooks = collect_webhooks()
+    assert all(event.room.name == "room" and event.room.sid for event in webhooks)
+    table = REFERENCE.partition("## Webhooks")[2].partition("\n#")[0]
+    documented = {name: set(re.findall(r"`(\w+)`", row)) for name, row in re.findall(r"\n\| `(\w+)` \|(.*)", table)}
+    parts = [(event, event.room, event.participant, event.ingress_info, event.ingress_info.state) for event in webhooks]
+    for messages in zip(*parts, strict=True):
+        descriptor = messages[0].DESCRIPTOR
+        filled = {field.json_name for message in messages for field, _ in message.ListFields()}
+        assert {field.json_name for field in descriptor.fields} - filled == documented[descriptor.name]
