@@ -71,7 +71,7 @@ def init(
 
 @cluster.command()
 def invite(
-    name: Annotated[str, typer.Option(help="Name of the node in the authority's list.")] = "",
+    name: Annotated[str, typer.Option(help="Name of the node, unless it sets node.name.")] = "",
     seed: Annotated[
         list[str] | None, typer.Option(metavar="HOST:PORT", help="Node to contact first. Repeatable.")
     ] = None,
@@ -94,7 +94,8 @@ def invite(
     same identity: only one of them becomes a member, and the other reports the conflict.
 
     The node needs the token at its first start. Set cluster.invitation to the token or to file:PATH, cluster.host to an address
-    that other nodes can reach, and cluster.enabled to true. Delete the file afterwards.
+    that other nodes can reach, and cluster.enabled to true. Under systemd, save the token as
+    /etc/palaver/secrets/cluster.invitation. Delete the file afterwards.
 
     \b
     Examples:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import socket
 import sys
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -66,6 +65,7 @@ def serve(
     from palaver import settings as sources
     from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
     from palaver.cli.workers import end_with_supervisor, parse_worker, receive_invitation, supervise
+    from palaver.gossip.identity import node_name
 
     flags = overrides(
         assign,
@@ -90,8 +90,8 @@ def serve(
                 "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks; `palaver dev` has a key of its own"
             )
         directory = find_state_dir(state_dir, settings)
-        name = settings.node.name or socket.gethostname()
-        settings = replace(settings, node=replace(settings.node, name=name, state_dir=str(directory)))
+        settings = replace(settings, node=replace(settings.node, state_dir=str(directory)))
+        settings = replace(settings, node=replace(settings.node, name=node_name(settings)))
         settings = with_socket_address(listeners, settings)
         return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 

@@ -21,7 +21,7 @@ from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation
 from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
-from palaver.settings.cluster_rules import NAME_RULE, is_cluster_name
+from palaver.settings.cluster_rules import NAME_RULE, RECORD_BYTES, is_cluster_name
 from palaver.storage.private_file import lock_directory, read_private, write_private
 
 LEDGER_FILE: Final = "authority.json"
@@ -29,7 +29,7 @@ MAX_LEDGER_BYTES: Final = 1 << 25
 """Maximum size of the authority's file of keys and admitted nodes, in bytes. Fits 65,536 members (EngineConfig::max_members) and
 as many banned nodes."""
 MAX_NAME_CHARACTERS: Final = 256
-"""Maximum length of a node's name in the ledger, in characters. Gossip records have the same limit in bytes."""
+"""Maximum length of a node's name in the ledger, in characters."""
 KeyState = Literal["active", "retiring", "revoked"]
 
 P = ParamSpec("P")
@@ -141,6 +141,8 @@ class Authority:
         seeds = BootstrapConfig(seeds).entries
         if len(name) > MAX_NAME_CHARACTERS or not name.isprintable():
             raise SettingsError(f"a node's name is a line of at most {MAX_NAME_CHARACTERS} printable characters")
+        if len(name.encode()) > RECORD_BYTES["node.name"]:
+            raise SettingsError(f"a node's name has at most {RECORD_BYTES['node.name']} bytes in UTF-8")
         private_key = b""
         if public_key is None:
             keys = KeyManager()
@@ -161,6 +163,7 @@ class Authority:
             self.ledger.serial,
             seeds,
             private_key,
+            name,
         )
         if len(invitation.token()) > MAX_TOKEN_CHARACTERS:
             raise SettingsError(f"the seeds do not fit into a token of {MAX_TOKEN_CHARACTERS} characters: name fewer")

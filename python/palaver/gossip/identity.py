@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -9,12 +10,14 @@ from typing import Final
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.core import KeyManager
 from palaver.core.credentials import IDENTITY_FILE as IDENTITY_FILE
 from palaver.core.credentials import load_or_create_keys, save_keys
 from palaver.errors import SettingsError
 from palaver.gossip.invitation import Invitation, MissingInvitation, read_invitation
+from palaver.settings.groups import Settings
 from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error
 from palaver.storage.private_file import read_private, write_private
@@ -34,10 +37,19 @@ class Credentials(Struct, frozen=True):
     serial: int
     ticket: bytes
     seeds: tuple[str, ...] = ()
+    name: str = ""
+    """Name of the node in its latest invitation that had one."""
 
     @classmethod
     def of(cls, invitation: Invitation) -> Credentials:
-        return cls(invitation.cluster, invitation.authorities, invitation.serial, invitation.ticket, invitation.seeds)
+        return cls(
+            invitation.cluster,
+            invitation.authorities,
+            invitation.serial,
+            invitation.ticket,
+            invitation.seeds,
+            invitation.name,
+        )
 
     @property
     def not_after(self) -> int:
@@ -101,7 +113,16 @@ class IdentityStore:
             if invitation.private_key:
                 save_keys(self.directory / IDENTITY_FILE, KeyManager(invitation.private_key))
             self._check_key(invitation)
-        self.save(Credentials.of(invitation))
+        self.save(replace(Credentials.of(invitation), name=self.invited_name(invitation)))
+
+    def invited_name(self, invitation: Invitation | None) -> str:
+        """Return the name that the node has after adopting `invitation`, or "" if no invitation has named the node."""
+        if invitation and invitation.name and not self.has_newer_credentials(invitation):
+            return invitation.name
+        with suppress(DamagedCredentials):
+            if stored := self.credentials():
+                return stored.name
+        return ""
 
     def _check_key(self, invitation: Invitation) -> None:
         keys = self.keys()
@@ -126,3 +147,16 @@ class IdentityStore:
         return is_newer or invitation.not_after < time.time() <= stored.not_after
 
     holds_later = has_newer_credentials  # name in release 0.2.0
+
+
+def node_name(settings: Settings) -> str:
+    """Return node.name, or else the name in the node's cluster invitation, or else the name of the host."""
+    name, token = settings.node.name, settings.cluster.invitation
+    if not name and settings.cluster.enabled:
+        with suppress(SettingsError):  # reported when the node loads its credentials
+            if settings.node.state_dir:
+                store = IdentityStore(Path(settings.node.state_dir) / "cluster")
+                name = store.invited_name(store.invitation(token) if token else None)
+            elif token:
+                name = read_invitation(token).name
+    return name or socket.gethostname()

@@ -23,6 +23,7 @@ from msgspec import Struct
 
 from palaver.core import KeyManager, PairwiseLinks, sign_ticket
 from palaver.errors import SettingsError
+from palaver.settings.cluster_rules import RECORD_BYTES
 from palaver.settings.keys import decode, normalize_secret
 
 TOKEN_PREFIX: Final = "palaver-join-1."
@@ -52,6 +53,8 @@ class Invitation(Struct, frozen=True, array_like=True):
     seeds: tuple[str, ...] = ()
     private_key: bytes = b""
     """Private key of the node. Empty if the node has its own key."""
+    name: str = ""
+    """Name of the node, unless it sets node.name. Releases before 0.4 ignore this field."""
 
     @property
     def not_after(self) -> int:
@@ -120,6 +123,8 @@ def read_invitation(text: str) -> Invitation:
         raise SettingsError("the invitation is damaged: a key or the ticket has the wrong size")
     if invitation.private_key and KeyManager(invitation.private_key).public_key != invitation.public_key:
         raise SettingsError("the invitation is damaged: its two keys do not belong together")
+    if not invitation.name.isprintable() or len(invitation.name.encode()) > RECORD_BYTES["node.name"]:
+        raise SettingsError("the invitation is damaged: the node's name is invalid")
     verifier = KeyManager(bytes(KEY_BYTES))
     tag = PairwiseLinks(verifier, cluster=invitation.cluster, epoch=0).hello[8:16]
     if not is_signed(invitation.ticket, invitation.public_key, tag, invitation.authorities, verifier):

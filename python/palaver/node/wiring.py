@@ -9,7 +9,6 @@ import asyncio
 import logging
 import math
 import random
-import socket
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import lru_cache
@@ -21,6 +20,7 @@ from msgspec.structs import replace
 from palaver.doors import ProtocolAdapters
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
+from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.node.admin import NodeAdminService, create_admin
@@ -170,7 +170,7 @@ class NodeComponents(NodeParts):
             raise StartError(problem)
         live = self.live = LiveSettings(settings)
         self.worker = worker
-        name = self.name = settings.node.name or socket.gethostname()
+        name = self.name = node_name(settings)
         self.lag = LoopLag(TICK_SECONDS)
         self.load = LoadMeter()
         tasks = self.tasks = MediaRequestTasks()

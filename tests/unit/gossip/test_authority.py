@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import stat
 import time
 from collections.abc import Sequence
@@ -16,8 +17,9 @@ from palaver.core import KeyManager, node_id_of
 from palaver.errors import SettingsError
 from palaver.gossip import authority as module
 from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.gossip.identity import node_name
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, sign_notice
-from palaver.settings.groups import ClusterSettings
+from palaver.settings.groups import ClusterSettings, NodeSettings, Settings
 
 YEAR = 31_536_000
 
@@ -141,7 +143,8 @@ def test_typo_in_a_cluster_invitation_token_is_detected(authority: Authority) ->
             read = read_invitation(f"{token[:place]}{'B' if letter == 'A' else 'A'}{token[place + 1 :]}")
         except SettingsError:
             continue
-        assert replace(read, serial=invitation.serial) == invitation, place
+        assert read.name.isprintable()  # like the serial number, the name is not signed
+        assert replace(read, serial=invitation.serial, name="a") == invitation, place
 
 
 def test_damaged_cluster_authority_key_in_the_credentials_names_the_file(authority: Authority, tmp_path: Path) -> None:
@@ -312,6 +315,7 @@ def test_creating_a_cluster_authority_refuses_an_invalid_cluster_name(tmp_path: 
     ("asked", "rule"),
     [
         ({"name": "\x1b[31mred"}, "a line of at most 256 printable"),
+        ({"name": "ü" * 128}, "at most 255 bytes"),
         ({"name": "x" * 257}, "a line of at most 256 printable"),
         ({"name": "a", "seeds": [f"{'x' * 240}:{port}" for port in range(1, 71)]}, "do not fit into a token"),
     ],
@@ -354,6 +358,27 @@ def test_cluster_ban_requires_a_hex_node_id_in_upper_or_lower_case(authority: Au
     ban = authority.ban(node_id_of(invitation.public_key).upper())
     assert ban[32:48].hex() == node_id_of(invitation.public_key)
     assert authority.ledger.nodes[0].banned
+
+
+def test_node_has_the_name_of_its_latest_named_invitation_unless_its_settings_name_it(
+    authority: Authority, tmp_path: Path
+) -> None:
+    def start(token: str, name: str = "") -> str:
+        cluster = ClusterSettings(enabled=True, admission="authorities", invitation=token)
+        name = node_name(Settings(node=NodeSettings(name=name, state_dir=str(tmp_path)), cluster=cluster))
+        NodeCredentialManager(cluster, tmp_path / "cluster")
+        return name
+
+    def renewal(name: str, years: int) -> str:
+        return authority.invite(name=name, ttl_seconds=years * YEAR, public_key=first.public_key).token()
+
+    first = authority.invite(name="", ttl_seconds=YEAR)
+    assert start(first.token()) == socket.gethostname()
+    assert start(named := renewal("a", 2)) == "a"
+    assert start(named, "own") == "own"
+    assert [start(token) for token in (f"file:{tmp_path}/deleted", renewal("", 3), "")] == ["a"] * 3
+    assert [start(token) for token in (renewal("b", 4), named)] == ["b"] * 2
+    assert node_name(Settings(cluster=ClusterSettings(enabled=True, invitation=named))) == "a"
 
 
 def test_cluster_invitation_replaces_damaged_node_credentials(authority: Authority, tmp_path: Path) -> None:
