@@ -42,7 +42,10 @@ Texts = tuple[str, ...]
 
 
 class NodeSettings(Struct, frozen=True, forbid_unknown_fields=True):
-    name: Annotated[str, "Name of this node in replies, logs and metrics. Empty: the host's name."] = ""
+    name: Annotated[
+        str,
+        "Name of this node in replies, logs and metrics. Empty: the name in its cluster invitation, else the host's name.",
+    ] = ""
     region: Annotated[
         str,
         "Region of this node, as free text. Rooms and clients prefer the nodes of their own region.",
@@ -145,9 +148,9 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 50
     url: Annotated[
         str,
-        "WebSocket URL at which clients reach this particular node from outside, such as wss://node-3.example.org/v1. Clients of "
-        "other nodes reconnect to this URL if their own node fails. Empty: the node's address, if the node uses neither TLS nor "
-        "a proxy.",
+        "Public WebSocket URL of this node, or of the load balancer in front of it, such as wss://call.example.org/v1. Clients "
+        "of other nodes reconnect to this URL if their own node fails. Empty: the node's address, if the node uses neither TLS "
+        "nor a proxy.",
     ] = ""
     ipv6_prefix: Annotated[
         Annotated[int, Meta(ge=32, le=128)],

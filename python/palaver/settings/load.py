@@ -415,6 +415,10 @@ def _hint(message: str, text: str, line: int) -> str:
     invisible = _INVISIBLE.search(text.split("\n")[line - 1])
     if invisible is not None:
         return f"; the line contains the invisible character U+{ord(invisible[0]):04X}: type the line again"
+    if repeated := re.fullmatch(r"Cannot declare \((.+)\) twice", message):
+        table = tuple(re.findall(r"'([^']*)'", repeated[1]))
+        if first := key_lines(text).get(table):
+            return f"; [{'.'.join(table)}] already begins in line {first}: set these values there"
     return f"; {_HINTS[message]}" if message in _HINTS else ""
 
 

@@ -101,6 +101,11 @@ def test_settings_file_value_is_validated_even_if_the_environment_overrides_it(w
             "in single quotes, a backslash is an ordinary character ('C:\\…')",
         ),
         (
+            "[node]\n[cluster]\nport = 1\n[cluster]\nenabled = true",
+            "palaver.toml:4: is not TOML: Cannot declare ('cluster',) twice; "
+            "[cluster] already begins in line 2: set these values there",
+        ),
+        (
             "a = 1\na = 2\nb = 1",
             "palaver.toml:2: is not TOML: Cannot overwrite a value; "
             "the name already appears further up: remove one of the two lines",
