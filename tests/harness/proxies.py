@@ -41,7 +41,7 @@ class ProxyAddresses(NamedTuple):
     certificate: Path
     """Certificate for localhost, with its key."""
     nodes: int
-    """Number of nodes. The files name two; only HAProxy is configured for more."""
+    """Number of nodes. The files name three, of which the last can be left out."""
 
     @property
     def url(self) -> str:
@@ -59,7 +59,9 @@ class ProxiedCluster:
         self.authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(certificate)
         port = free_port()
         ours = {"call.example.org": f"localhost:{port}", "drain_seconds = 10": f"drain_seconds = {drain_seconds}"}
-        self._settings = adapted_file("palaver.toml", ours)
+        ours['["127.0.0.11", "127.0.0.12", "127.0.0.13"]'] = '["127.0.0.1"]'  # source address of a proxy on loopback
+        # ProcessCluster forms the cluster. browser/test_production_page.py uses the whole file.
+        self._settings = adapted_file("palaver.toml", ours).partition("[cluster]")[0]
         self._ports: tuple[str, ...] = ()
         first = self.start(names[0], python)
         gateway, http = (int(each.split("/")[2].rpartition(":")[2]) for each in (first.running.url, first.http))
@@ -97,16 +99,24 @@ def adapted_file(name: str, ours: dict[str, str]) -> str:
     return text
 
 
+def proxy_file(name: str, place: ProxyAddresses, ours: dict[str, str]) -> str:
+    """Return the file of a proxy with these replacements, and with the number and the ports of the nodes in `place`."""
+    text = adapted_file(name, {":7880": f":{place.gateway}", ":7881": f":{place.http}", **ours})
+    if place.nodes == len(HOSTS):
+        return text
+    third = re.escape(HOSTS["c"]) + r":\d+"
+    return re.sub(rf' +server .*{third}.*\n|, {{ url = "http://{third}" }}| {third}', "", text)
+
+
 def nginx(place: ProxyAddresses, directory: Path) -> list[str]:
     ours = {
-        ":7880": f":{place.gateway}",
         "listen 443": f"listen {place.port}",
         "[::]:443": f"[::]:{place.port}",
         "/etc/ssl/private/call.example.org.pem": str(place.certificate),
         "/etc/ssl/private/call.example.org.key": str(place.certificate),
         "call.example.org": "localhost",
     }
-    text = adapted_file("nginx.conf", ours)
+    text = proxy_file("nginx.conf", place, ours)
     (directory / "palaver.conf").write_text(text)
     outside = " ".join(re.findall(r"^#     (.*)$", text, re.MULTILINE))
     user = "user root;" if os.geteuid() == 0 else ""  # only its owner may read the directory of a test
@@ -121,38 +131,33 @@ def nginx(place: ProxyAddresses, directory: Path) -> list[str]:
 
 def haproxy(place: ProxyAddresses, directory: Path) -> list[str]:
     ours = {
-        ":7880": f":{place.gateway}",
         "port 7881": f"port {place.http}",
         ":::443": f":::{place.port}",
         "/etc/ssl/private/call.example.org.pem": str(place.certificate),
     }
-    text = "global\n    log stderr local0\n" + adapted_file("haproxy.cfg", ours)
-    for number, host in enumerate([*HOSTS.values()][2 : place.nodes], 3):
-        text += f"    server node-{number} {host}:{place.gateway}\n"
+    text = "global\n    log stderr local0\n" + proxy_file("haproxy.cfg", place, ours)
     (directory / "haproxy.cfg").write_text(text)
     return ["-db", "-f", str(directory / "haproxy.cfg")]
 
 
 def caddy(place: ProxyAddresses, directory: Path) -> list[str]:
     ours = {
-        ":7880": f":{place.gateway}",
         "health_port 7881": f"health_port {place.http}",
         "{$SITE:call.example.org} {": f"localhost:{place.port} {{\n\ttls {place.certificate} {place.certificate}",
     }
     options = "{\n\tadmin off\n\tauto_https disable_redirects\n}\n"
-    (directory / "Caddyfile").write_text(options + adapted_file("Caddyfile", ours))
+    (directory / "Caddyfile").write_text(options + proxy_file("Caddyfile", place, ours))
     return ["run", "--adapter", "caddyfile", "--config", str(directory / "Caddyfile")]
 
 
 def traefik(place: ProxyAddresses, directory: Path) -> list[str]:
     ours = {
-        ":7880": f":{place.gateway}",
         "port = 7881": f"port = {place.http}",
         "/etc/ssl/private/call.example.org.pem": str(place.certificate),
         "/etc/ssl/private/call.example.org.key": str(place.certificate),
         "call.example.org": "localhost",
     }
-    (directory / "traefik.toml").write_text(adapted_file("traefik.toml", ours))
+    (directory / "traefik.toml").write_text(proxy_file("traefik.toml", place, ours))
     return [
         f"--entryPoints.websecure.address=:{place.port}",
         f"--providers.file.filename={directory / 'traefik.toml'}",

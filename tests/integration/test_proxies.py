@@ -9,6 +9,7 @@ import socket
 import tomllib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urljoin
@@ -18,16 +19,18 @@ import pytest
 from livekit import api
 from livekit.protocol.agent import RegisterWorkerRequest, ServerMessage, WorkerMessage
 from livekit.protocol.rtc import SignalResponse
+from yarl import URL
 
 from harness.proxies import FILES, PROXIES, ProxiedCluster, proxied_cluster, proxy
 from harness.raw_client import RawClient
 from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting
 from harness.video_measurements import NATIVE
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, ask
 from palaver.client import Client, connect
 from palaver.doors.websocket import HEARTBEAT_SECONDS
+from palaver.http.pages import PAGE_FILES, load_page
 from palaver.server import make_token
 from palaver.settings import GatewaySettings
 
@@ -146,6 +149,10 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=proxied.tls)) as http:
         async with api.LiveKitAPI(url, KEY_ID, SECRET, session=http) as livekit:
             await livekit.room.create_room(api.CreateRoomRequest(name="garden"))
+            request = api.CreateIngressRequest(
+                input_type=api.WHIP_INPUT, room_name="garden", participant_identity="obs"
+            )
+            assert (await livekit.ingress.create_ingress(request)).url == f"{url.replace('wss', 'https')}/whip"
         grants = api.VideoGrants(room_join=True, room="garden")
         token = api.AccessToken(KEY_ID, SECRET).with_identity("ada").with_grants(grants).to_jwt()
         async with http.ws_connect(f"{url}/rtc/v1", params={"access_token": token}) as socket:
@@ -155,6 +162,25 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
         async with http.ws_connect(f"{url}/agent", headers=headers) as socket:
             await socket.send_bytes(WorkerMessage(register=RegisterWorkerRequest()).SerializeToString())
             assert ServerMessage.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS)).register.worker_id
+
+
+async def test_proxy_serves_the_meeting_page_but_no_other_route_of_the_side_port(proxied: Proxied) -> None:
+    site = proxied.url.replace("wss", "https").removesuffix("/v1")
+
+    async def get(path: str) -> tuple[int, bytes]:
+        async with http.get(URL(site + path, encoded=True)) as response:
+            return response.status, await response.read()
+
+    async def serves(path: str, content: bytes) -> bool:
+        return content in (await get(path))[1]
+
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=proxied.tls)) as http:
+        for path in PAGE_FILES:
+            await wait_until(partial(serves, path, load_page(path).body), path)
+        await wait_until(partial(serves, "/config.json", f'"gateway":"{proxied.url}"'.encode()))
+        for path in ("/metrics", "/console", "/v1/rooms", "/v1/rooms/a.js", "/v1/rooms/..%2F..%2Fa.js"):
+            status, body = await get(path)
+            assert status in (400, 404) or (status, body) == (200, b""), path  # Caddy's answer without a route is empty
 
 
 def test_nginx_worker_limits_allow_as_many_clients_as_a_node() -> None:

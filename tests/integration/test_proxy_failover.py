@@ -143,11 +143,15 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
         ) as response:
             assert response.status == 201
 
+    async def page(url: str, name: str) -> None:
+        async with await retry_if_refused(lambda: http.get(url), name) as response:
+            assert "demo-bundle.js" in await response.text()
+
     async def open_idle_connection(url: str) -> None:
         async with http.get(f"{url}/unknown", raise_for_status=False) as response:
             await response.read()
 
-    kinds = (encoder, livekit_client, agent_worker, participant) * 2
+    kinds = (encoder, livekit_client, agent_worker, participant, page) * 2
     with ExitStack() as stack:
         urls = await asyncio.to_thread(start_proxies, stack, site.place, tmp_path)
         async with http_session(trusting(site.authority)) as http:
@@ -190,11 +194,13 @@ class StubNodes:
     def __init__(self) -> None:
         self.calls: Counter[str] = Counter()
         """Number of received requests to the server API, by body."""
+        self.schemes: set[str | None] = set()
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         if request.path in ("/", "/readyz"):
             return web.Response()
         if request.path.startswith("/twirp/"):
+            self.schemes.add(request.headers.get("X-Forwarded-Proto"))
             self.calls[await request.text()] += 1
             await asyncio.sleep(SLOW_SECONDS)
             return web.Response(status=503, text="the recipient has disconnected")
@@ -240,13 +246,14 @@ async def test_reverse_proxy_allows_slow_joins_never_retries_a_slow_rpc_and_keep
             async with http_session(trusting(authority)) as http, asyncio.timeout(TIMEOUT_SECONDS):
                 await asyncio.gather(*(check(name, url) for name, url in urls.items()))
     assert nodes.calls == dict.fromkeys(urls, 1)
+    assert nodes.schemes == {"https"}
 
 
 @pytest.mark.parametrize(
     ("file", "pattern"),
     [
         ("nginx.conf", r"internal;[^}]*proxy_read_timeout ([\d.]+)(m?s)"),
-        ("haproxy.cfg", r"\n +timeout server ([\d.]+)(m?s)"),
+        ("haproxy.cfg", r"(?s)\nbackend nodes.*?\n +timeout server ([\d.]+)(m?s)"),
         ("Caddyfile", r"\(handshakes\) \{[^}]*response_header_timeout ([\d.]+)(m?s)"),
         ("traefik.toml", r'responseHeaderTimeout = "([\d.]+)(m?s)"'),
     ],
