@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from palaver.errors import StartError
 from palaver.media.address_discovery import discover_addresses
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
+from palaver.net.listening import LOW_PORT_ADVICE
 from palaver.observe.cpu_usage import available_cores
 from palaver.settings import MediaSettings, Settings
 from palaver.settings.groups import MAX_MEDIA_THREADS
@@ -122,9 +123,7 @@ def _explain_listen_error(settings: MediaSettings, error: OSError) -> str:
             "and media.advertise the ones that clients connect to"
         )
     if error.errno == errno.EACCES:
-        return (
-            f"media.port {settings.port} needs the capability CAP_NET_BIND_SERVICE: grant it, or set a port above 1023"
-        )
+        return f"media.port {settings.port} is not permitted: set a port above 1023, or {LOW_PORT_ADVICE}"
     reason = "it is taken" if error.errno == errno.EADDRINUSE else error.strerror or error
     return (
         f"media.port {settings.port} cannot be opened over UDP and TCP: {reason}; set another port, or 0 for any free "

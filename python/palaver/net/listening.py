@@ -17,6 +17,12 @@ BACKLOG: Final = 128
 PORT_FLAGS: Final = {"gateway": "--port", "http": "--http-port", "cluster": "--gossip-port"}
 """Command-line option that sets the port of each group of settings, for the advice in "port is taken" errors."""
 
+LOW_PORT_ADVICE: Final = (
+    "grant CAP_NET_BIND_SERVICE, which has no effect on the host's ports from within a user namespace "
+    "(systemd: install the drop-in deploy/systemd/low-ports.conf)"
+)
+"""Advice for a port below 1024. The shipped service runs in a user namespace, so the capability alone does not help."""
+
 Address = tuple[Any, ...]
 
 
@@ -59,7 +65,7 @@ def explain_bind_error(group: str, host: str, port: int, error: OSError, holder:
         by, owner = (f" by {holder}", "it") if holder else ("", "the program that has it")
         return f"{where}: the port is taken{by}; stop {owner}, or set another {group}.port ({PORT_FLAGS[group]})"
     if error.errno in (errno.EACCES, errno.EPERM):
-        return f"{where}: not permitted; choose a {group}.port above 1023, or grant CAP_NET_BIND_SERVICE"
+        return f"{where}: not permitted; choose a {group}.port above 1023, or {LOW_PORT_ADVICE}"
     # The messages of asyncio's errors would repeat the address.
     reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or error
     return f"{where}: {reason}; set {group}.host to an address of this machine"
