@@ -1,5 +1,8 @@
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -32,3 +35,12 @@ async def browser() -> AsyncIterator[Browser]:
 async def meeting(browser: Browser) -> AsyncIterator[Meeting]:
     async with AsyncExitStack() as stack:
         yield Meeting(browser, stack)
+
+
+@pytest.fixture(scope="module")
+def ffmpeg() -> Path:
+    """The first FFmpeg in PATH that has WHIP. Debian's older release may come before it."""
+    for program in filter(None, (shutil.which("ffmpeg", path=folder) for folder in os.get_exec_path())):
+        if b"whip" in subprocess.run([program, "-muxers"], capture_output=True).stdout:
+            return Path(program)
+    pytest.skip("FFmpeg 8 or later is not installed (conda-forge: ffmpeg)")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shlex
-import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
@@ -54,15 +53,6 @@ PLAYS = """async (tone) => {
     return [video.videoWidth, video.videoHeight];
 }"""
 """Resolves with the size of the page's video, after ten frames and when the tone is its loudest sound."""
-
-
-@pytest.fixture(scope="module")
-def ffmpeg() -> Path:
-    """The first FFmpeg in PATH that has WHIP. Debian's older release may come before it."""
-    for program in filter(None, (shutil.which("ffmpeg", path=folder) for folder in os.get_exec_path())):
-        if b"whip" in subprocess.run([program, "-muxers"], capture_output=True).stdout:
-            return Path(program)
-    pytest.skip("FFmpeg 8 or later is not installed (conda-forge: ffmpeg)")
 
 
 @pytest.fixture(scope="module")

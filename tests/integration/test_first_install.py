@@ -21,8 +21,7 @@ def test_documented_installation_steps_pass_the_doctor_checks(tmp_path: Path) ->
     assert len(lines) == 4, "a folder, two secrets and the settings"
     (tmp_path / "palaver").mkdir()
     script = "\n".join(lines).replace("/etc/palaver", str(tmp_path / "palaver"))
-    command = f"{sys.executable} -m palaver"
-    subprocess.run(["sh", "-ec", script.replace("/opt/palaver/bin/palaver", command)], check=True)
+    subprocess.run(["sh", "-ec", script], check=True)
     there = clean_environ(
         CREDENTIALS_DIRECTORY=str(tmp_path / "palaver/secrets"), PALAVER_STATE_DIR=str(tmp_path / "state")
     )

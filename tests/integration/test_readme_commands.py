@@ -6,6 +6,7 @@ import asyncio
 import re
 from pathlib import Path
 
+from harness.manual import code_blocks
 from harness.media import LOOPBACK
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.video_measurements import send_video
@@ -47,6 +48,8 @@ async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_wit
     with terminal(tmp_path / "state", tmp_path) as shell:
         for command in preparations:
             shell.run(command)
+        with (tmp_path / "palaver.toml").open("a") as settings:  # readers append the settings of other pages
+            settings.write(code_blocks("docs/regions.md", "toml")[0])
         secret = shell.run("printenv PALAVER_AUTH__KEYS__prod").split()[0]
         shell.enter(serve)
         (url,) = re.findall(r"ws://[\w.:]+/v1", shell.read_until("ws://"))

@@ -9,14 +9,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from harness.host_network import HostNetwork, needs_hosts
+from harness.machine import PYTHON, needs_machines, running_machine
+from harness.manual import code_blocks
 from harness.service import UNITS, ServiceManagerStub, Unit
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
+from palaver.cluster import Authority
 from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import request
 
@@ -41,7 +46,7 @@ def service(tmp_path: Path) -> Iterator[ServiceManagerStub]:
 
 @analyzes
 def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
-    for unit in UNITS.iterdir():
+    for unit in UNITS.glob("palaver.*"):
         text = unit.read_text().replace("/opt/palaver/bin/palaver", sys.executable)
         (tmp_path / unit.name).write_text(text)
     command = ["systemd-analyze", "verify", "--man=no", *map(str, sorted(tmp_path.iterdir()))]
@@ -116,3 +121,26 @@ def test_hung_event_loop_misses_the_systemd_watchdog_and_dumps_a_traceback(servi
     assert process.returncode == -signal.SIGABRT
     assert "most recent call first" in log
     assert "uvloop" in log or "running.py" in log
+
+
+@needs_hosts()
+@needs_machines()
+async def test_service_under_real_systemd_reads_relative_paths_and_opens_port_443_with_the_drop_in(
+    tmp_path: Path,
+) -> None:
+    (install_drop_in,) = code_blocks("docs/deploying.md", "sh", "Clients that only have port 443")
+    invitation = Authority.create(tmp_path / "authority", "test").invite(name="a", ttl_seconds=3_600)
+    files = {
+        "/opt/palaver/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"',
+        "/etc/palaver/palaver.toml": '[media]\nport = 443\n[cluster]\nenabled = true\ninvitation = "file:a.token"',
+        "/etc/palaver/a.token": invitation.token(),
+        "/etc/palaver/secrets/auth.keys.prod": SECRET,
+    }
+    with closing(HostNetwork()) as network:
+        network.add(1)
+        async with running_machine(network.command(1), tmp_path / "a", files) as machine:
+            await machine.run("cd /clone; cp deploy/systemd/palaver.* /etc/systemd/system; ! systemctl start palaver")
+            assert "install the drop-in deploy/systemd/low-ports.conf" in machine.log
+            await machine.run(install_drop_in)
+            listeners = await machine.run("ss --no-header --listening --tcp --udp sport = 443")
+            assert {line.split()[0] for line in listeners.splitlines()} == {"tcp", "udp"}
