@@ -39,6 +39,10 @@ ONE_BACKEND = """build.rustflags = ["--cfg", 'curve25519_dalek_backend="serial"'
 
 The faster ones need code generators, which take time to build.
 """
+IS_MACOS = sys.platform == "darwin"
+LIBRARY_SUFFIX = "dylib" if IS_MACOS else "so"
+LINKER_OPTIONS = ["--config", 'build.rustflags = ["-Clink-arg=-Wl,-undefined,dynamic_lookup"]'] if IS_MACOS else []
+"""Cargo options that leave the symbols of Python undefined until a library is imported, as is the default on Linux."""
 CORE_BUILDS = {
     "node": ("first", [*BINDINGS, "--no-default-features", "--config", ONE_BACKEND]),
     "quick": ("quick", BINDINGS),
@@ -63,7 +67,7 @@ Kinds without an entry build the core alone.
 """
 PROFILE_STAMPS = (".tools", ".release", ".release-core")
 """Files in the environment by which make knows the profile of the installed libraries. Replacing a library invalidates them."""
-ENGINE_CRATES = ("datagrams", "media", "sfu")
+ENGINE_CRATES = ("datagrams", "fork", "media", "platform", "sfu")
 """Folders in rust/ whose code the media engine contains."""
 
 EXTRAS = {"node": "", "tools": "[dev]", "dist": "[dev,dist]"}
@@ -174,14 +178,14 @@ def build_core(step: InstallationStep, venv: Path, kind: str, activity: Activity
     keep = profile in ("dev", "release") or not is_first  # tests and benchmarks run programs in target/
     target = ROOT / "target" if keep else venv / "target"
     command: list[str | Path] = ["cargo", "build", "--profile", profile, "--target-dir", target]
-    command += ["--features", "pyo3/extension-module", *what]
+    command += ["--features", "pyo3/extension-module", *what, *LINKER_OPTIONS]
     bar = {"CARGO_TERM_PROGRESS_WHEN": "always", "CARGO_TERM_PROGRESS_WIDTH": "100", "CARGO_TERM_COLOR": "never"}
     step.run(command, activity, PYO3_NO_PYTHON="1", **bar)
     for stamp in PROFILE_STAMPS:
         (venv / stamp).unlink(missing_ok=True)
     for name, place in libraries.items():
         fresh = place.with_suffix(".fresh")
-        shutil.copy(target / ("debug" if profile == "dev" else profile) / f"lib{name}.so", fresh)
+        shutil.copy(target / ("debug" if profile == "dev" else profile) / f"lib{name}.{LIBRARY_SUFFIX}", fresh)
         fresh.replace(place)
     if not keep:
         shutil.rmtree(target)

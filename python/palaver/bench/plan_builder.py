@@ -41,6 +41,7 @@ from palaver.bench.scenario import (
     StageOptions,
     TrickleStage,
 )
+from palaver.net.platform import IS_LINUX
 from palaver.protocol.close_codes import CloseCode
 
 ERROR_MARKER: Final = b'"error":{"code"'
@@ -250,7 +251,7 @@ class _PlanBuilder:
 
     def _source_address(self, index: int) -> str | None:
         """Return a client's source IP, or None for the default. It changes every 20,000 clients, so that ports suffice."""
-        address_index = index // MAX_CONNECTIONS_PER_ADDRESS
+        address_index = index // MAX_CONNECTIONS_PER_ADDRESS if IS_LINUX else 0  # only Linux has all of 127.0.0.0/8
         return f"127.0.0.{address_index + 1}" if address_index and self._target.is_loopback else None
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import PalaverError
+from palaver.net.platform import IS_LINUX
 from palaver.settings.addresses import can_bind
 
 _LISTEN: Final = "0A"
@@ -35,6 +36,7 @@ class ServerProcess:
 
     def check(self) -> None:
         """Raise ServerProcessError if a process cannot be observed."""
+        _require_linux()
         for pid, folder in zip(self.pids, self._folders, strict=True):
             if not folder.is_dir():
                 raise ServerProcessError(f"there is no process {pid} on this machine")
@@ -68,6 +70,11 @@ class ServerProcess:
             return None
 
 
+def _require_linux() -> None:
+    if not IS_LINUX:
+        raise ServerProcessError("CPU and memory of another process can only be read on Linux")
+
+
 def _cpu_clock_of(pid: int) -> int:
     """Return Linux's id of a process's CPU clock, as clock_getcpuclockid(3) does, which Python lacks."""
     return ~pid << 3 | 2
@@ -79,6 +86,7 @@ def find_node(hosts: Sequence[str], port: int) -> ServerProcess:
     Raises ServerProcessError with the reason if one address has no visible node, because a part of the processes would give wrong
     figures per message.
     """
+    _require_linux()
     pids: set[int] = set()
     for host in hosts:
         listener = find_listener(port, host)

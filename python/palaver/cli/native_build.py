@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import palaver
 from palaver.cli.output import print_error
+from palaver.net.platform import is_running
 
 if TYPE_CHECKING:
     from palaver.node.engine_switch import BuildStatus
@@ -131,10 +132,10 @@ class BackgroundEngineBuild:
         # A build writes its result before it ends, so the result must be checked last.
         has_ended = self._process is not None and self._process.poll() is not None
         progress = _read_progress()
-        is_running = progress is not None and not progress.failure and Path(f"/proc/{progress.pid}").exists()
+        is_building = progress is not None and not progress.failure and is_running(progress.pid)
         if ENGINE.exists():
             return None
-        if progress is not None and is_running:
+        if progress is not None and is_building:
             return BuildStatus(progress.seconds_left(time.time()), int(100 * progress.share_of_work(progress.done)))
         if not has_ended:
             return BuildStatus(USUAL_BUILD_SECONDS)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import logging
 import os
-import resource
 import signal
 import socket
 from collections.abc import Callable, Iterator, Sequence
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from palaver.cli.local_node import store_connection_info
 from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
+from palaver.net.platform import raise_file_limit
 from palaver.version import installed_twice
 
 if TYPE_CHECKING:
@@ -143,12 +143,6 @@ def release_free_memory() -> None:
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, LARGE_BYTES)
         mallopt(M_TRIM_THRESHOLD, KEPT_FREE_BYTES)
-
-
-def raise_file_limit() -> None:
-    """Raise the limit for open files to the hard limit, because each client needs a file descriptor."""
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def gossip_information(node: SignalingNode) -> dict[str, str]:

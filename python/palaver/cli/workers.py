@@ -28,6 +28,7 @@ from palaver.errors import PalaverError, StartError
 from palaver.gossip.invitation import invite_founding_nodes
 from palaver.ledger import SqliteBanStorage
 from palaver.net.listening import explain_bind_error, is_dual_stack, open_listener
+from palaver.net.platform import IS_LINUX
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
 from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, side_port, worker_port
@@ -64,6 +65,8 @@ def supervise(
     import palaver.cli.structured  # noqa: F401 - must precede the import of the logs
     from palaver.observe.logs import configure
 
+    if not IS_LINUX:
+        raise StartError("several workers need Linux, which spreads connections over them; set gateway.workers to 1")
     configure(settings.log)
     process_stop.install_handlers()
     lock = StateLock.of(Path(settings.node.state_dir))

@@ -897,7 +897,7 @@ class ClusterDriver:
         """``IP:PORT`` that is announced to other nodes."""
     @property
     def fd(self) -> int:
-        """Descriptor, owned by the driver, that is readable while events are queued (eventfd(2))."""
+        """Descriptor, owned by the driver, that is readable while events are queued."""
     @property
     def incarnation(self) -> int:
         """Incarnation of this node, which is greater after each start and refutation.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import select
 from collections.abc import Callable
 from typing import Final
 
@@ -13,6 +12,7 @@ from aiohttp.http import HttpProcessingError
 
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.handshake import MAX_HEAD_BYTES
+from palaver.net.platform import has_peer_closed
 
 log = logging.getLogger(__name__)
 
@@ -74,9 +74,7 @@ class DoorHttpConnection(web.RequestHandler):
         """Whether the client has closed the connection. The event loop does not notice that while the socket is paused."""
         if self.transport is None or self.transport.is_closing():
             return True
-        poller = select.poll()
-        poller.register(self.transport.get_extra_info("socket").fileno(), select.POLLRDHUP)
-        return bool(poller.poll(0))
+        return has_peer_closed(self.transport.get_extra_info("socket").fileno())
 
     def detach(self) -> tuple[asyncio.Transport, bytes]:
         """Take the paused socket away from aiohttp, and return it with the data that was not parsed. Raise ConnectionError."""

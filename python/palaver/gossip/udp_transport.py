@@ -6,15 +6,14 @@ import asyncio
 import errno
 import socket as sockets
 from contextlib import suppress
-from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, IPV6_RECVPKTINFO, SOCK_DGRAM, inet_ntop, inet_pton
+from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
 from typing import Final
 
 from palaver.gossip.bootstrap import check_address
 from palaver.gossip.transport import MAX_PAYLOAD_BYTES, Inbox, TransportError
+from palaver.net.platform import IP_PKTINFO, IPV6_RECVPKTINFO
 from palaver.settings.addresses import ANY_ADDRESS
 
-IP_PKTINFO: Final = 8
-"""Socket option and control message for the local IPv4 address of a datagram (ip(7)). Missing in Python's `socket` module."""
 PKTINFO_BYTES: Final = 20
 """Size of the ancillary data with a datagram's local address, in bytes. Fits IPV6_PKTINFO and the smaller IP_PKTINFO."""
 MAX_DATAGRAMS_PER_READ: Final = 64
@@ -130,7 +129,8 @@ def _reply_control_message(level: int, kind: int, info: bytes) -> tuple[int, int
     no_interface = bytes(4)
     if level == IPPROTO_IPV6:
         return level, kind, info[:16] + no_interface
-    return level, kind, no_interface + info[4:8] + bytes(4)
+    local = info[4:8] if any(info[4:8]) else info[8:12]  # macOS fills in only the destination of the IP header
+    return level, kind, no_interface + local + bytes(4)
 
 
 def _canonical_host(host: str) -> str:

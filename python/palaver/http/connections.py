@@ -15,6 +15,7 @@ from aiohttp.typedefs import Handler
 
 from palaver.net.acceptor import RESERVED_FOR_FILES, Acceptor
 from palaver.net.listening import Address
+from palaver.net.platform import set_write_timeout
 
 MAX_CONNECTIONS: Final = 1024
 """Maximum number of connections to the HTTP port for health checks, metrics and admin API, if the open-file limit allows."""
@@ -106,7 +107,7 @@ class HttpConnection(web.RequestHandler):
 
     def open(self, client: socket.socket, tls: ssl.SSLContext | None, seconds: float) -> None:
         """Serve an accepted socket. `seconds` is the timeout for the TLS handshake and the first request."""
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(WRITE_TIMEOUT_SECONDS * 1000))
+        set_write_timeout(client, WRITE_TIMEOUT_SECONDS)
         # asyncio's own timeout must not expire first.
         limits = {} if tls is None else {"ssl_handshake_timeout": 2 * seconds}
         opening = self._event_loop.connect_accepted_socket(lambda: self, client, ssl=tls, **limits)
@@ -146,7 +147,7 @@ class HttpConnection(web.RequestHandler):
         transport, self.transport = (self.transport, None)  # connection_lost closes everything except the transport
         if transport is not None:
             self.connection_lost(None)
-            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
+            set_write_timeout(transport.get_extra_info("socket"), 0)
         return transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -14,6 +14,7 @@ from palaver.errors import StartError
 from palaver.media.address_discovery import discover_addresses
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
 from palaver.net.listening import LOW_PORT_ADVICE
+from palaver.net.platform import IS_LINUX
 from palaver.observe.cpu_usage import available_cores
 from palaver.settings import MediaSettings, Settings
 from palaver.settings.groups import MAX_MEDIA_THREADS
@@ -74,7 +75,8 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
     except ImportError as error:
         raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
 
-    threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS)
+    # Only Linux gives each datagram to the socket of its thread.
+    threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS if IS_LINUX else 1)
     discovered: tuple[str, ...] = ()
     if settings.stun_server:
         discovered, warnings = discover_addresses(settings)

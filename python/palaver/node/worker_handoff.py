@@ -27,6 +27,7 @@ from msgspec import Struct
 from palaver.gateway import ClientGateway, WebSocketConnection
 from palaver.links.port import NodeIncarnation
 from palaver.net.acceptor import accepted_socket
+from palaver.net.platform import RECEIVE_CLOSE_ON_EXEC
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings, Worker
 from palaver.settings.workers import worker_url
@@ -44,7 +45,6 @@ in one message, of which Linux allows 253."""
 ANNOUNCE_RETRY_SECONDS: Final = 0.1
 """Delay before an announcement is repeated that did not fit into a worker's inbox, in seconds."""
 _ANCILLARY_BYTES: Final = socket.CMSG_SPACE(array("i").itemsize * MAX_CLIENTS_PER_TURN)
-_CLOSE_ON_EXEC: Final = int(socket.MSG_CMSG_CLOEXEC)
 
 
 class DrainOrder(Struct, frozen=True, array_like=True):
@@ -231,7 +231,7 @@ class WorkerHandoff:
         received = 0
         while received < MAX_CLIENTS_PER_TURN:
             try:
-                size, ancillary, _, _ = inbox.recvmsg_into([self._buffer], _ANCILLARY_BYTES, _CLOSE_ON_EXEC)
+                size, ancillary, _, _ = inbox.recvmsg_into([self._buffer], _ANCILLARY_BYTES, RECEIVE_CLOSE_ON_EXEC)
             except (BlockingIOError, InterruptedError):
                 return
             if not size:  # all other processes have closed their end

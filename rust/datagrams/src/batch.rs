@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::os::fd::RawFd;
 
-use libc::mmsghdr;
+use palaver_platform::{MessageHeader, send_messages};
 use socket2::SockAddr;
 
 use crate::OutgoingDatagram;
@@ -64,19 +64,20 @@ impl<'a> SendmmsgBatch<'a> {
     fn send_messages(&mut self, socket: RawFd, messages: &[SegmentedMessage]) -> usize {
         let mut extras: Vec<(SockAddr, ControlMessages)> =
             messages.iter().map(|message| (message.to.into(), self.control_for(message))).collect();
-        let mut headers: Vec<mmsghdr> = (messages.iter().zip(&mut extras))
+        let mut headers: Vec<MessageHeader> = (messages.iter().zip(&mut extras))
             .map(|(message, (to, control))| header(to, control, &self.payloads[message.payloads.clone()]))
             .collect();
         let (mut done, mut refused) = (0, 0);
         while done < headers.len() {
             let rest = &mut headers[done..];
             // SAFETY: the headers point into `extras` and `self.payloads`, and both stay unchanged until this function returns.
-            let sent = unsafe { libc::sendmmsg(socket, rest.as_mut_ptr(), rest.len() as _, 0) };
-            if sent >= 0 {
-                done += (sent as usize).max(1);
-                continue;
-            }
-            let error = io::Error::last_os_error();
+            let error = match unsafe { send_messages(socket, rest) } {
+                Ok(sent) => {
+                    done += sent.max(1);
+                    continue;
+                }
+                Err(error) => error,
+            };
             match error.kind() {
                 ErrorKind::Interrupted => {}
                 ErrorKind::WouldBlock => {
@@ -128,9 +129,9 @@ fn can_append(payloads: &[IoSlice<'_>], size: usize) -> bool {
 }
 
 /// Create the `sendmmsg` header of a message. The header points into all three arguments, which must outlive it.
-fn header(to: &SockAddr, control: &mut ControlMessages, payloads: &[IoSlice<'_>]) -> mmsghdr {
-    // SAFETY: a zeroed mmsghdr is valid.
-    let mut header: mmsghdr = unsafe { mem::zeroed() };
+fn header(to: &SockAddr, control: &mut ControlMessages, payloads: &[IoSlice<'_>]) -> MessageHeader {
+    // SAFETY: a zeroed MessageHeader is valid.
+    let mut header: MessageHeader = unsafe { mem::zeroed() };
     header.msg_hdr.msg_name = to.as_ptr().cast_mut().cast();
     header.msg_hdr.msg_namelen = to.len();
     header.msg_hdr.msg_iov = payloads.as_ptr().cast_mut().cast(); // an IoSlice has the layout of an iovec

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::RawFd;
 
 use libc::{c_int, cmsghdr, in_addr, in_pktinfo, in6_addr, in6_pktinfo, msghdr};
+use palaver_platform::{UDP_SEGMENT, set_option};
 
 /// Buffer size for a local address and a segment size, in bytes.
 const CAPACITY: usize = space_for::<in6_pktinfo>() + space_for::<u16>();
@@ -14,19 +15,6 @@ pub(crate) fn report_local_addresses(socket: RawFd, is_ipv6: bool) -> io::Result
     let (level, option) =
         if is_ipv6 { (libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO) } else { (libc::IPPROTO_IP, libc::IP_PKTINFO) };
     set_option(socket, level, option, 1)
-}
-
-/// Return whether the kernel supports UDP GSO. A kernel before 4.18 would ignore the segment size and send one large datagram.
-pub(crate) fn supports_segmentation(socket: RawFd) -> bool {
-    set_option(socket, libc::SOL_UDP, libc::UDP_SEGMENT, 0).is_ok() // 0 is the default
-}
-
-pub(crate) fn set_option(socket: RawFd, level: c_int, option: c_int, value: c_int) -> io::Result<()> {
-    // SAFETY: the option is a c_int, and the kernel only reads it.
-    let done = unsafe {
-        libc::setsockopt(socket, level, option, (&raw const value).cast(), size_of::<c_int>() as libc::socklen_t)
-    };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Return the local address in the control messages of `header`, which must be unchanged since recvmmsg.
@@ -40,7 +28,9 @@ pub(crate) fn local_address(header: &msghdr) -> Option<IpAddr> {
             match (message.cmsg_level, message.cmsg_type) {
                 (libc::IPPROTO_IP, libc::IP_PKTINFO) => {
                     let info = data.cast::<in_pktinfo>().read_unaligned();
-                    return Some(Ipv4Addr::from(info.ipi_spec_dst.s_addr.to_ne_bytes()).into());
+                    // macOS fills in only the destination of the IP header.
+                    let local = if info.ipi_spec_dst.s_addr == 0 { info.ipi_addr } else { info.ipi_spec_dst };
+                    return Some(Ipv4Addr::from(local.s_addr.to_ne_bytes()).into());
                 }
                 (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) => {
                     let info = data.cast::<in6_pktinfo>().read_unaligned();
@@ -85,7 +75,7 @@ impl ControlMessages {
 
     /// Make the kernel split the message into datagrams of `size` bytes.
     pub(crate) fn add_segment_size(&mut self, size: u16) {
-        self.add(libc::SOL_UDP, libc::UDP_SEGMENT, size);
+        self.add(libc::IPPROTO_UDP, UDP_SEGMENT, size);
     }
 
     fn add<T: Copy>(&mut self, level: c_int, kind: c_int, value: T) {

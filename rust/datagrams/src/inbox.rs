@@ -4,7 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::os::fd::RawFd;
 use std::{io, mem, ptr};
 
-use libc::{iovec, mmsghdr, sockaddr_in, sockaddr_in6};
+use libc::{iovec, sockaddr_in, sockaddr_in6};
+use palaver_platform::{MessageHeader, receive_messages};
 
 use crate::control::{self, ControlMessages};
 
@@ -54,7 +55,7 @@ impl Inbox {
         self.datagrams.clear();
         // SAFETY: these C structures are valid with all bytes zero.
         let (mut headers, mut vectors, mut senders): (
-            [mmsghdr; CAPACITY],
+            [MessageHeader; CAPACITY],
             [iovec; CAPACITY],
             [sockaddr_in6; CAPACITY],
         ) = unsafe { mem::zeroed() };
@@ -70,8 +71,7 @@ impl Inbox {
             header.msg_hdr.msg_controllen = control.bytes.len() as _;
         }
         // SAFETY: each header points to buffers that have the given lengths and outlive the call.
-        let count = unsafe { libc::recvmmsg(socket, headers.as_mut_ptr(), CAPACITY as _, 0, ptr::null_mut()) };
-        let count = usize::try_from(count).map_err(|_| io::Error::last_os_error())?;
+        let count = unsafe { receive_messages(socket, &mut headers) }?;
         self.datagrams.extend(headers.iter().zip(&senders).take(count).map(|(header, sender)| {
             let to = control::local_address(&header.msg_hdr).unwrap_or(bound);
             (socket_address(sender), to, header.msg_len as usize)

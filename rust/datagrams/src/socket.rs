@@ -39,7 +39,7 @@ impl DatagramSocket {
         if bound.ip().is_unspecified() {
             control::report_local_addresses(socket.as_raw_fd(), bound.is_ipv6())?;
         }
-        let can_segment = Cell::new(control::supports_segmentation(socket.as_raw_fd()));
+        let can_segment = Cell::new(palaver_platform::supports_segmentation(socket.as_raw_fd()));
         Ok(Self { socket, bound, can_segment })
     }
 
@@ -128,7 +128,7 @@ mod tests {
         for (sizes, messages) in cases {
             let ((socket, _), client) = (open("0.0.0.0:0"), client());
             // With GRO, a receiver on loopback gets each message before it is split.
-            control::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
+            palaver_platform::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
             send_sizes(&socket, Some(OTHER.into()), &client, sizes);
             assert_eq!(read(&client, messages.len()).iter().map(Vec::len).collect::<Vec<_>>(), messages);
         }
@@ -151,8 +151,8 @@ mod tests {
     fn a_message_that_the_kernel_cannot_segment_is_sent_as_single_datagrams() {
         const SO_NO_CHECK: i32 = 11; // GSO needs checksums
         let ((socket, _), client) = (open("127.0.0.1:0"), client());
-        control::set_option(socket.socket.as_raw_fd(), libc::SOL_SOCKET, SO_NO_CHECK, 1).unwrap();
-        control::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
+        palaver_platform::set_option(socket.socket.as_raw_fd(), libc::SOL_SOCKET, SO_NO_CHECK, 1).unwrap();
+        palaver_platform::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
         let sent = send_sizes(&socket, None, &client, &[100, 100, 40, 200, 200]);
         assert_eq!(read(&client, sent.len()), sent);
     }

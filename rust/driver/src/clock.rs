@@ -4,20 +4,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use palaver_gossip::Time;
 use palaver_gossip::engine::ClockReading;
+pub(crate) use palaver_platform::monotonic;
 use rustix::time::{ClockId, clock_gettime};
-
-/// Return the monotonic clock in seconds, as Python's `time.monotonic` does.
-pub(crate) fn monotonic() -> f64 {
-    seconds(ClockId::Monotonic)
-}
 
 /// Return the CPU time of this thread in seconds.
 pub(crate) fn thread_cpu() -> f64 {
-    seconds(ClockId::ThreadCPUTime)
-}
-
-fn seconds(clock: ClockId) -> f64 {
-    let time = clock_gettime(clock);
+    let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 * 1e-9
 }
 

@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use palaver_durable::{Log, StateDirectory, StorageError, SyncPolicy};
-use palaver_fork::ParentOnly;
 use palaver_gossip::{SavedState, replay};
 
 use crate::event_queue::{DriverEvent, EventQueue};
@@ -67,7 +66,7 @@ impl MembershipStorage {
     pub(crate) fn open(
         directory: &Path,
         salt: u64,
-        events: Arc<ParentOnly<EventQueue>>,
+        events: Arc<EventQueue>,
     ) -> Result<(Self, RestoredState), StartError> {
         let store = StateDirectory::open(directory.to_owned())?;
         let saved = match store.load() {
@@ -165,7 +164,7 @@ struct DiskWriter {
     salt: u64,
     store: Arc<Mutex<StateDirectory>>,
     queue: Arc<DiskQueueCounters>,
-    events: Arc<ParentOnly<EventQueue>>,
+    events: Arc<EventQueue>,
     snapshot_bytes: u64,
     has_failed: bool,
 }
@@ -246,9 +245,7 @@ mod tests {
         }
 
         fn open(&self) -> (MembershipStorage, Vec<u8>) {
-            let (disk, restored) =
-                MembershipStorage::open(&self.0, 7, Arc::new(ParentOnly::open(|| EventQueue::new(4)).unwrap()))
-                    .unwrap();
+            let (disk, restored) = MembershipStorage::open(&self.0, 7, Arc::new(EventQueue::new(4).unwrap())).unwrap();
             (disk, restored.records)
         }
 

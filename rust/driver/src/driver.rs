@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -34,18 +34,12 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 /// Event queue, heartbeat count and counters, shared between the node's thread and its [`Driver`].
 #[derive(Debug)]
 pub(crate) struct SharedDriverState {
-    pub(crate) events: Arc<ParentOnly<EventQueue>>,
+    pub(crate) events: Arc<EventQueue>,
     pub(crate) submissions: Submissions,
     /// Whether the node has left although a member had not acknowledged a message.
     pub(crate) has_left_unflushed: AtomicBool,
     pub(crate) heartbeats: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
-}
-
-impl AsRawFd for EventQueue {
-    fn as_raw_fd(&self) -> RawFd {
-        self.fd()
-    }
 }
 
 /// Error of a request to a node that has stopped. Nothing was changed.
@@ -122,7 +116,7 @@ impl Driver {
     /// Bind the sockets, read the saved state and start the node. If any step fails, everything is released.
     pub fn start(settings: Settings) -> Result<Self, StartError> {
         settings.check()?;
-        let events = Arc::new(ParentOnly::open(|| EventQueue::new(settings.queue)).map_err(StartError::System)?);
+        let events = Arc::new(EventQueue::new(settings.queue).map_err(StartError::System)?);
         let (disk, restored) = match &settings.state_dir {
             None => (None, RestoredState::default()),
             Some(directory) => {
@@ -189,7 +183,7 @@ impl Driver {
             let _ = sender.send(job(reactor)); // the caller waits, so this cannot fail
         });
         self.jobs.send(job).map_err(|_| NodeStopped)?;
-        let _ = self.waker.wake(); // without the waker, the thread answers at its next tick
+        self.waker.wake();
         receiver.recv().map_err(|_| NodeStopped)
     }
 
@@ -224,7 +218,7 @@ impl Driver {
 
     fn wake_if(&self, is_needed: bool) {
         if is_needed {
-            let _ = self.waker.wake(); // without the waker, the thread continues at its next tick
+            self.waker.wake();
         }
     }
 

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::NodeId;
 use palaver_gossip::engine::{Event, Lane, MemberChange, message_weight};
-use rustix::event::{EventfdFlags, eventfd};
+use palaver_platform::Signal;
 
 /// Maximum number of queued events other than membership changes, suspicions, messages and links.
 const MAX_OTHER_EVENTS: usize = 256;
@@ -60,11 +60,11 @@ pub enum DriverEvent {
     },
 }
 
-/// Bounded queue of events for the application, with an eventfd that is readable while the queue is not empty.
+/// Bounded queue of events for the application, with a descriptor that is readable while the queue is not empty.
 #[derive(Debug)]
 pub(crate) struct EventQueue {
     queued: Mutex<EventQueueState>,
-    signal: OwnedFd,
+    signal: Signal,
 }
 
 #[derive(Debug, Default)]
@@ -99,13 +99,17 @@ enum QueueEntry {
 impl EventQueue {
     /// Create a queue with room for messages of `max_weight` in each lane.
     pub(crate) fn new(max_weight: usize) -> io::Result<Self> {
-        let signal = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
+        let signal = Signal::new()?;
         Ok(Self { queued: Mutex::new(EventQueueState { max_weight, ..EventQueueState::default() }), signal })
     }
 
     /// Return the file descriptor that is readable while events are queued. It is closed with the queue.
     pub(crate) fn fd(&self) -> RawFd {
         self.signal.as_raw_fd()
+    }
+
+    pub(crate) fn is_forked(&self) -> bool {
+        self.signal.is_forked()
     }
 
     pub(crate) fn total_lost(&self) -> u64 {
@@ -133,8 +137,7 @@ impl EventQueue {
         let was_empty = queued.entries.is_empty();
         events.into_iter().for_each(|event| queued.put(event));
         if was_empty && !queued.entries.is_empty() {
-            // Fails only when the counter is full, and then it is readable anyway.
-            let _ = rustix::io::write(&self.signal, &1_u64.to_ne_bytes());
+            self.signal.set();
         }
     }
 
@@ -143,7 +146,7 @@ impl EventQueue {
     /// Also return whether a full lane has become half empty, so that the node's thread must be woken.
     pub(crate) fn drain(&self, hold: bool) -> (Vec<DriverEvent>, bool) {
         let mut queued = self.lock();
-        let _ = rustix::io::read(&self.signal, &mut [0; 8]); // fails if the queue is empty
+        self.signal.clear();
         let (events, mut has_new_room) = (queued.take(), false);
         for (lane, weight) in events.iter().filter_map(place_of) {
             if hold && lane != Lane::Request {

@@ -165,7 +165,9 @@ impl SeedList {
             let (host, Resolver(lookup), waker) = (name.clone(), self.resolver.clone(), Arc::downgrade(&self.waker));
             let resolve = move || {
                 let _ = sender.send(lookup(&host)); // fails if the node has ended
-                let _ = waker.upgrade().map(|waker| waker.wake());
+                if let Some(waker) = waker.upgrade() {
+                    waker.wake();
+                }
             };
             // Without a thread, the next round tries again.
             if thread::Builder::new().name("palaver-resolve".to_owned()).spawn(resolve).is_ok() {

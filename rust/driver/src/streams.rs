@@ -12,7 +12,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, IoSlice, Read};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -21,9 +21,9 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 use palaver_fork::ParentOnly;
 use palaver_gossip::engine::OutgoingMessage;
+use palaver_platform::{send_flags, set_write_timeout};
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-use socket2::SockRef;
+use rustix::net::{SendAncillaryBuffer, sendmsg};
 
 use crate::counters::DriverCounters;
 
@@ -232,9 +232,7 @@ impl TcpStreams {
         if is_bulk {
             outbound.socket.set_nodelay(true).ok()?;
             // After an outage, the kernel's backoff would keep the old connection silent for minutes.
-            SockRef::from(&*outbound.socket)
-                .set_tcp_user_timeout(Some(Duration::from_secs_f64(OUTBOUND_TIMEOUT)))
-                .ok()?;
+            set_write_timeout(outbound.socket.as_raw_fd(), Duration::from_secs_f64(OUTBOUND_TIMEOUT)).ok()?;
             outbound.push(BULK_PREFIX.to_vec());
             keep_freed_buffers();
             self.bulk.insert(to, token);
@@ -381,7 +379,7 @@ impl OutboundStream {
         while self.unwritten > 0 {
             let mut slices: Vec<_> = self.parts.iter().take(MAX_PARTS).map(|part| IoSlice::new(part)).collect();
             slices[0].advance(self.written);
-            match sendmsg(&*self.socket, &slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL) {
+            match sendmsg(&*self.socket, &slices, &mut SendAncillaryBuffer::default(), send_flags()) {
                 Ok(count) => (self.written, self.unwritten) = (self.written + count, self.unwritten - count),
                 Err(Errno::AGAIN | Errno::NOTCONN) => break,
                 Err(Errno::INTR) => continue,

@@ -148,7 +148,13 @@ extern "C" fn in_child() {
     {
         for descriptor in descriptors.iter() {
             // SAFETY: a `ParentOnly` owns the descriptor, which stays open.
-            unsafe { libc::dup3(null.as_raw_fd(), *descriptor, libc::O_CLOEXEC) };
+            unsafe {
+                libc::dup2(null.as_raw_fd(), *descriptor);
+                libc::fcntl(*descriptor, libc::F_SETFD, libc::FD_CLOEXEC);
+            }
+        }
+        if descriptors.contains(&null.as_raw_fd()) {
+            std::mem::forget(null); // the file has got the number of a kqueue, which no child inherits
         }
     }
     descriptors.clear();

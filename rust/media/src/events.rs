@@ -1,11 +1,11 @@
 //! Events from the media threads to Python: a queue, and a file descriptor that is readable while the queue has entries.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use palaver_platform::Signal;
 use palaver_sfu::{Event, PeerId};
-use rustix::event::{EventfdFlags, eventfd};
 
 /// Reply to a request from Python, by request id, or an event of the SFU.
 pub(crate) enum EngineEvent {
@@ -29,12 +29,12 @@ struct EventQueueState {
 
 pub(crate) struct EventQueue {
     state: Mutex<EventQueueState>,
-    descriptor: OwnedFd,
+    signal: Signal,
 }
 
 impl EventQueue {
     pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self { state: Mutex::default(), descriptor: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)? })
+        Ok(Self { state: Mutex::default(), signal: Signal::new()? })
     }
 
     fn lock(&self) -> MutexGuard<'_, EventQueueState> {
@@ -44,14 +44,14 @@ impl EventQueue {
     pub(crate) fn push(&self, event: EngineEvent) {
         let mut state = self.lock();
         if state.events.is_empty() {
-            let _ = rustix::io::write(&self.descriptor, &1u64.to_ne_bytes()); // fails only when the counter is full, and then it is readable anyway
+            self.signal.set();
         }
         state.events.push(event);
     }
 
     pub(crate) fn take(&self) -> Vec<EngineEvent> {
         let mut state = self.lock();
-        let _ = rustix::io::read(&self.descriptor, &mut [0; 8]); // fails if the queue was emptied before
+        self.signal.clear();
         let events = std::mem::take(&mut state.events);
         for event in &events {
             if let EngineEvent::Sfu(_, Event::Data(peer, _, data)) = event {
@@ -67,6 +67,6 @@ impl EventQueue {
     }
 
     pub(crate) fn descriptor(&self) -> RawFd {
-        self.descriptor.as_raw_fd()
+        self.signal.as_raw_fd()
     }
 }

@@ -85,8 +85,9 @@ fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16, shards: usize) -> i
             // The first socket becomes shareable only after its `bind`, which must fail if another node has the port.
             let socket = bind(SocketAddr::new(*at, port), Type::DGRAM, shard > 0)?;
             socket.set_reuse_port(shards > 1)?;
-            socket.set_recv_buffer_size(BUFFER_BYTES)?;
-            socket.set_send_buffer_size(BUFFER_BYTES)?;
+            // Linux reduces a size to its limit, but other kernels may refuse the size.
+            let _ = socket.set_recv_buffer_size(BUFFER_BYTES);
+            let _ = socket.set_send_buffer_size(BUFFER_BYTES);
             udp.push(DatagramSocket::new(UdpSocket::from_std(socket.into()))?);
             port = udp[0].bound().port();
         }

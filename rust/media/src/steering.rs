@@ -4,16 +4,14 @@
 //! from the source address or the pipe id, and finds the shard by binary search. The table is only an optimization: if it is stale, full
 //! or refused, the shard that gets a datagram passes it on.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use libc::{BPF_ABS, BPF_ALU, BPF_B, BPF_H, BPF_JA, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_LD, BPF_MISC, BPF_MUL, BPF_RET};
-use libc::{BPF_TAX, BPF_W, BPF_X, BPF_XOR, SKF_NET_OFF, sock_filter};
 use palaver_datagrams::DatagramSocket;
+use palaver_platform::bpf::*;
 use palaver_sfu::{PIPE_FIRST_BYTE, Protocol, RouteKey, Routes, Shard};
 
 /// Maximum number of ranges in a table. Each takes two of a program's 4,096 instructions, and far jumps take a few more.
@@ -86,7 +84,8 @@ fn install(socket: &DatagramSocket, mut ranges: Vec<Range>) {
             ranges.truncate(limit);
             ranges[limit - 1].1 = ANY_SHARD;
         }
-        if attach(socket, &[load_number(socket.bound().is_ipv6()), search(&ranges)].concat()).is_ok() {
+        if attach(socket.socket.as_raw_fd(), &[load_number(socket.bound().is_ipv6()), search(&ranges)].concat()).is_ok()
+        {
             return;
         }
         limit = ranges.len() / 2;
@@ -94,13 +93,13 @@ fn install(socket: &DatagramSocket, mut ranges: Vec<Range>) {
 }
 
 /// Return instructions that load the id of a pipe or the number of the source address. Offset 0 is the UDP payload.
-fn load_number(is_ipv6: bool) -> Vec<sock_filter> {
+fn load_number(is_ipv6: bool) -> Vec<Instruction> {
     // IP options or extension headers would move the port. Such datagrams reach their shard through another one.
     let (address, port) = if is_ipv6 { (20, 40) } else { (12, 20) };
     let in_ip_header = |offset: i32| (SKF_NET_OFF + offset).cast_unsigned();
     vec![
         instruction(BPF_LD | BPF_B | BPF_ABS, 0),
-        sock_filter { jf: 2, ..instruction(BPF_JMP | BPF_JEQ, PIPE_FIRST_BYTE.into()) },
+        Instruction { jf: 2, ..instruction(BPF_JMP | BPF_JEQ, PIPE_FIRST_BYTE.into()) },
         instruction(BPF_LD | BPF_W | BPF_ABS, 1),
         instruction(BPF_JMP | BPF_JA, 5),
         instruction(BPF_LD | BPF_W | BPF_ABS, in_ip_header(address)),
@@ -112,41 +111,26 @@ fn load_number(is_ipv6: bool) -> Vec<sock_filter> {
 }
 
 /// Return instructions that return the shard of the range that contains the loaded number.
-fn search(ranges: &[Range]) -> Vec<sock_filter> {
+fn search(ranges: &[Range]) -> Vec<Instruction> {
     if ranges.len() <= 1 {
         return vec![instruction(BPF_RET, ranges.first().map_or(ANY_SHARD, |&(_, shard)| shard))];
     }
     let (lower, upper) = ranges.split_at(ranges.len() / 2);
     let (is_upper, lower) = (instruction(BPF_JMP | BPF_JGE, upper[0].0), search(lower));
     let branch = match u8::try_from(lower.len()) {
-        Ok(jt) => vec![sock_filter { jt, ..is_upper }],
-        Err(_) => vec![sock_filter { jf: 1, ..is_upper }, instruction(BPF_JMP | BPF_JA, lower.len() as u32)],
+        Ok(jt) => vec![Instruction { jt, ..is_upper }],
+        Err(_) => vec![Instruction { jf: 1, ..is_upper }, instruction(BPF_JMP | BPF_JA, lower.len() as u32)],
     };
     [branch, lower, search(upper)].concat()
 }
 
-fn instruction(code: u32, k: u32) -> sock_filter {
-    sock_filter { code: code as u16, jt: 0, jf: 0, k }
-}
-
-fn attach(socket: &DatagramSocket, program: &[sock_filter]) -> io::Result<()> {
-    let program = libc::sock_fprog { len: program.len() as u16, filter: program.as_ptr().cast_mut() };
-    let (descriptor, size) = (socket.socket.as_raw_fd(), size_of_val(&program) as libc::socklen_t);
-    // SAFETY: the option is a sock_fprog whose instructions outlive the call, and the kernel only reads both.
-    let result = unsafe {
-        libc::setsockopt(
-            descriptor,
-            libc::SOL_SOCKET,
-            libc::SO_ATTACH_REUSEPORT_CBPF,
-            (&raw const program).cast(),
-            size,
-        )
-    };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+fn instruction(code: u32, k: u32) -> Instruction {
+    Instruction { code: code as u16, jt: 0, jf: 0, k }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
     use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 
     use palaver_datagrams::Inbox;

@@ -6,12 +6,13 @@ use std::os::fd::{BorrowedFd, RawFd};
 use std::time::Instant;
 
 use palaver_gossip::{LinkReader, LinkWriter, ReceivedMessage};
+use palaver_platform::send_flags;
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, recv, send};
+use rustix::net::{RecvFlags, recv, send};
 
 use crate::error::CoreException;
 use crate::gossip::links::PairwiseLinks;
@@ -19,7 +20,6 @@ use crate::names::IdArgument;
 use crate::signaling::client_link::ClientTrafficLink;
 
 const READ_BYTES: usize = 256 << 10;
-const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 thread_local! {
     /// Reusable buffer for reading and decrypting.
@@ -173,7 +173,7 @@ impl EncryptedLinkPipe {
                 pairwise.check_process()?;
                 self.writer.seal(&mut pairwise.links.lock(py)).map_err(CoreException::from)?;
             }
-            match send(socket, self.writer.sealed(), FLAGS) {
+            match send(socket, self.writer.sealed(), send_flags()) {
                 Ok(count) => {
                     self.writer.advance(count);
                     self.bytes_out += count as u64;

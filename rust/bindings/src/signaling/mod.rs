@@ -17,6 +17,5 @@ pub(crate) mod rate_limit;
 pub(crate) mod relay_replication;
 pub(crate) mod request_tracker;
 pub(crate) mod room_event_listener;
-pub(crate) mod sender;
 pub(crate) mod socket_reader;
 pub(crate) mod stall_detector;

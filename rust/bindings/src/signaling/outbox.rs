@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::os::fd::RawFd;
 use std::slice;
 
+use palaver_platform::{BatchSender, MAX_BATCH, SocketWrite};
 use palaver_signaling::FrameQueue;
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
@@ -13,7 +14,6 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::signaling::client_frames::join;
-use crate::signaling::sender::{BatchSender, MAX_BATCH, SocketWrite};
 use crate::tls::stream::TlsStream;
 
 /// Size of the concatenated or encrypted frames at which a batch of socket writes ends, in bytes.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use mio::{Events, Poll, Token};
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
+use palaver_platform::Timer;
 
 use crate::addresses::ServerAddresses;
 use crate::client::{Client, Role, State};
@@ -15,7 +17,6 @@ use crate::flow::Flow;
 use crate::plan::{Pace, Phase, Plan};
 use crate::progress::{ABORT, Progress, STOP, Shared, lock};
 use crate::report::{Notes, Report, Stage};
-use crate::timer::Timer;
 
 /// Maximum time between iterations of the loop, so that phases end in time.
 const TICK: Duration = Duration::from_millis(20);
@@ -78,7 +79,11 @@ impl Driver {
         let kernel = |error: io::Error| format!("the kernel refuses: {error}");
         let servers = ServerAddresses::new(&plan)?;
         let poll = Poll::new().map_err(kernel)?;
-        let timer = Timer::new(poll.registry(), Token(plan.clients.len())).map_err(kernel)?;
+        let timer = Timer::new().map_err(kernel)?;
+        if let Some(descriptor) = timer.descriptor() {
+            let token = Token(plan.clients.len());
+            poll.registry().register(&mut SourceFd(&descriptor), token, Interest::READABLE).map_err(kernel)?;
+        }
         let mut clients: Vec<Client> = plan.clients.iter().map(|_| Client::default()).collect();
         for (index, client) in clients.iter_mut().enumerate() {
             client.home = servers.home_of(index);
@@ -143,7 +148,7 @@ impl Driver {
         let timer = Token(self.clients.len());
         while self.progress.phase != Phase::Done {
             self.advance();
-            match self.poll.poll(&mut events, Some(TICK)) {
+            match self.poll.poll(&mut events, Some(self.timer.poll_timeout(TICK))) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 done => done?,
             }
@@ -377,7 +382,7 @@ impl Driver {
             return Ok(());
         }
         self.update_clock();
-        self.timer.set(next.saturating_sub(self.now))
+        self.timer.set(Duration::from_nanos(next.saturating_sub(self.now)))
     }
 
     fn write_report(&mut self) {

@@ -20,7 +20,6 @@ mod reconnecting;
 mod report;
 mod run;
 mod stream;
-mod timer;
 mod traffic;
 mod verifier;
 

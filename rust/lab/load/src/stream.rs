@@ -72,7 +72,8 @@ impl Stream {
         small: bool,
         trust: Option<&Trust>,
     ) -> io::Result<Self> {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        socket.set_nonblocking(true)?;
         socket.set_tcp_nodelay(true)?;
         if small {
             socket.set_recv_buffer_size(SMALL_BUFFER)?;

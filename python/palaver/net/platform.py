@@ -1,0 +1,61 @@
+"""System calls that only Linux has, and their fallbacks for other POSIX systems. `rust/platform` does the same for Rust."""
+
+from __future__ import annotations
+
+import os
+import resource
+import select
+import socket
+import sys
+from contextlib import suppress
+from typing import Final
+
+IS_LINUX: Final = sys.platform == "linux" and "_PALAVER_POSIX_ONLY" not in os.environ
+"""Whether the calls of Linux are used. Tests select the fallbacks by the variable."""
+
+IP_PKTINFO: Final = 26 if sys.platform == "darwin" else 8
+"""Socket option and control message for the local IPv4 address of a datagram (ip(7)). Python 3.11 lacks the name."""
+IPV6_RECVPKTINFO: Final[int] = getattr(socket, "IPV6_RECVPKTINFO", 61)
+"""Socket option for the local IPv6 address of a datagram (RFC 3542). Some builds of Python for macOS lack the name."""
+RECEIVE_CLOSE_ON_EXEC: Final = int(socket.MSG_CMSG_CLOEXEC) if IS_LINUX else 0
+"""Flag of `recvmsg` that keeps received descriptors from child processes."""
+MACOS_OPEN_MAX: Final = 10_240
+"""Limit for open files that macOS accepts where the hard limit is infinite (setrlimit(2))."""
+
+
+def set_write_timeout(connection: socket.socket, seconds: float) -> None:
+    """Let the kernel close a connection that accepts no data for this time. With 0, or without Linux, its default applies."""
+    if IS_LINUX:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(seconds * 1000))
+
+
+def has_peer_closed(descriptor: int) -> bool:
+    """Return whether the peer has closed a connection, without reading from it. Only Linux sees that behind unread data."""
+    if IS_LINUX:
+        poller = select.poll()
+        poller.register(descriptor, select.POLLRDHUP)
+        return bool(poller.poll(0))
+    connection = socket.socket(fileno=descriptor)
+    try:
+        return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    finally:
+        connection.detach()
+
+
+def is_running(pid: int) -> bool:
+    """Return whether a process exists."""
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return True
+
+
+def raise_file_limit() -> None:
+    """Raise the limit for open files as far as the system allows, because each client needs a file descriptor."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for limit in (hard, max(soft, MACOS_OPEN_MAX)):
+        with suppress(ValueError):
+            return resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
