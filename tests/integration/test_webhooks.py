@@ -144,19 +144,20 @@ async def test_webhook_queue_survives_a_restart(tmp_path: Path) -> None:
         assert to.taken == []
         to.status = 200
         async with telling(to, tmp_path) as node:
-            told = await to.wait_for_events(taken=9)
+            told = await to.wait_for_events(taken=10)
             whole = [each for each in told if each["room"]["name"] == "whole"]
             cut_off = [each for each in told if each["room"]["name"] == "cut off"]
             assert [each["event"] for each in whole] == CALL_EVENTS
             assert [(each["event"], each["seq"]) for each in cut_off] == [
                 ("room_started", 1),
                 ("participant_joined", 2),
-                ("room_finished", 3),
+                ("participant_left", 3),
+                ("room_finished", 4),
             ]
             assert cut_off[-1]["reason"] == "shutdown"
             await join_publish_and_leave(node, "afterwards")
-            told = await to.wait_for_events(taken=15)
-            assert sorted(each["number"] for each in told) == list(range(1, 16))
+            told = await to.wait_for_events(taken=16)
+            assert sorted(each["number"] for each in told) == list(range(1, 17))
 
 
 async def test_webhook_queue_of_a_removed_worker_is_delivered_by_the_remaining_workers(tmp_path: Path) -> None:

@@ -30,6 +30,9 @@ T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
+LAST_HANDOVER_SECONDS: Final = 2.0
+"""Maximum time that a stopping node waits until all members know of its drain, in seconds."""
+POLL_SECONDS: Final = 0.005
 
 
 class RoomRouterDriver:
@@ -144,6 +147,19 @@ class RoomRouterDriver:
             moved += self.router.hand_over(room)
             await asyncio.sleep(seconds / len(rooms))
         return moved > 0
+
+    async def finish_handovers(self) -> None:
+        """Wait for rooms that members have sent before they learned of this node's drain, and pass them on if possible.
+
+        Nodes that stop together, as workers do, would otherwise hand rooms to a process that no longer reads its links.
+        """
+        if not self.has_started:
+            return
+        self.router.roster.probe_all()
+        deadline = time.monotonic() + LAST_HANDOVER_SECONDS
+        while self.router.roster.has_pending_probes and time.monotonic() < deadline:
+            await asyncio.sleep(POLL_SECONDS)
+        await self.hand_over(0.0)
 
     @property
     def replicated(self) -> frozenset[str]:

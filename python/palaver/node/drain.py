@@ -73,6 +73,8 @@ class NodeDrain:
             await self.drain()
             while self._drain_task is not None and not self._drain_task.done():
                 await asyncio.wait({self._drain_task})
+            if self._rooms is not None:
+                await self._rooms.finish_handovers()
         finally:
             self.is_stopping = False
 

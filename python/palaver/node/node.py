@@ -61,6 +61,8 @@ class SignalingNode:
         self._drain = parts.drain
         self._background_tasks: list[asyncio.Task[None]] = []
         self._closes_quickly = False
+        self._awaits_delivery = True
+        self._has_ended_rooms = False
         self._stop, self._stop_at_once = asyncio.Event(), asyncio.Event()
 
     @property
@@ -148,6 +150,7 @@ class SignalingNode:
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
+            self._awaits_delivery = not second_signal.done()
             await cancel_and_wait(draining, second_signal)
         finally:
             reload_task.cancel()
@@ -204,18 +207,35 @@ class SignalingNode:
         for task in self._background_tasks:
             task.cancel()
         await asyncio.gather(parts.tasks.close(), *self._background_tasks, return_exceptions=True)
+        self._end_rooms(replicated)
         if self.media is not None:
             await self.media.close()
         await self.side_port.close()
         await parts.key_sets.close()
         await parts.join_authorizer.close()
         if self.webhooks is not None:
+            if self._awaits_delivery:
+                await self.webhooks.flush()
             await self.webhooks.close(replicated.__contains__)
         if self.spans is not None:
             await self.spans.close()
         parts.ledger.close()
         if parts.lock is not None:
             parts.lock.release(self)
+
+    def _end_rooms(self, continued: frozenset[str]) -> None:
+        """Save the rules of the rooms that no other node continues, and emit their closing events. No client may be connected."""
+        if self._has_ended_rooms:
+            return
+        self._has_ended_rooms, sessions = True, self.plane.sessions
+        names = [name for name in sessions.rooms | sessions.turns.operations if name not in continued]
+        rooms = [room for name in names if (room := sessions.find_room(name)) is not None]
+        self.plane.saved_rooms.save(rooms)
+        if self.webhooks is not None:
+            self.webhooks.is_shutting_down = True
+            for room in rooms:
+                sessions.close_room(room, "the node shuts down")
+                sessions.turns.finish_operation(room.id)
 
     async def _run_timers(self) -> None:
         sampler = LoadSampler(self._parts, TICK_SECONDS)

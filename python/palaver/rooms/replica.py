@@ -259,6 +259,7 @@ class RoomRecord(Record, frozen=True):
     recording_status: Mix | None = None
     recording_store: S3Store | None = None
     recording_problem: str = ""
+    returning: dict[str, float] = {}
 
 
 class Snapshot(Record, frozen=True):

@@ -376,6 +376,7 @@ class Room:
         "plan",
         "recorders",
         "recording",
+        "returning",
         "role_revocations",
         "speakers",
         "term_history",
@@ -433,6 +434,9 @@ class Room:
 
         # Permissions.
         self.lock: RoomLock | None = None
+        self.returning: dict[str, float] = {}
+        """Identities that have lost their session to a drain or shutdown, each with the time until which it may pass the lock
+        once, in seconds since the Unix epoch."""
         self.knocks = KnockThrottle()
         self.mutes = ModeratorMutes()
         """Mutes that moderators have imposed. Change them only inside `with muting(…)`, which reports the changes."""

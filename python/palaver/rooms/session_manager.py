@@ -33,7 +33,14 @@ from palaver.rooms.jobs import (
 )
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim, is_moderator
+from palaver.rooms.rights import (
+    AgentDispatchClaim,
+    ClaimOverrides,
+    Claims,
+    RoleDemotions,
+    RoomConfigClaim,
+    is_moderator,
+)
 from palaver.rooms.room import (
     DISCONNECTED_LEASE_SECONDS,
     LeaveReason,
@@ -321,6 +328,7 @@ class SessionManager:
         has_successor: Callable[[str], bool] = lambda room: False,
         may_unlist: Callable[[str], bool] = lambda room: True,
         apply_plan: Callable[[Room], None] = lambda room: None,
+        saved_demotions: Callable[[str], RoleDemotions | None] = lambda room: None,
         agents: AgentSettings | None = None,
         failure_detection_seconds: float = 0.0,
         turns: TurnScheduler | None = None,
@@ -330,8 +338,8 @@ class SessionManager:
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
         `has_successor(room)` returns whether another node can take a room over, so that joins are accepted during a drain.
         `may_unlist(room)` returns False if that node is of a release without audiences, and would list everybody.
-        `apply_plan` applies prepared settings to a new room. `failure_detection_seconds` is the time that a client may need to
-        detect that its node no longer responds.
+        `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` returns the demotions among
+        them. `failure_detection_seconds` is the time that a client may need to detect that its node no longer responds.
         """
         self.limits = limits
         self.settings = rooms
@@ -354,6 +362,8 @@ class SessionManager:
         """Functions that are called for each message in a room of this node."""
         self.join_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called for each new participant in a room of this node."""
+        self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []
+        self.close_listeners: list[Callable[[Room], None]] = []
         self.publish_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called when a participant without producers creates one."""
         self.suspension_listeners: list[Callable[[SignalingSession], None]] = []
@@ -368,6 +378,7 @@ class SessionManager:
         self.has_successor = has_successor
         self._may_unlist = may_unlist
         self._apply_plan = apply_plan
+        self._saved_demotions = saved_demotions
         self._failure_detection_seconds = failure_detection_seconds
 
     def set_draining(self, is_draining: bool) -> None:
@@ -397,13 +408,16 @@ class SessionManager:
 
     def role_at(self, room: str, claims: Claims) -> Role:
         """Return the role that the holder of a token would get in a room."""
-        open_room = self.rooms.get(room)
-        return claims.role if open_room is None else open_room.role_revocations.role_of(claims)
+        demotions = self._demotions_at(room)
+        return claims.role if demotions is None else demotions.role_of(claims)
 
     def overrides_at(self, room: str, token: Claims) -> ClaimOverrides | None:
         """Return the changes of grants that the holder of a token would get in a room, or None."""
-        open_room = self.rooms.get(room)
-        return None if open_room is None else open_room.role_revocations.overrides_of(token)
+        demotions = self._demotions_at(room)
+        return None if demotions is None else demotions.overrides_of(token)
+
+    def _demotions_at(self, room: str) -> RoleDemotions | None:
+        return self.rooms[room].role_revocations if room in self.rooms else self._saved_demotions(room)
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
@@ -476,10 +490,12 @@ class SessionManager:
         if participant.is_unlisted and room.dispatcher.count_outside_audience >= limit:
             raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
 
+    def is_ending(self, room: str) -> bool:
+        """Return whether this node drains and no other node could take the room over."""
+        return self._is_draining and not self.has_successor(room)
+
     def _check_not_draining(self, id: str) -> None:
-        """Raise ProtocolError node_draining if this node drains and no other node could take the room over."""
-        is_leaving = self._is_draining and not self.has_successor(id)
-        if is_leaving or (self.faults.active and self.faults.rejects_joins):
+        if self.is_ending(id) or (self.faults.active and self.faults.rejects_joins):
             raise ProtocolError("node_draining")
 
     def _check_room_limit(self) -> None:
@@ -762,6 +778,7 @@ class SessionManager:
 
         yield from in_steps(sinks, remove)
         room.last_leave_reason = "closed"
+        room.returning.clear()
         self._discard_room(room, cause)
 
     def hand_over(self, id: str) -> None:
@@ -902,6 +919,8 @@ class SessionManager:
         room.dispatcher.close_audience()
         del self.rooms[room.id]
         self.index.close(room)
+        for listener in self.close_listeners:
+            listener(room)
         self.raise_epoch(max(room.log.epoch, room.leases.last))  # before `_on_closed` sends the epoch to other nodes
         self._on_closed(room.id)
         self._version = max(self._version, room.version)
@@ -916,6 +935,8 @@ class SessionManager:
         if room is not None and participant is not None:
             room.remove(participant, reason, by, cause)
             self.index.remove_session(session)
+            for listener in self.leave_listeners:
+                listener(room, participant, reason)
         session.room = session.participant = session.sink = None
         if session.state != "gone":
             session.transition("end")

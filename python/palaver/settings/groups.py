@@ -126,7 +126,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     drain_seconds: Annotated[
         DrainSeconds,
         "Default period over which a drain spreads the disconnects. A longer period avoids a reconnect storm, but must stay "
-        "about 5 s below your process manager's stop timeout.",
+        "about 8 s below your process manager's stop timeout.",
     ] = 2.0
     workers: Annotated[
         Workers,

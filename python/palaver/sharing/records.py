@@ -156,9 +156,9 @@ class RecordSync(Generic[R]):
 
     def broadcast(self, records: Iterable[R]) -> None:
         for piece in _pieces(records):
-            message = wire.encode(self._messages.records(piece, False))
+            message = self._messages.records(piece, False)
             for member in self._members:
-                self._links.send(member, message)
+                wire.send(self._links, member, message)
 
     # --- messages from members ---
 
@@ -172,8 +172,8 @@ class RecordSync(Generic[R]):
         """Send the records that the member's digests do not cover."""
         *pieces, last = _pieces(self._digests.records_missing_from(digests))
         for piece in pieces:
-            self._links.send(member, wire.encode(self._messages.records(piece, False)))
-        self._links.send(member, wire.encode(self._messages.records(last, True)))
+            wire.send(self._links, member, self._messages.records(piece, False))
+        wire.send(self._links, member, self._messages.records(last, True))
 
     def request_next(self, member: NodeIncarnation) -> None:
         """Send the next request for records, after a member has answered the previous request completely."""

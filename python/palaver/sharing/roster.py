@@ -87,10 +87,18 @@ class NodeRoster:
             return False
         self.is_settled = False
         self._start_timeout()
-        for member in self._statuses:
-            self._probe(member)
+        self.probe_all()
         self._report_change()
         return True
+
+    def probe_all(self) -> None:
+        """Ask all members for an answer, which proves that they have handled this node's earlier messages."""
+        for member in self._statuses:
+            self._probe(member)
+
+    @property
+    def has_pending_probes(self) -> bool:
+        return bool(self._unconfirmed)
 
     def _probe(self, member: NodeIncarnation) -> None:
         self._unconfirmed.add(member)

@@ -31,15 +31,18 @@ MAX_EXCESS_ENTRIES: Final = 1000
 KEEP_ENDED_SECONDS: Final = 24 * 3600.0
 """Time for which an expired entry is kept, in seconds, so that late guests learn why their invitation is refused."""
 
+SAVED_ROOM_KIND: Final = "saved room"
+"""Kind of the entries of `SavedRooms`. They expire within minutes, and do not count towards `limits.prepared`."""
+
 Key = tuple[str, str]
-"""Key of a stored entry: its kind ("room" or "invitation") and its id."""
+"""Key of a stored entry: its kind and its id."""
 
 
 class VersionedEntry(Struct, frozen=True):
     """One version of a prepared room or an invitation. Times are in seconds since the Unix epoch."""
 
     kind: str
-    """Type of the entry: "room" or "invitation". Nodes of other releases may replicate further kinds."""
+    """Type of the entry: "room", "invitation" or "saved room". Nodes of other releases may replicate further kinds."""
     id: str
     version: int
     """Number that increases with each change: milliseconds since the Unix epoch, or the previous version plus one."""
@@ -87,6 +90,8 @@ class ReplicatedEntryStore:
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._active: set[Key] = set()
+        self._saved_rooms = 0
+        """Number of active entries of SAVED_ROOM_KIND."""
         self._ends: SortedKeys[tuple[float, Key]] = SortedKeys()
         """Expiry times and keys of active entries."""
         self._ended: SortedKeys[tuple[float, int, Key]] = SortedKeys()
@@ -111,8 +116,8 @@ class ReplicatedEntryStore:
         self._on_record_changed, self._on_local_change = on_record_changed, on_local_change
 
     def __len__(self) -> int:
-        """Return the number of active entries."""
-        return len(self._active)
+        """Return the number of active entries that count towards `limits.prepared`."""
+        return len(self._active) - self._saved_rooms
 
     def records(self) -> Iterable[VersionedEntry]:
         """Return all entries, including expired entries and tombstones."""
@@ -144,31 +149,37 @@ class ReplicatedEntryStore:
         self.catch_up()
         self.sweep()
         limit = self._settings.limits.prepared
-        if (kind, id) not in self._active and len(self._active) >= limit:
+        if (kind, id) not in self._active and len(self) >= limit:
             raise ProtocolError("limit", f"this node stores at most {limit} prepared rooms and invitations")
-        return self._write_version(VersionedEntry(kind, id, 0, None if until is None else float(until), body=body))
+        return self.write_versions([VersionedEntry(kind, id, 0, None if until is None else float(until), body=body)])[0]
 
     def drop(self, kind: str, id: str) -> None:
         """Replace an entry with a tombstone. Raise ProtocolError with `unavailable` if the change cannot be written to disk."""
         self.catch_up()
         known = self.get(kind, id)
         if known is not None and not known.gone:
-            self._write_version(VersionedEntry(kind, id, 0, known.until, gone=True))
+            self.write_versions([VersionedEntry(kind, id, 0, known.until, gone=True)])
 
-    def _write_version(self, entry: VersionedEntry) -> VersionedEntry:
-        """Give an entry its next version number, write the entry to disk, and then apply and replicate the change."""
+    def _next_version(self, entry: VersionedEntry) -> VersionedEntry:
         known = self._entries.get(entry.key)
         version = max(round(self._wall() * 1000), known.version + 1 if known is not None else 0)
         reach = max(entry.end, known.reach) if known is not None else entry.end
-        changed = replace(entry, version=version, reach=reach)
+        return replace(entry, version=version, reach=reach)
+
+    def write_versions(self, entries: Iterable[VersionedEntry]) -> list[VersionedEntry]:
+        """Give entries their next version numbers, write them in one transaction, and then apply and replicate the changes.
+
+        No limit applies. Raise ProtocolError with `unavailable` if the entries cannot be written to disk.
+        """
+        changed = [*map(self._next_version, entries)]
         if self._disk is None:
             raise ProtocolError("unavailable", "this node cannot store prepared rooms and invitations")
         try:
-            self._disk.record([changed])
+            self._disk.record(changed)
         except OSError as error:
             raise ProtocolError("unavailable", f"the change cannot be stored: {error.strerror or error}") from error
-        self._apply([changed])
-        self._on_local_change([changed])
+        self._apply(changed)
+        self._on_local_change(changed)
         return changed
 
     # --- entries of other workers and nodes ---
@@ -218,6 +229,7 @@ class ReplicatedEntryStore:
             self._ended.add(_removal_key(entry))
             return
         self._active.add(entry.key)
+        self._saved_rooms += entry.kind == SAVED_ROOM_KIND
         self._ids.setdefault(entry.kind, SortedKeys()).add(entry.id)
         if entry.until is not None:
             self._ends.add((entry.until, entry.key))
@@ -233,6 +245,7 @@ class ReplicatedEntryStore:
     def _deactivate(self, entry: VersionedEntry) -> None:
         """Remove an entry from the indexes of active entries."""
         self._active.remove(entry.key)
+        self._saved_rooms -= entry.kind == SAVED_ROOM_KIND
         self._ids[entry.kind].remove(entry.id)
         if entry.until is not None:
             self._ends.remove((entry.until, entry.key))

@@ -55,6 +55,7 @@ from palaver.signaling.ports import (
 )
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
+from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier
 
 
@@ -118,7 +119,8 @@ class SignalingPlane:
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
             may_unlist=(lambda room: True) if forwarding is None else forwarding.may_unlist,
-            apply_plan=lambda room: self.prepared.apply_to_new_room(room),
+            apply_plan=self._set_up_room,
+            saved_demotions=lambda room: self.saved_rooms.find_demotions(room),
             agents=settings.agents,
             failure_detection_seconds=failure_detection_seconds(settings.gateway),
             turns=turns,
@@ -136,6 +138,9 @@ class SignalingPlane:
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.administration.prepared = self.prepared
+        self.saved_rooms: SavedRooms = SavedRooms(
+            self.register, self.sessions, self.prepared, self.streams.kind_of_call, wall
+        )
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
@@ -171,6 +176,7 @@ class SignalingPlane:
             join_policy=join_policy,
             node=node,
             check_opening_hours=self.prepared.check_opening_hours,
+            saved_rooms=self.saved_rooms,
             forwarding=forwarding,
         )
         auth.check_entry = joins.check_entry
@@ -225,6 +231,10 @@ class SignalingPlane:
         )
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
+
+    def _set_up_room(self, room: Room) -> None:
+        self.prepared.apply_to_new_room(room)
+        self.saved_rooms.restore(room)
 
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
         """Record a client that the gateway has refused before its first request."""

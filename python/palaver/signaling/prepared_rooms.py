@@ -27,7 +27,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal
 from palaver.signaling.admission import changed_attributes, check_attributes
-from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.invitations import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.media import StreamRouter
 
 ENTRY_KIND: Final = "room"
@@ -124,33 +124,35 @@ class PreparedRooms:
         return RoomVersionResult(room.version, has_changed or room.version != version)
 
     def close(self, id: str, reason: str) -> int:
-        """Close a room and delete its prepared settings, even if its closing time has passed.
+        """Close a room and delete its prepared and saved settings, even if its closing time has passed.
 
         Return how many participants were in the room. Raise ProtocolError not_found, or unavailable if the deletion
         cannot be written.
         """
         self.store.catch_up()
         room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
-        if entry is None or entry.gone:
+        saved = self.store.get(SAVED_ROOM_KIND, id)
+        if saved is not None and saved.is_active(self.wall()):
+            self.store.drop(SAVED_ROOM_KIND, id)
+        elif entry is None or entry.gone:
             room = self.administration.find_room(id)
-        else:
-            self.store.drop(ENTRY_KIND, id)
+        self.store.drop(ENTRY_KIND, id)
         return 0 if room is None else self.administration.close_room(room, OPERATOR, reason)
 
     def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float, actor: Principal = OPERATOR) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
-        If the room is already open or was configured in advance, only the attributes and sizes of `plan` apply. Raise
+        If the room is already open, prepared or saved, only the attributes and sizes of `plan` apply. Raise
         ProtocolError forbidden, room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
         if actor is not OPERATOR or plan.max_peers is not None:
             check_not_reserved(id)
-        is_prepared = self.check_opening_hours(id) is not None
+        self.check_opening_hours(id)
         room = self.sessions.find_room(id)
         if room is None:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
-            if not is_prepared:
+            if room.plan is plan:
                 return room
         update = UpdateRoom({**plan.attributes}, plan.max_peers, listed_peers=plan.listed_peers)
         self.administration.update_room(room, update, actor)

@@ -68,6 +68,10 @@ class EventSender(ABC):
         self._tasks: set[asyncio.Task[None]] = set()
         self._paused_until = 0.0
 
+    @property
+    def is_failing(self) -> bool:
+        return bool(self.failure)
+
     def add(self, number: int, sid: str, created: float) -> None:
         self.queue.add(number, sid, created)
         # Events are dropped in batches, because `drop_until` visits all rooms.

@@ -46,6 +46,11 @@ class JournalWriter:
         self._wake = asyncio.Event()
         self._closed = False
 
+    @property
+    def is_writing(self) -> bool:
+        """Whether events are waiting for a disk that works."""
+        return bool(self._buffer) and self.problem is None
+
     def add(self, record: JournalRecord) -> None:
         if len(self._buffer) >= self._bound:
             self.lost += 1

@@ -66,6 +66,10 @@ class NatsEventSender(EventSender):
         self._connection_ended: ConnectionEnd
         self._pause_until(math.inf)
 
+    @property
+    def is_failing(self) -> bool:
+        return bool(self.waiting_reason)
+
     async def run(self) -> None:
         connected = stay_connected(self._events, f"palaver {self._node} events", self._serve, self._handle_loss)
         async with asyncio.TaskGroup() as group:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import os
 import sqlite3
@@ -14,6 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
@@ -30,8 +32,17 @@ from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
 from palaver.webhooks.signature import sign
 
+log = logging.getLogger(__name__)
+
 MAX_UNCONFIRMED_SECONDS: Final = 10.0
 """Maximum time for which unsent events from before a crash are held back, in seconds. Duplicates are better than long delays."""
+FLUSH_SECONDS: Final = 5.0
+"""Maximum time that a stopping node delivers events, in seconds. With the default drain, the node exits within the 10 s of
+`docker stop`."""
+FLUSH_RETRY_SECONDS: Final = 0.75
+"""Time that a stopping node waits while only failing receivers have events left, in seconds. Enough for one retry."""
+FLUSH_POLL_SECONDS: Final = 0.005
+CLOSING_EVENTS: Final = ("track_unpublished", "recording_ended", "participant_left", "room_finished")
 
 T = TypeVar("T")
 IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
@@ -179,6 +190,8 @@ class WebhookService:
                 self._unconfirmed.setdefault(sid, []).append((delivery, number, created))
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._is_replicated = is_replicated
+        self.is_shutting_down = False
+        """Whether the node is closing its last rooms, whose closing events then get the reason "shutdown"."""
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
             WebhookService(
@@ -195,6 +208,8 @@ class WebhookService:
         if (interrupted := self._interrupted.get(observed.room)) is not None and not observed.is_independent:
             is_continued = observed.incarnation is not None and observed.incarnation.sid == interrupted.sid
             self._resolve_interrupted(interrupted, is_continued)
+        if self.is_shutting_down and observed.event in CLOSING_EVENTS:
+            observed = replace(observed, reason="shutdown")
         room = observed.undelivered_events
         if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
             for seq, event in sorted(room.events.items()):
@@ -297,6 +312,21 @@ class WebhookService:
         self._tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in coroutines]
         for webhooks in self._former_workers:
             await webhooks.start(is_elsewhere, sent_elsewhere)
+
+    async def flush(self) -> None:
+        """Wait until the receivers have all events, for at most FLUSH_SECONDS, and less if the receivers or the disk fail."""
+        if not (self._tasks and self._deliveries):
+            return
+        began = working_at = time.monotonic()
+        while (pending := [sender for sender in self._deliveries if sender.queue]) or self._journal_writer.is_writing:
+            now = time.monotonic()
+            if self._journal_writer.is_writing or not all(sender.is_failing for sender in pending):
+                working_at = now
+            if now >= min(began + FLUSH_SECONDS, working_at + FLUSH_RETRY_SECONDS):
+                counts = {sender.receiver_name: len(sender.queue) for sender in pending}
+                log.warning("the node stops with undelivered events", extra={"events": counts})
+                return
+            await asyncio.sleep(FLUSH_POLL_SECONDS)
 
     async def close(self, is_continued: Callable[[str], bool] = lambda room: False) -> None:
         """End all tasks, and store unsent events for the next start.

@@ -57,6 +57,7 @@ from palaver.signaling.ports import (
     SfuTransportId,
 )
 from palaver.signaling.router import HandlerMethod
+from palaver.signaling.saved_rooms import SavedRooms
 
 JOINS_IN_FLIGHT: Final = 4
 """Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use
@@ -103,6 +104,7 @@ class SessionHandler:
     node: str
     check_opening_hours: Callable[[str], PreparedRoomSettings | None]
     """Function that returns the prepared settings of a room, if any. Raises ProtocolError room_not_open or room_over."""
+    saved_rooms: SavedRooms
     forwarding: ClientForwarder | None = None
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
@@ -356,16 +358,19 @@ class SessionHandler:
     def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
         """Return the lock that keeps a client out of a room, or None.
 
-        Participants in the room pass. A lock admits moderators and the identities on its list; others may have to wait for
-        approval, as some guests do in an open room. The lock of a prepared room applies before the room is open. Raise
-        ProtocolError room_not_open, room_over or invitation_over.
+        Participants in the room pass, as do those who return after a restart. A lock admits moderators and the identities on its
+        list; others may have to wait for approval, as some guests do in an open room. The lock of a prepared or saved room
+        applies before the room is open. Raise ProtocolError room_not_open, room_over or invitation_over.
         """
         room = self.sessions.rooms.get(name)
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
             return None
         plan = self.check_opening_hours(name)
         has_to_knock = self.auth.invitations.check(claims)
-        room_or_plan = plan if room is None else room
+        rules = room or self.saved_rooms.find(name)
+        if rules is not None and claims.identity in rules.returning and self.wall() < rules.returning[claims.identity]:
+            return None
+        room_or_plan = rules or plan
         lock = None if room_or_plan is None else room_or_plan.lock
         if lock is not None:
             if claims.identity in lock.admit:

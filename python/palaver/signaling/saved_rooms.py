@@ -1,0 +1,155 @@
+"""Rules of rooms that a drain or a shutdown has interrupted, stored until their participants return.
+
+A room that no other node can continue closes with its node. The next room of that name opens with the same lock, attributes,
+limits, mutes and demotions. Each former participant passes the lock once.
+
+Saved rooms are entries of the store for prepared rooms, so every worker and node can reopen them. Earlier releases replicate
+these entries without reading them.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.types import CallKind
+from palaver.rooms.jobs import REGISTRY
+from palaver.rooms.participant import Participant
+from palaver.rooms.rights import ModeratorMutes, RoleDemotions
+from palaver.rooms.room import LeaveReason, PreparedRoomSettings, Room, RoomLock, is_node_recorder
+from palaver.rooms.session_manager import SessionManager
+from palaver.signaling.invitations import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.prepared_rooms import PreparedRooms
+
+log = logging.getLogger(__name__)
+
+RETURN_SECONDS: Final = 300.0
+"""Time that participants have to return, in seconds. Enough for an upgrade or a reboot."""
+MAX_RETURNING_WITHOUT_LOCK: Final = 100
+"""Maximum number of identities that an unlocked room awaits. Nobody has a lock to pass there, and the list is replicated with
+every change of the room."""
+
+
+class SavedRoom(Struct):
+    """Stored attributes of a `Room`, under the same names. A new field needs a default."""
+
+    attributes: dict[str, str]
+    max_peers: int | None
+    listed_peers: int | None
+    lock: RoomLock | None
+    mutes: ModeratorMutes
+    role_revocations: RoleDemotions
+    call: CallKind
+    plan: PreparedRoomSettings | None
+    returning: dict[str, float]
+
+    def apply_plan(self, plan: PreparedRoomSettings) -> None:
+        """Apply the prepared settings that the operator has changed since the room was saved."""
+        before, self.plan = self.plan or PreparedRoomSettings(), plan
+        for name in ("attributes", "max_peers", "listed_peers", "lock"):
+            if getattr(plan, name) != getattr(before, name):
+                setattr(self, name, getattr(plan, name))
+        self.call = plan.call or self.call
+
+
+@dataclass(eq=False, repr=False)
+class SavedRooms:
+    """Keeper of the rules of interrupted rooms. `wall()` returns seconds since the Unix epoch."""
+
+    store: ReplicatedEntryStore
+    sessions: SessionManager
+    prepared: PreparedRooms
+    kind_of_call: Callable[[CallKind], CallKind]
+    wall: Callable[[], float]
+
+    def __post_init__(self) -> None:
+        self.sessions.join_listeners.append(self._on_join)
+        self.sessions.leave_listeners.append(self._on_leave)
+        self.sessions.close_listeners.append(self._on_close)
+
+    def save(self, rooms: Iterable[Room]) -> None:
+        """Store the rules and the participants of rooms that are about to close with this node."""
+        entries = []
+        for room in filter(_has_rules, rooms):
+            for participant in room.participants.values():
+                self._await_return(room, participant)
+            timer = room.timers.get("empty")
+            seconds = 0.0 if timer is None else min(RETURN_SECONDS, timer.when - self.sessions.now())
+            entries.append(_entry(room, max([self.wall() + seconds, *room.returning.values()])))
+        self._write(entries)
+
+    def find(self, id: str) -> SavedRoom | None:
+        """Return the saved rules with which a room would open, or None."""
+        entry = self.store.get(SAVED_ROOM_KIND, id)
+        if entry is None or not entry.is_active(self.wall()):
+            return None
+        try:
+            saved = msgspec.msgpack.decode(entry.body, type=SavedRoom)
+        except msgspec.DecodeError as error:  # written by a newer release
+            log.warning("the saved rules of a room cannot be read", extra={"room": id, "reason": str(error)})
+            return None
+        if (prepared := self.prepared.get(id)) is not None:
+            saved.apply_plan(prepared.plan)
+        return saved
+
+    def find_demotions(self, id: str) -> RoleDemotions | None:
+        saved = self.find(id)
+        return None if saved is None else saved.role_revocations
+
+    def restore(self, room: Room) -> None:
+        """Move the saved rules, if any, from the store to a room that is opening."""
+        if (saved := self.find(room.id)) is None:
+            return
+        for name in saved.__struct_fields__:
+            setattr(room, name, getattr(saved, name))
+        room.call = self.kind_of_call(saved.call)
+        room.plan = saved.plan or PreparedRoomSettings()  # without a plan, a token's `roomConfig` would apply
+        self._write([VersionedEntry(SAVED_ROOM_KIND, room.id, 0, self.wall(), gone=True)])
+
+    def _await_return(self, room: Room, participant: Participant) -> None:
+        claims = participant.session.claims
+        if claims is None or claims.job or is_node_recorder(claims, room.id):  # jobs and recordings end with the room
+            return
+        if room.lock is not None or len(room.returning) < MAX_RETURNING_WITHOUT_LOCK:
+            room.returning[participant.identity] = self.wall() + RETURN_SECONDS
+
+    def _on_join(self, room: Room, participant: Participant) -> None:
+        room.returning.pop(participant.identity, None)
+        if room.returning and next(reversed(room.returning.values())) <= self.wall():  # the newest has expired
+            room.returning.clear()
+
+    def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
+        """Await a participant whose grace period has ended during a drain, when there was no node to resume at."""
+        if reason == "timeout" and self.sessions.is_ending(room.id):
+            self._await_return(room, participant)
+
+    def _on_close(self, room: Room) -> None:
+        """Save a room that has become empty while participants may still return."""
+        if room.returning and _has_rules(room) and (until := max(room.returning.values())) > self.wall():
+            self._write([_entry(room, until)])
+
+    def _write(self, entries: list[VersionedEntry]) -> None:
+        try:
+            if entries:
+                self.store.write_versions(entries)
+        except ProtocolError as error:
+            log.error("the rules of rooms cannot be saved", extra={"rooms": len(entries), "reason": str(error)})
+
+
+def _has_rules(room: Room) -> bool:
+    """Return whether a room has anything that a new room would lack."""
+    if room.id.startswith(REGISTRY):
+        return False
+    is_moderated = room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions()
+    return is_moderated or any((room.lock, room.attributes, room.max_peers, room.listed_peers, room.plan))
+
+
+def _entry(room: Room, until: float) -> VersionedEntry:
+    saved = SavedRoom(*(getattr(room, name) for name in SavedRoom.__struct_fields__))
+    return VersionedEntry(SAVED_ROOM_KIND, room.id, 0, until, body=msgspec.msgpack.encode(saved))

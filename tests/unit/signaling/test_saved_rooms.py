@@ -1,0 +1,150 @@
+"""Rooms that close with their node reopen with their rules, and admit the participants who return."""
+
+from __future__ import annotations
+
+import pytest
+
+from harness.nodes import Cluster
+from harness.plane import Refusal, Stage, make_plane
+from harness.settings import node_settings
+from palaver.rooms.room import PreparedRoomSettings
+from palaver.signaling.saved_rooms import RETURN_SECONDS
+from unit.signaling.test_changed_grants import set_grants
+from unit.signaling.test_prepared_rooms import change, prepare
+
+
+def restart(stage: Stage) -> None:
+    stage.plane.saved_rooms.save(stage.plane.sessions.rooms.values())
+    stage.plane = make_plane(stage)
+
+
+def lock_with(stage: Stage, *identities: str) -> None:
+    for identity in identities:
+        stage.enter(identity)
+    stage.enter("mona", role="moderator").call("lockRoom", message="private")
+
+
+def assert_locked_out(stage: Stage, identity: str) -> None:
+    with pytest.raises(Refusal, match="room_locked"):
+        stage.enter(identity)
+
+
+def test_lock_admits_returning_participants_and_no_stranger_over_two_restarts(stage: Stage) -> None:
+    lock_with(stage, "alice", "bob")
+    for identity in ("alice", "bob"):
+        restart(stage)
+        assert_locked_out(stage, "eve")
+        assert not stage.plane.sessions.rooms
+        assert stage.enter(identity).call("roomInfo")["room"]["locked"]
+        assert_locked_out(stage, "eve")
+
+
+def test_participant_who_is_kicked_after_returning_stays_out(stage: Stage) -> None:
+    lock_with(stage, "alice")
+    restart(stage)
+    stage.enter("mona", role="moderator").call("kickUser", peer=stage.enter("alice").peer)
+    assert_locked_out(stage, "alice")
+
+
+def test_limits_mutes_demotions_and_withdrawn_grants_apply_from_the_first_join(stage: Stage) -> None:
+    token = stage.token("bob", role="moderator")
+    otto, bob = stage.enter("otto", role="owner"), stage.enter("bob", role="moderator")
+    otto.call("updateRoom", attributes={"title": "Plenum"}, maxPeers=2)
+    otto.call("setRole", peer=bob.peer, role="participant")
+    otto.call("mute", target={"peer": bob.peer})
+    set_grants(stage.plane, bob, can_subscribe=False)
+    restart(stage)
+    joined = stage.connect().join(token=token)
+    assert (joined["you"]["role"], joined["you"]["grants"]["canSubscribe"]) == ("participant", False)
+    assert (joined["room"]["attributes"], joined["room"]["maxPeers"]) == ({"title": "Plenum"}, 2)
+    assert "microphone" in stage.connect().join(token=stage.token("otto"))["peers"][0]["muted"]
+
+
+def test_rules_last_until_everybody_has_returned_and_left(stage: Stage) -> None:
+    lock_with(stage, "alice")
+    restart(stage)
+    stage.enter("alice").call("leave")
+    assert_locked_out(stage, "eve")
+    stage.enter("mona").call("leave")
+    stage.enter("eve")
+
+
+def test_saved_rules_expire(stage: Stage) -> None:
+    lock_with(stage)
+    restart(stage)
+    stage.advance(RETURN_SECONDS - 1)
+    assert_locked_out(stage, "eve")
+    stage.advance(2)
+    stage.enter("eve")
+
+
+def test_participant_who_returns_too_late_is_locked_out(stage: Stage) -> None:
+    lock_with(stage, "alice", "bob")
+    restart(stage)
+    stage.enter("alice")
+    stage.advance(RETURN_SECONDS + 1)
+    assert_locked_out(stage, "bob")
+
+
+@pytest.mark.parametrize("has_reopened", [False, True])
+def test_closing_a_room_deletes_its_saved_rules(stage: Stage, has_reopened: bool) -> None:
+    lock_with(stage, "alice")
+    restart(stage)
+    if has_reopened:
+        stage.enter("alice")
+    stage.plane.prepared.close("room", "")
+    stage.enter("eve")
+
+
+def test_lock_survives_a_drain_that_is_longer_than_the_grace_period(stage: Stage) -> None:
+    alice, bob, mona = stage.enter("alice"), stage.enter("bob"), stage.enter("mona", role="moderator")
+    mona.call("lockRoom")
+    stage.plane.sessions.set_draining(True)
+    bob.call("leave")
+    alice.lose()
+    mona.lose()
+    stage.advance(60)
+    assert not stage.plane.sessions.rooms
+    restart(stage)
+    assert_locked_out(stage, "bob")
+    stage.enter("alice")
+
+
+def test_changes_to_a_prepared_room_apply_on_top_of_its_saved_rules(stage: Stage) -> None:
+    prepare(stage.plane, maxPeers=5)
+    lock_with(stage, "alice")
+    restart(stage)
+    change(stage.plane, maxPeers=9)
+    room = stage.enter("alice").call("roomInfo")["room"]
+    assert (room["locked"], room["maxPeers"]) == (True, 9)
+
+
+def test_room_that_waits_for_its_first_participant_keeps_its_attributes_and_takes_new_ones(stage: Stage) -> None:
+    stage.plane.prepared.open("room", PreparedRoomSettings({"a": "1"}), 60)
+    restart(stage)
+    assert stage.plane.prepared.open("room", PreparedRoomSettings({"b": "2"}), 60).attributes == {"a": "1", "b": "2"}
+
+
+def test_saved_rooms_do_not_count_towards_the_limit_of_prepared_rooms() -> None:
+    stage = Stage(node_settings(limits={"prepared": 1}))
+    lock_with(stage)
+    restart(stage)
+    prepare(stage.plane, "other")
+
+
+def test_other_nodes_reopen_a_saved_room_and_admit_its_participants_after_a_takeover() -> None:
+    cluster = Cluster("a")
+    lock_with(cluster, "alice", "bob")
+    cluster.plane.saved_rooms.save(cluster.plane.sessions.rooms.values())
+    cluster.kill("a")
+    for name in "abc":
+        cluster.start(name)
+    cluster.advance(2)
+    cluster.kill("a")
+    cluster.enter_at("b", "alice")
+    cluster.advance(1)
+    cluster.kill(cluster.owner())
+    cluster.advance(1)
+    cluster.enter_at(cluster.owner(), "bob")
+    with pytest.raises(Refusal, match="room_locked"):
+        cluster.enter_at(cluster.owner(), "eve")
