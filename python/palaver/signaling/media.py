@@ -6,6 +6,7 @@ import base64
 import hashlib
 import hmac
 import logging
+import math
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
@@ -106,6 +107,8 @@ def turn_name(identity: str) -> str:
 
 UNREACHABLE_SECONDS: Final = 600.0
 """Time for which no room uses two media nodes together after a pipe between them has failed, in seconds."""
+MEDIA_RESTART_SECONDS: Final = 120.0
+"""Time after the loss of the last media node in which new rooms wait for one instead of becoming peer to peer, in seconds."""
 PIPE_DOUBT_SECONDS: Final = 1.0
 """Delay between the report of a silent pipe and the move of participants, in seconds. If one of the two nodes has failed, its
 link closes meanwhile, and only its own participants have to move."""
@@ -127,6 +130,23 @@ class StreamRouter:
     def __post_init__(self) -> None:
         self._unreachable: dict[frozenset[str], float] = {}
         """Pairs of media nodes between which a pipe has failed, with the time until which the pair is avoided."""
+        self._expected_until = -math.inf
+
+    @property
+    def _awaits_media(self) -> bool:
+        return self.expects_media or self.sessions.now() < self._expected_until
+
+    def on_last_node_lost(self) -> None:
+        self._expected_until = self.sessions.now() + MEDIA_RESTART_SECONDS
+
+    def on_first_node_added(self) -> None:
+        """Choose the kind of call again for the empty rooms that were opened in advance, when only "p2p" was possible."""
+        for room in self.sessions.rooms.values():
+            plan = room.plan
+            if room.call == "p2p" and not room.participants and plan is not None and plan.wait_seconds is not None:
+                room.call = self.kind_of_call(plan.call)
+                room.version += 1
+                room.mark_changed("")
 
     def ice_servers(self, identity: str) -> list[IceServer]:
         """Return the STUN and TURN servers for a client, with fresh credentials."""
@@ -134,7 +154,7 @@ class StreamRouter:
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
         """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
-        return (requested or self.settings.rooms.call) if self.nodes or self.expects_media else "p2p"
+        return (requested or self.settings.rooms.call) if self.nodes or self._awaits_media else "p2p"
 
     def supports_data_channels(self, room: Room) -> bool:
         """Return whether clients may offer data channels to the room's media nodes."""
@@ -154,7 +174,7 @@ class StreamRouter:
     def choose_node(self, room: str, client: object = None) -> MediaNode:
         """Return the media node for a new participant with this connection. Raise ProtocolError media_unavailable."""
         if not self.nodes:
-            if self.expects_media:
+            if self._awaits_media:
                 raise ProtocolError("media_unavailable", "the media node is starting", after_ms=500, retry="same")
             raise ProtocolError("media_unavailable", "this node has no media node; use a peer-to-peer call")
         used = self._used_nodes(room)

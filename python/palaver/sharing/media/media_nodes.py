@@ -84,6 +84,8 @@ class MediaNodes:
             )
             self._remote_nodes[member] = remote_node
             self.by_node[member.node] = cast("MediaNode", remote_node)
+            if len(self.by_node) == 1:
+                self.plane.streams.on_first_node_added()
             for node in [*self._unreported_losses]:
                 self._report_loss(node)
 
@@ -126,6 +128,7 @@ class MediaNodes:
         if self.by_node:
             self._report_loss(member.node)
         else:
+            self.plane.streams.on_last_node_lost()
             self.later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
 
     def _report_loss(self, node: str) -> None:
