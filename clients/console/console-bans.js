@@ -26,7 +26,7 @@ function row(api, ban) {
     {},
     build("th", { scope: "row" }, build("b", {}, identity)),
     build("td", {}, room || "every room"),
-    build("td", {}, until ? formatTime(until) : "for good"),
+    build("td", {}, until ? formatTime(until) : "permanent"),
     build("td", { class: "soft" }, [isolated(reason), `by ${isolated(by)}`].filter(Boolean).join(" · ")),
     build("td", { class: "number" }, build("button", { type: "button", "data-act": "lift", "aria-label": `Lift the ban of ${identity}`, onclick }, "Lift")),
   );
@@ -37,9 +37,9 @@ async function lift(api, { id, room, ...ban }) {
   const identity = isolated(ban.identity);
   const run = async () => {
     await api.send("DELETE", `bans/${encodeURIComponent(id)}`);
-    return `${identity} may come back.`;
+    return `${identity} may rejoin.`;
   };
-  const text = `${identity} may join ${room ? isolated(room) : "every room"} again, with a token that is good.`;
+  const text = `${identity} may join ${room ? isolated(room) : "every room"} again, with a valid token.`;
   await confirmAction({ title: `Lift the ban of ${identity}?`, text, yes: "Lift the ban", run });
   await showBans(api).catch(() => {}); // the next refresh shows the change
 }

@@ -12,7 +12,7 @@ import { isolated } from "./isolated.js";
 /** @typedef {import("./console-api.js").Api} Api */
 
 /** @type {Record<string, string>} */
-const STATES = { alive: "alive", suspect: "silent for a moment", unreachable: "out of reach", dead: "dead", left: "has left", banned: "banned" };
+const STATES = { alive: "alive", suspect: "suspect", unreachable: "unreachable", dead: "dead", left: "has left", banned: "banned" };
 
 /** @type {Node | undefined} the node that serves the console */ let own;
 
@@ -42,7 +42,7 @@ function draw(api, all) {
   const alive = members.filter(({ status }) => status === "alive").length;
   const busiest = Math.max(0, ...all.map(({ load }) => load ?? 0));
   const numbers = [
-    ["Rooms", sum("rooms")], ["People", sum("sessions")], ["Sockets", sum("connections")],
+    ["Rooms", sum("rooms")], ["Sessions", sum("sessions")], ["Sockets", sum("connections")],
     ["Nodes alive", alive === members.length ? alive : `${alive} of ${members.length}`], ["Highest load", `${Math.round(busiest / 10)} %`],
   ];
   reconcile($("numbers"), numbers, ([name]) => String(name), ([name, value]) => build("div", {}, build("dt", {}, name), build("dd", {}, value)));
@@ -50,14 +50,14 @@ function draw(api, all) {
   const actions = own ? [{ name: own.name, draining: Boolean(own.draining) }] : [];
   reconcile($("node-actions"), actions, () => "drain", ({ name, draining }) => {
     const onclick = () => (draining ? undrain(api, name) : drain(api, name));
-    return build("button", { type: "button", "data-act": "drain", class: draining ? null : "danger", onclick }, draining ? `Let clients come to ${name} again` : `Drain ${name}`);
+    return build("button", { type: "button", "data-act": "drain", class: draining ? null : "danger", onclick }, draining ? `End the drain of ${name}` : `Drain ${name}`);
   });
 }
 
 /** @param {Api} api @param {string} name */
 async function drain(api, name) {
-  const text = `${name} takes no new clients, and sends the ${formatCount(own?.connections ?? 0, "one that is", "that are")} connected to other nodes. It goes on running, and can take clients again at any time. If it is a worker, all workers of its machine drain.`;
-  const fields = [{ name: "seconds", label: "Over how many seconds", placeholder: "as its settings say", max: 86_400 }];
+  const text = `${name} takes no new clients, and redirects ${formatCount(own?.connections ?? 0, "client")} to other nodes. It keeps running, and can take clients again at any time. If it is a worker, all workers of its machine drain.`;
+  const fields = [{ name: "seconds", label: "Duration in seconds", placeholder: "gateway.drain_seconds", max: 86_400 }];
   const run = async (/** @type {Record<string, string>} */ { seconds }) => {
     await api.send("POST", "drain", seconds ? { deadlineS: Number(seconds) } : {});
     return `${name} is draining.`;
@@ -72,7 +72,7 @@ async function undrain(api, name) {
     await api.send("POST", "undrain");
     return `${name} takes clients again.`;
   };
-  await confirmAction({ title: `Let clients come to ${name} again?`, text: "Those who were sent away stay where they are.", yes: "Take clients", run });
+  await confirmAction({ title: `End the drain of ${name}?`, text: "Clients that have moved stay at their new nodes.", yes: "End the drain", run });
   await showNodes(api).catch(() => {}); // the next refresh shows the change
 }
 
@@ -124,7 +124,7 @@ export function showHealthIssues(nodes) {
   const issues = [...found].map(([message, issue]) => ({ message, isAlone: nodes.length === 1, ...issue }));
   issues.sort((one, other) => Number(one.mayWait) - Number(other.mayWait));
   $("attention").hidden = !issues.length;
-  $("attention-count").textContent = formatCount(issues.length, "thing");
+  $("attention-count").textContent = formatCount(issues.length, "issue");
   reconcile($("troubles"), issues, ({ message }) => message, ({ problem, remedy, since, at, isAlone }) =>
     build(
       "li",
@@ -137,7 +137,7 @@ export function showHealthIssues(nodes) {
 /** Return the issues that a node reports, or one issue for a node that does not answer. @param {Node} node @returns {HealthIssue[]} */
 function issuesOf({ name, id, status, version, attention = [] }) {
   const command = `palaver force-leave ${name || id}`;
-  if (status === "unreachable") return [{ kind: "members", message: `out of reach: start it again, or let it go for good (${command})` }];
+  if (status === "unreachable") return [{ kind: "members", message: `unreachable: start it again, or remove it (${command})` }];
   if (status === "alive" && version === undefined) return [{ kind: "silent", message: "does not answer: look at its log, and whether its machine keeps up" }];
   return attention;
 }

@@ -4,6 +4,7 @@
 import { explain, pathOf, ApiError } from "./console-api.js";
 import { confirmAction, showNotice } from "./console-dialog.js";
 import { $, build, caption, formatCount, formatTime, reconcile } from "./console-dom.js";
+import { countPeople } from "./console-rooms.js";
 import { displayName, SOURCE_LABELS } from "./console-sentences.js";
 import { Timeline } from "./console-timeline.js";
 import { isolated } from "./isolated.js";
@@ -15,7 +16,7 @@ const MAX_PAGE_SIZE = 1000; // a limit of the admin API
 /** @type {[string, string][]} */
 const MUTE_OPTIONS = [["", "Everything"], ["microphone", "Microphone"], ["camera", "Camera"], ["screen", "Screen"]];
 /** @type {[string, string][]} */
-const BAN_OPTIONS = [["", "At once, if they like"], ["600", "In ten minutes"], ["86400", "Tomorrow"], ["never", "Never again"]];
+const BAN_OPTIONS = [["", "Immediately"], ["600", "In ten minutes"], ["86400", "Tomorrow"], ["never", "Never again"]];
 /** Label of each quality score, from 0 to 5. */
 const GRADES = ["poor", "poor", "fair", "good", "excellent", "excellent"];
 /** @type {Record<string, string>} */
@@ -25,6 +26,7 @@ export class RoomPage {
   name = "";
   /** @type {any} */ #room = null;
   #hasLog = false;
+  #isLoading = false;
 
   /** @param {import("./console-api.js").Api} api @param {() => void} onAction called after an action */
   constructor(api, onAction) {
@@ -41,6 +43,7 @@ export class RoomPage {
     this.name = name;
     this.#room = null;
     this.#hasLog = false;
+    this.#isLoading = true;
     this.timeline.clear();
     $("room").hidden = !name;
     document.body.dataset.view = name ? "room" : "rooms";
@@ -61,6 +64,7 @@ export class RoomPage {
     // The log is requested after the participants. A join in between then appears in both, which `peopleAfter` tolerates.
     const log = this.#hasLog ? null : await this.#get(`${pathOf(name)}/log`, { limit: MAX_PAGE_SIZE }, ["not_found", "unavailable"]);
     if (name !== this.name) return;
+    this.#isLoading = false;
     this.#room = people && room;
     this.timeline.setPeople(people?.participants ?? []);
     if (log) this.timeline.setEvents(log.events, Boolean(log.more));
@@ -108,8 +112,16 @@ export class RoomPage {
     reconcile($("people-rows"), rows, ({ peer }) => peer, (person) => this.#row(person));
     $("people").hidden = !people.length;
     $("people-empty").hidden = people.length > 0;
-    $("people-empty").textContent = isPast || room ? "Nobody was here." : this.timeline.events.length ? "This room has ended." : "There is no such room now.";
+    $("people-empty").textContent = this.#emptyText();
+    $("timeline").hidden = this.#isLoading;
     this.timeline.draw();
+  }
+
+  #emptyText() {
+    if (this.#isLoading) return "Loading…";
+    if (this.timeline.isPast) return "Nobody was here.";
+    if (this.#room) return "Nobody is here.";
+    return this.timeline.events.length ? "This room has ended." : "This room is not open.";
   }
 
   /** @param {Person & {isPast: boolean}} person */
@@ -126,7 +138,7 @@ export class RoomPage {
         { scope: "row" },
         build("b", {}, name),
         caption([displayName(person) !== identity && isolated(identity), role, hidden && "hidden"]),
-        state === "suspended" && build("small", { class: "warn" }, "has lost its connection"),
+        state === "suspended" && build("small", { class: "warn" }, "connection lost"),
         worker && caption([`runs ${formatCount(worker.jobs, "agent")}, ${worker.free} more possible`]),
       ),
       build("td", {}, ...(tracks.length ? tracks : [build("span", { class: "soft" }, "nothing")])),
@@ -161,7 +173,7 @@ export class RoomPage {
       muted?.length
         ? button("mute", "Unmute", () => this.#unmute(name, { peer }), "", `Unmute ${name}`)
         : button("mute", "Mute", () => this.#mute(name, { peer }), "", `Mute ${name}`),
-      button("kick", "Send out", () => this.#kick(name, peer), "danger", `Send out ${name}`),
+      button("kick", "Remove", () => this.#kick(name, peer), "danger", `Remove ${name}`),
     ];
   }
 
@@ -176,17 +188,17 @@ export class RoomPage {
 
   /** @param {string} who @param {object} target */
   #mute(who, target) {
-    const text = `What ${who === "everybody" ? "people send" : `${who} sends`} stops reaching the others, until a moderator or you lift it. They are told.`;
+    const text = `What ${who === "everybody" ? "people send" : `${who} sends`} stops reaching the others, until a moderator or you lift the mute. They are notified.`;
     const fields = [{ name: "source", label: "What", options: MUTE_OPTIONS }];
     return this.#confirm({ title: `Mute ${who} in ${isolated(this.name)}?`, text, yes: "Mute", fields }, async (path, { source }) => {
       const { affected = 0 } = await this.api.send("POST", `${path}/mute`, { target: { ...target, ...(source && { source }) } });
-      return `Muted ${who}: ${formatCount(affected, "track")} went silent.`;
+      return `Muted ${who}: ${formatCount(affected, "track")} paused.`;
     });
   }
 
   /** @param {string} who @param {object} target */
   #unmute(who, target) {
-    const text = `${who} may send again. Microphones and cameras stay off until their owners open them, as they are asked to.`;
+    const text = `${who} may send again. Microphones and cameras stay off until their owners turn them on.`;
     return this.#confirm({ title: `${who}: lift the mute?`, text, yes: "Unmute" }, async (path) => {
       await this.api.send("POST", `${path}/unmute`, { target });
       return `${who} may send again.`;
@@ -197,24 +209,24 @@ export class RoomPage {
   #kick(who, peer) {
     /** @type {import("./console-dialog.js").Field[]} */
     const fields = [
-      { name: "back", label: "They may come back", options: BAN_OPTIONS },
-      { name: "reason", label: "Reason, which they are told", placeholder: "none" },
+      { name: "back", label: "May rejoin", options: BAN_OPTIONS },
+      { name: "reason", label: "Reason shown to them", placeholder: "none" },
     ];
-    const text = `${who} leaves the call at once. The others see that.`;
-    return this.#confirm({ title: `Send ${who} out of ${isolated(this.name)}?`, text, yes: "Send out", fields }, async (path, { back, reason }) => {
+    const text = `${who} leaves the call at once.`;
+    return this.#confirm({ title: `Remove ${who} from ${isolated(this.name)}?`, text, yes: "Remove", fields }, async (path, { back, reason }) => {
       const ban = back && { ban: { scope: "room", ...(back !== "never" && { ttlS: Number(back) }) } };
       await this.api.send("POST", `${path}/kick`, { peer, reason, ...ban });
-      return `${who} is out${{ "": "", never: ", and cannot come back" }[back] ?? ", and cannot come back for now"}.`;
+      return `${who} was removed${{ "": "", never: " and banned" }[back] ?? " and banned temporarily"}.`;
     });
   }
 
   #lock() {
     /** @type {import("./console-dialog.js").Field[]} */
     const fields = [
-      { name: "mode", label: "Who comes to the door", options: [["closed", "Is refused"], ["knock", "Is refused, and moderators hear of it"]] },
-      { name: "message", label: "What they are told", placeholder: "the room is locked" },
+      { name: "mode", label: "Anybody who tries to join", options: [["closed", "Is refused"], ["knock", "Is refused, and moderators are notified"]] },
+      { name: "message", label: "Message shown to them", placeholder: "the room is locked" },
     ];
-    const text = "Nobody new gets in. Those who are inside stay, and may come back after a lost connection.";
+    const text = "Only moderators can join. Participants stay, and can reconnect.";
     return this.#confirm({ title: `Lock ${isolated(this.name)}?`, text, yes: "Lock", fields }, async (path, { mode, message }) => {
       await this.api.send("POST", `${path}/lock`, { mode, message });
       return "The room is locked.";
@@ -222,15 +234,15 @@ export class RoomPage {
   }
 
   #unlock() {
-    const text = "Whoever has a token for it gets in again.";
+    const text = "Anybody with a token for the room can join again.";
     return this.#confirm({ title: `Unlock ${isolated(this.name)}?`, text, yes: "Unlock" }, async (path) => {
       await this.api.send("POST", `${path}/unlock`);
-      return "The room is open.";
+      return "The room is unlocked.";
     });
   }
 
   #record() {
-    const text = "The node writes down what everybody sends, until you or a moderator stop it. They are told.";
+    const text = "The node records all audio and video until you or a moderator stop it. Participants are notified.";
     return this.#confirm({ title: `Record ${isolated(this.name)}?`, text, yes: "Record" }, async (path) => {
       await this.api.send("POST", `${path}/recording`);
       return "The recording begins.";
@@ -238,7 +250,7 @@ export class RoomPage {
   }
 
   #stopRecording() {
-    const text = "What is recorded stays.";
+    const text = "The recorded files are kept.";
     return this.#confirm({ title: `Stop the recording of ${isolated(this.name)}?`, text, yes: "Stop recording" }, async (path) => {
       await this.api.send("DELETE", `${path}/recording`);
       return "The recording has ended.";
@@ -246,11 +258,11 @@ export class RoomPage {
   }
 
   #close() {
-    const people = formatCount(this.#room?.participants ?? 0, "person is", "people are");
-    const text = `${people} sent out, and the room ends with its lock and its mutes. Whoever has a token may open it anew.`;
+    const people = formatCount(this.#room ? countPeople(this.#room) : 0, "person is", "people are");
+    const text = `${people} removed, and the room ends with its lock and its mutes. Anybody with a token can reopen it.`;
     return this.#confirm({ title: `Close ${isolated(this.name)}?`, text, yes: "Close the room" }, async (path) => {
-      const { closed = 0 } = await this.api.send("DELETE", path);
-      return `The room is closed: ${formatCount(closed, "person", "people")} went out.`;
+      await this.api.send("DELETE", path);
+      return "The room is closed.";
     });
   }
 }
@@ -262,7 +274,7 @@ function button(act, text, onclick, kind, label) {
 
 /** @param {any} room */
 function summaryOf(room) {
-  const { participants, audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], mediaNodes = [], mediaNode } = room;
+  const { audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], mediaNodes = [], mediaNode } = room;
   const { opensAt, endsAt } = room.prepared ?? {};
   const waiting = agents.filter((/** @type {any} */ { connected, error }) => !connected && !error).length;
   const failed = agents.filter((/** @type {any} */ { error }) => error);
@@ -271,7 +283,7 @@ function summaryOf(room) {
   const media = mediaNodes.map((/** @type {any} */ { id, name, participants }) => `${name || id} (${participants})`).join(", ") || mediaNode;
   const pipes = mediaNodes.reduce((/** @type {number} */ sum, /** @type {any} */ { pipes = 0 }) => sum + pipes, 0);
   const parts = [
-    formatCount(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
+    formatCount(countPeople(room), "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
     audience > 0 && `${audience} in the audience`,
     locked && `locked${lock?.message ? `: “${isolated(lock.message)}”` : ""}`,
     recorded && `recorded${recording ? ` to ${isolated(recording)}` : ""}`,
@@ -280,7 +292,7 @@ function summaryOf(room) {
     node && `at ${node.name || node.id}${since ? ` since ${formatTime(since)}` : ""}`,
     opensAt && `opens at ${formatTime(opensAt)}`,
     endsAt && `ends at ${formatTime(endsAt)}`,
-    successor && `copied to ${successor.name || successor.id}`,
+    successor && `replica at ${successor.name || successor.id}`,
     node && media && `media at ${media}`,
     pipes > 0 && formatCount(pipes, "pipe"),
     ...Object.entries(attributes ?? {}).map((attribute) => attribute.map(isolated).join(": ")),
@@ -294,7 +306,7 @@ function connectionCell({ quality, address, node, mediaNode, lines = [], links =
   const media = lines.map((/** @type {any} */ { direction, state }) =>
     `${DIRECTIONS[direction] ?? "media"}: ${state === "new" ? "not connected" : state}`);
   if (node && mediaNode) media.unshift(`media at ${mediaNode}`);
-  if (links) media.push(formatCount(links, "direct link"));
+  if (links) media.push(formatCount(links, "direct connection"));
   return [
     grade && build("span", { class: "grade", "data-grade": grade }, grade),
     caption([address, node && `at ${node.name || node.id}`], " "),

@@ -4,12 +4,15 @@
 import { $, build, formatCount, reconcile } from "./console-dom.js";
 import { isolated } from "./isolated.js";
 
-/** @typedef {{id: string, participants: number, producers: number, locked: boolean, epoch: number, node?: {name: string}}} Room */
+/** @typedef {{id: string, participants: number, recorders?: number, producers: number, locked: boolean, epoch: number, node?: {name: string}}} Room */
 
 const MAX_ROOMS = 200;
 
 /** Return the link to the page of a room. @param {string} name */
 const linkTo = (name) => `#room=${encodeURIComponent(name)}`;
+
+/** Return the number of participants without the recorders. @param {Room} room */
+export const countPeople = ({ participants, recorders = 0 }) => participants - recorders;
 
 export class RoomList {
   /** @type {Room[]} */ #rooms = [];
@@ -39,9 +42,9 @@ export class RoomList {
     $("rooms-count").textContent = formatCount(this.#total, "room");
     const notes = [];
     const search = $("search").value.trim();
-    if (!shown.length) notes.push(search ? "No room has this in its name." : "Nobody is in a call.");
+    if (!shown.length) notes.push(search ? "No room matches." : "Nobody is in a call.");
     if (this.#total > shown.length) notes.push(`These are the first ${shown.length}. A search finds the others.`);
-    if (this.#unansweredNodes.length) notes.push(`Missing are the rooms of ${this.#unansweredNodes.join(", ")}: no answer.`);
+    if (this.#unansweredNodes.length) notes.push(`Rooms are missing: no answer from ${this.#unansweredNodes.join(", ")}.`);
     const before = !shown.length && search && build("a", { href: linkTo(search) }, `What happened in “${isolated(search)}” before`);
     $("rooms-empty").replaceChildren(notes.join(" "), " ", before || "");
     $("rooms-empty").hidden = !notes.length;
@@ -49,7 +52,8 @@ export class RoomList {
 }
 
 /** @param {Room & {isSelected: boolean}} room */
-function row({ id, participants, producers, locked, epoch, node, isSelected }) {
+function row(room) {
+  const { id, producers, locked, epoch, node, isSelected } = room;
   return build(
     "li",
     {},
@@ -59,7 +63,7 @@ function row({ id, participants, producers, locked, epoch, node, isSelected }) {
       build("b", { class: "clip" }, id),
       locked && build("span", { class: "tag" }, "locked"),
       !epoch && build("span", { class: "tag" }, "prepared"),
-      build("span", { class: "count" }, formatCount(participants, "person", "people")),
+      build("span", { class: "count" }, formatCount(countPeople(room), "person", "people")),
       build("small", { class: "soft clip" }, [formatCount(producers, "track"), node?.name].filter(Boolean).join(" · ")),
     ),
   );

@@ -7,14 +7,15 @@
 export const SOURCES = { CAMERA: "camera", MICROPHONE: "microphone", SCREEN_SHARE: "screen", SCREEN_SHARE_AUDIO: "screenAudio", UNKNOWN: "data" };
 
 /** @type {Record<string, string>} */
-export const SOURCE_LABELS = { camera: "camera", microphone: "microphone", screen: "screen", screenAudio: "sound of the screen", data: "data" };
+export const SOURCE_LABELS = { camera: "camera", microphone: "microphone", screen: "screen", screenAudio: "screen audio", data: "data" };
 
 /** @type {Record<string, string>} */
 const LEAVE_REASONS = {
-  kicked: "was sent out",
-  timeout: "was lost, and did not come back",
-  replaced: "came again from elsewhere",
-  closed: "had to go: the room was closed",
+  kicked: "was removed",
+  timeout: "lost the connection",
+  replaced: "was replaced by a new session",
+  closed: "left: the room was closed",
+  shutdown: "left: the node stopped",
 };
 
 /** @param {{name?: string, identity: string}} person */
@@ -41,15 +42,15 @@ function quoted(text) {
 
 /** @type {Record<string, (context: EventContext) => Sentence>} */
 const SENTENCES = {
-  room_started: () => ["", "The room began"],
+  room_started: () => ["", "The room started"],
   room_finished: () => ["", "The room ended"],
-  participant_joined: ({ who }) => [who, "came"],
+  participant_joined: ({ who }) => [who, "joined"],
   participant_left: ({ who, actor, by, reason = "", note }) =>
-    by && reason === "kicked" ? [actor, "sent out", who, quoted(note)] : [who, LEAVE_REASONS[reason] ?? "left"],
+    by && reason === "kicked" ? [actor, "removed", who, quoted(note)] : [who, LEAVE_REASONS[reason] ?? "left"],
   participant_updated: ({ who, actor, by, participant }) =>
     by?.sid && by.sid === participant?.sid ? [who, "changed their name or attributes"] : [actor, "changed the name or attributes of", who],
   role_changed: ({ who, actor, participant }) => [actor, "gave", who, `the role ${participant?.role}`],
-  room_updated: ({ actor }) => [actor, "changed the attributes of the room, or how many may be in it"],
+  room_updated: ({ actor }) => [actor, "changed the attributes or limits of the room"],
   room_locked: ({ actor, lock }) => [actor, lock?.mode === "knock" ? "locked the room: others may knock" : "locked the room"],
   room_unlocked: ({ actor }) => [actor, "unlocked the room"],
   room_muted: ({ actor, sources, mute }) =>
@@ -61,18 +62,18 @@ const SENTENCES = {
     [actor, ruling?.room ? "banned" : "banned from all rooms:", ruling?.identity, quoted(ruling?.reason)],
   ban_lifted: ({ actor, ruling }) => [actor, "lifted the ban of", ruling?.identity],
   tokens_revoked: ({ actor, ruling }) => [actor, "revoked the tokens of", ruling?.identity],
-  invitation_created: ({ actor, invitation }) => [actor, "made an invitation", invitation?.name && `for ${invitation.name}`],
-  invitation_revoked: ({ actor, invitation }) => [actor, "took an invitation back", invitation?.name && `for ${invitation.name}`],
-  guest_admitted: ({ actor, invitation }) => [actor, "let in", invitation?.guest],
-  recording_started: () => ["", "The recording began"],
+  invitation_created: ({ actor, invitation }) => [actor, "created an invitation", invitation?.name && `for ${invitation.name}`],
+  invitation_revoked: ({ actor, invitation }) => [actor, "revoked an invitation", invitation?.name && `for ${invitation.name}`],
+  guest_admitted: ({ actor, invitation }) => [actor, "admitted", invitation?.guest],
+  recording_started: () => ["", "The recording started"],
   recording_ended: ({ reason }) => ["", "The recording ended", "", quoted(reason)],
-  recording_problem: ({ reason }) => ["", reason ? "The recording has a problem:" : "The problem of the recording is over", "", quoted(reason)],
+  recording_problem: ({ reason }) => ["", reason ? "The recording has a problem:" : "The recording works again", "", quoted(reason)],
   recording_finished: ({ mix }) => ["", "Files of the recording:", mix?.state, quoted(mix?.error)],
   mix_updated: ({ mix }) => ["", "Mix of the recording:", mix?.state, quoted(mix?.error)],
   job_failed: ({ job }) => ["", "The node gave up the agent", job?.agent, quoted(job?.error)],
   message_sent: ({ who, message }) =>
     [who, "said", typeof message?.data === "string" ? quoted(message.data) : `${message?.bytes} bytes`, `(${message?.topic})`],
-  track_published: ({ who, what }) => [who, `began to send: ${what}`],
+  track_published: ({ who, what }) => [who, `started sending: ${what}`],
   track_unpublished: ({ who, what }) => [who, `stopped sending: ${what}`],
 };
 

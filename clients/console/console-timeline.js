@@ -35,9 +35,18 @@ export class Timeline {
     return this.#position !== null;
   }
 
-  /** Participants at the position of the slider. */
+  /** Participants at the position of the slider, without recorders. */
   get people() {
-    return this.#position === null ? this.#currentPeople : peopleAfter(this.#currentPeople, this.events, this.#position);
+    const all = this.#position === null ? this.#currentPeople : peopleAfter(this.#currentPeople, this.events, this.#position);
+    const recorders = this.#recorders();
+    return all.filter(({ identity }) => !recorders.has(identity));
+  }
+
+  /** Return the identities of present and past recorders. */
+  #recorders() {
+    const present = this.#currentPeople.filter(({ grants }) => grants?.recorder);
+    const past = this.events.flatMap(({ event, participant }) => (participant && ["recording_started", "recording_ended"].includes(event) ? participant : []));
+    return new Set([...present, ...past].map(({ identity }) => identity));
   }
 
   clear() {
@@ -84,7 +93,11 @@ export class Timeline {
   }
 
   draw() {
-    const { events } = this;
+    const recorders = this.#recorders();
+    const events = this.events.map((roomEvent) => {
+      const { participant } = roomEvent;
+      return participant && recorders.has(participant.identity) ? { ...roomEvent, participant: { ...participant, name: "The recorder" } } : roomEvent;
+    });
     const at = this.#position ?? events.length;
     const [slider, first] = [$("moment"), events[0]];
     slider.min = Math.min(1, events.length);
@@ -97,13 +110,13 @@ export class Timeline {
     $("then").hidden = !this.isPast;
     $("then-text").textContent = this.isPast ? `As it was at ${label}.` : "";
     $("earlier").hidden = !this.#hasOlder;
-    this.#drawCounts(at);
+    this.#drawCounts(at, recorders);
     const lines = events.map((roomEvent, index) => ({ roomEvent, count: index + 1, isCurrent: index + 1 === at })).reverse();
     reconcile($("events"), lines, ({ roomEvent }) => roomEvent.id, (line) => this.#line(line));
     const note = !first
-      ? "Nothing that happened here is kept."
+      ? "No events of this room are stored."
       : first.event !== "room_started" && !this.#hasOlder
-        ? `What happened before ${formatTime(first.createdAt)} is not kept at the node that has the room.`
+        ? `Events before ${formatTime(first.createdAt)} are not stored at the room's owner.`
         : "";
     showText($("events-note"), note);
   }
@@ -124,9 +137,10 @@ export class Timeline {
     );
   }
 
-  /** Draw the number of participants over time above the slider. @param {number} at */
-  #drawCounts(at) {
-    const counts = participantCounts(this.#currentPeople.length, this.events).slice(1);
+  /** Draw the number of participants over time above the slider. @param {number} at @param {Set<string>} recorders */
+  #drawCounts(at, recorders) {
+    const now = this.#currentPeople.filter(({ identity }) => !recorders.has(identity)).length;
+    const counts = participantCounts(now, this.events, recorders).slice(1);
     const high = Math.max(1, ...counts);
     const steps = counts.map((count, index) => `V${high - count}H${index + 0.5}`).join("");
     const chart = $("crowd");
@@ -170,11 +184,12 @@ function undo(people, { event, participant, track }) {
 }
 
 /** Return the number of participants before the first event, and after each one.
- * @param {number} now @param {RoomEvent[]} events @returns {number[]} */
-function participantCounts(now, events) {
+ * @param {number} now @param {RoomEvent[]} events @param {Set<string>} ignored identities that do not count @returns {number[]} */
+function participantCounts(now, events, ignored) {
   const counts = [now];
   for (let index = events.length - 1; index >= 0; index--) {
-    const step = { participant_joined: 1, participant_left: -1 }[events[index].event] ?? 0;
+    const { event, participant } = events[index];
+    const step = ignored.has(participant?.identity ?? "") ? 0 : ({ participant_joined: 1, participant_left: -1 }[event] ?? 0);
     counts.unshift(Math.max(0, counts[0] - step));
   }
   return counts;

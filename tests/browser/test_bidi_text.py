@@ -44,15 +44,15 @@ async def test_bidi_marks_in_names_do_not_reverse_the_text_of_the_admin_console(
         await page.get_by_role("link", name="garden").click()
         await runs(page.locator("#room-facts"), "z: last")
         for number, _ in enumerate(NAMES):
-            await runs(page.locator("#events li", has_text="came").nth(-1 - number), "came")
+            await runs(page.locator("#events li", has_text="joined").nth(-1 - number), "joined")
             await runs(page.locator("#people-rows small", has_text="participant").nth(number), "participant")
         others = page.locator("#people-rows tr").filter(has_not_text="maud")
         for number, _ in enumerate(NAMES, 1):
-            await others.first.get_by_text("Send out").click()
-            await runs(page.locator("#question-title"), "out of garden?")
+            await others.first.get_by_text("Remove").click()
+            await runs(page.locator("#question-title"), "from garden?")
             await runs(page.locator("#question-text"), "leaves the call at once.")
-            await page.get_by_role("dialog").get_by_role("button", name="Send out").click()
-            await runs(page.locator("#notice-text"), "is out.")
+            await page.get_by_role("dialog").get_by_role("button", name="Remove").click()
+            await runs(page.locator("#notice-text"), "was removed.")
             await expect(others).to_have_count(len(NAMES) - number)
 
 

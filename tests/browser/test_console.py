@@ -8,7 +8,7 @@ from typing import Any
 
 import aiohttp
 import pytest
-from playwright.async_api import Browser, Page, expect
+from playwright.async_api import Browser, Page, Route, expect
 
 from harness.agent_worker import agent_worker
 from harness.console import console, node_of_an_operator
@@ -162,12 +162,12 @@ async def test_admin_console_can_monitor_and_moderate_a_room_and_drain_a_node(br
                 await expect(people.nth(1)).to_contain_text("microphone")
                 await choose(page, "Mute bob", "Mute")
                 await expect(people.nth(1)).to_contain_text("microphone (off)")
-                await page.get_by_role("button", name="Send out bob").click()
-                await page.get_by_label("They may come back").select_option("Never again")
-                await page.get_by_role("dialog").get_by_role("button", name="Send out").click()
+                await page.get_by_role("button", name="Remove bob").click()
+                await page.get_by_label("May rejoin").select_option("Never again")
+                await page.get_by_role("dialog").get_by_role("button", name="Remove").click()
                 assert await bob.closed() == 4503
             await expect(people).to_have_count(1)
-            await expect(page.locator("#notice")).to_contain_text("bob is out, and cannot come back.")
+            await expect(page.locator("#notice")).to_contain_text("bob was removed and banned.")
             await choose(page, "Lift the ban of bob", "Lift the ban")
             await expect(page.locator("#bans")).to_be_hidden()
             await expect(page.locator("#events li").first).to_contain_text("The operator lifted the ban of bob")
@@ -207,9 +207,31 @@ async def test_admin_console_can_start_and_stop_a_recording(browser: Browser, tm
         await page.get_by_role("link", name="garden").click()
         await choose(page, "Record", "Record")
         await expect(page.locator("#room-facts")).to_contain_text("recorded to ")
+        await expect(page.locator("#room-facts")).to_contain_text("1 person")
+        await expect(page.locator("#people-rows b")).to_have_text(["alice"])
+        await expect(page.locator("#events")).to_contain_text("The recorder joined")
+        await page.reload()
+        await expect(page.locator("#room-list")).to_contain_text("1 person")
         await choose(page, "Stop recording", "Stop recording")
         await expect(page.locator("#events")).to_contain_text("The recording ended")
         await expect(page.locator("#room-facts")).not_to_contain_text("recorded")
+
+
+async def test_admin_console_says_nothing_about_a_room_until_it_has_loaded(browser: Browser) -> None:
+    async with node_of_an_operator() as node, joined_client(node, "alice", "garden"), console(browser, node) as page:
+        may_answer = asyncio.Event()
+
+        async def delay(route: Route) -> None:
+            await may_answer.wait()
+            await route.fallback()
+
+        await page.route("**/rooms/garden*", delay)
+        await page.get_by_role("link", name="garden").click()
+        await expect(page.locator("#people-empty")).to_have_text("Loading…")
+        await expect(page.locator("#events-note")).to_be_hidden()
+        may_answer.set()
+        await expect(page.locator("#people-rows b")).to_have_text(["alice"])
+        await expect(page.locator("#events")).to_be_visible()
 
 
 async def test_admin_console_shows_agents_and_their_worker_processes(browser: Browser) -> None:
@@ -272,7 +294,7 @@ async def test_admin_console_lists_the_same_health_issue_of_several_nodes_once(b
     async with node_of_an_operator() as node, console(browser, node) as page:
         full = ["the disk is full", "a, b", "Make room"]
         one, other = await page.evaluate(script, "unreachable")
-        assert [one, other[:2]] == [full, ["out of reach", "c"]]
+        assert [one, other[:2]] == [full, ["unreachable", "c"]]
         cut, same, silent = await page.evaluate(script, "alive")  # from here, but not from a
         assert [cut, same, silent[:2]] == [["c cannot be reached", "a", "Look"], full, ["does not answer", "c"]]
 
@@ -297,7 +319,7 @@ async def test_admin_console_timeline_has_no_duplicate_events_after_a_room_moves
     async with node_of_an_operator() as node:
         page = await browser.new_page()
         await page.goto(f"{node.http}/console")
-        told = ["The room ended", "alice left", "alice came", "The room began"]
+        told = ["The room ended", "alice left", "alice joined", "The room started"]
         assert await page.evaluate(script) == told
         await page.close()
 
@@ -324,6 +346,6 @@ async def test_admin_console_shows_html_in_participant_names_as_text(browser: Br
         await page.get_by_role("link", name=trick).click()
         await expect(page.locator("#room-title")).to_have_text(trick)
         await expect(page.locator("#people-rows b")).to_have_text(trick)
-        await expect(page.locator("#events")).to_contain_text(f"{trick} came")
+        await expect(page.locator("#events")).to_contain_text(f"{trick} joined")
         assert await page.locator("img[src=x]").count() == 0
         assert await page.evaluate("document.documentElement.scrollWidth") == 360

@@ -270,6 +270,7 @@ class RoomView(Result):
         float | None, Meta(description="Time that the empty room stays open, in seconds. Omitted: the node's setting.")
     ] = None
     media_nodes: Annotated[list[MediaNodeView], Meta(description="Media nodes, most participants first.")] = []
+    recorders: Annotated[int, Meta(description="Number of recorders, which are among `participants`.")] = 0
 
 
 class RoomPage(ListPage):

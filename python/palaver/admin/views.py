@@ -125,6 +125,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         call=room.call,
         prepared=None if prepared is None else prepared_view(prepared),
         recorded=bool(room.recorders),
+        recorders=len(room.recorders),
         recording=room.recording.requested_id,
         recording_problem=room.recording.problem,
         agents=[job_view(room, job) for job in room.jobs.values()],

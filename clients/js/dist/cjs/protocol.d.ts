@@ -1383,6 +1383,8 @@ export interface RoomView {
     emptyS?: number | null | undefined;
     /** Media nodes, most participants first. */
     mediaNodes?: MediaNodeView[] | undefined;
+    /** Number of recorders, which are among `participants`. */
+    recorders?: number | undefined;
 }
 export interface SdpAnswer {
     transport: string;
