@@ -367,3 +367,8 @@ def test_cluster_invariants_hold_when_room_state_is_replicated_in_chunks(
 ) -> None:
     slice_every_room(monkeypatch)
     assert history(seed)["resumed"] > 0
+
+
+@pytest.mark.parametrize("seed", [3021, 3228])
+def test_outdated_replica_of_a_stalled_successor_does_not_win_a_takeover(seed: int) -> None:
+    history(seed)

@@ -157,7 +157,9 @@ class RoomRouterDriver:
             return
         self.router.roster.probe_all()
         deadline = time.monotonic() + LAST_HANDOVER_SECONDS
-        while self.router.roster.has_pending_probes and time.monotonic() < deadline:
+        while self.router.roster.has_pending_probes or self.router.orphans.is_searching:
+            if time.monotonic() >= deadline:
+                break
             await asyncio.sleep(POLL_SECONDS)
         await self.hand_over(0.0)
 

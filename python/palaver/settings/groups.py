@@ -407,7 +407,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     call: Annotated[
         Literal["node", "p2p"],
         "Kind of call if neither the first participant nor their token chooses one. node: through the media node (SFU). p2p: "
-        "directly between the participants, for small groups. Without a media node in the last two minutes, all new calls are p2p.",
+        "directly between the participants, for small groups. Without a recent media node, all new calls are p2p.",
     ] = "node"
     agents: Annotated[
         Annotated[tuple[AgentName, ...], Meta(max_length=32)], "Names of the agents that join every room."

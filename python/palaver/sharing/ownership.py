@@ -386,7 +386,7 @@ class Ownership:
         # The replica of a room that this node has suspended names this node, which is no longer the owner.
         has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
         owner = replica.owner if has_owner else None
-        return wire.RoomOwnershipInfo(owner, replica.term, replica.seq, replica.region, has_handed_over)
+        return wire.RoomOwnershipInfo(owner, *replica.version, replica.region, has_handed_over)
 
     def _yield_claim(self, room: str, member: NodeIncarnation) -> None:
         """Cancel this node's claim, and let another member claim the room and report the owner."""
@@ -584,6 +584,8 @@ class Ownership:
         if not claim.is_won and self._pass_on(room, holder, claim.region):
             return
         if holder is not None:
+            if replica is not None:
+                replica.is_superseded = True
             claim.holder, claim.is_won = None, True
             claim.unanswered.add(holder)
             self._send(holder, wire.ReplicaRequest(room))

@@ -405,12 +405,17 @@ class RoomRouter:
         successor = self.replica_sender.successor(room)
         if successor is None:
             return False
+        self._plane.sessions.deliver_all()
         self.replica_sender.send_changes()
+        term = self.ownership.term(room)
         self.ownership.hand_over(room, successor)
         if not self.replica_sender.is_accepted(room):
             self.surrender(room, successor)
             return True
         self.replica_sender.stop(room)
+        if not is_large(local_room):  # the snapshot of a large room would block this node
+            drop_replica = self.orphans.keep_for_handover(local_room, successor, term)
+            self.replica_sender.confirmations.request(successor, [(room, drop_replica)])
         self.remote_clients.redirect(local_room)
         self._release_room(successor, room, reason)
         return True

@@ -11,7 +11,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.rooms.replica import Snapshot
+from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.rooms.room import Room
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
@@ -42,6 +43,11 @@ class OrphanedReplicas:
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._searches: dict[str, Replica] = {}
 
+    @property
+    def is_searching(self) -> bool:
+        """Whether a replica still waits for a node that takes its room over."""
+        return bool(self._searches)
+
     def set_members(self, members: frozenset[NodeIncarnation]) -> None:
         """Start a search for the new owner of each room whose owner is no longer linked.
 
@@ -68,6 +74,21 @@ class OrphanedReplicas:
             self.return_suspended(room, owner)
         else:
             del self.replicas[room]
+
+    def keep_for_handover(self, room: Room, successor: NodeIncarnation, term: int) -> Callable[[], None]:
+        """Keep a replica of a room that is handed over, because the successor's machine may have failed unnoticed.
+
+        Return the callback for the successor's acknowledgement, which deletes the replica.
+        """
+        name = room.id
+        self.replicas.store(successor, take_snapshot(room), term, "")
+        replica = self.replicas[name]
+
+        def drop() -> None:
+            if not replica.is_owner_unreachable:
+                self._drop_old(successor, [(name, replica)])
+
+        return drop
 
     def member_returned(self, member: NodeIncarnation) -> None:
         """Schedule the deletion of replicas that a reconnected member does not renew.

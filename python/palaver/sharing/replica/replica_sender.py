@@ -77,9 +77,13 @@ class PendingReplicationAcks:
             else:
                 by_successor.setdefault(successor, []).append((room, confirmed))
         for successor, callbacks in by_successor.items():
-            self._last_number += 1
-            self._sent.setdefault(successor, {})[self._last_number] = callbacks
-            self._links.send(successor, wire.encode(wire.ReplicationAckRequest(self._last_number)))
+            self.request(successor, callbacks)
+
+    def request(self, successor: NodeIncarnation, callbacks: list[tuple[str, ConfirmedCallback]]) -> None:
+        """Ask a member to acknowledge all messages so far. The callbacks also run some time after the member is lost."""
+        self._last_number += 1
+        self._sent.setdefault(successor, {})[self._last_number] = callbacks
+        self._links.send(successor, wire.encode(wire.ReplicationAckRequest(self._last_number)))
 
     def release(self, room: str) -> None:
         """Request acknowledgements for the callbacks that have waited for a transfer, one group after the other."""

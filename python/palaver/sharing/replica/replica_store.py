@@ -37,6 +37,10 @@ class Replica:
         self.owner = owner
         self.is_owner_unreachable = False
         """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
+        self.is_superseded = False
+        """Whether this node has requested a newer replica, which must replace this one."""
+        self._gaps = 0
+        """Number of calls of `skip_sequence_numbers`."""
         self.region = ""
         """Region of the owner, in which the room should continue. Only set once the owner is lost."""
         self.term = 0
@@ -65,8 +69,12 @@ class Replica:
 
     @property
     def version(self) -> tuple[int, int]:
-        """Ownership term and last event number of the replica. Of two replicas, the one with the greater value is newer."""
-        return self.term, self.seq
+        """Ownership term and last event number of the replica. Of two replicas, the one with the greater value is newer.
+
+        Skipped numbers do not count, because the owner may have continued with another successor. Not every change has an event,
+        so each lost link also lowers the number by one.
+        """
+        return self.term, self.seq - self._gaps * (TAKEOVER_SEQ_GAP + 1)
 
     def add_events(self, message: wire.ReplicatedEvents) -> None:
         before = message.seq - len(message.events)
@@ -99,6 +107,7 @@ class Replica:
         messages are logged again after the gap.
         """
         self.is_owner_unreachable = True
+        self._gaps += 1
         last_seq = self.seq
         messages = [wire.encode(event) for event in self._events() if event.kind == Message.method]
         self.log.leap(self.seq + TAKEOVER_SEQ_GAP)
@@ -188,9 +197,9 @@ class ReplicaStore(dict[str, Replica]):
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
 
-    def store(self, me: NodeIncarnation, snapshot: Snapshot, term: int, region: str) -> None:
-        """Keep a replica of a room that this node has closed because it is on the smaller side of a partition."""
-        replica = self[snapshot.room.id] = Replica(me, self._limits())
+    def store(self, owner: NodeIncarnation, snapshot: Snapshot, term: int, region: str) -> None:
+        """Keep a replica of a room that this node has handed to `owner`, or has itself suspended during a partition."""
+        replica = self[snapshot.room.id] = Replica(owner, self._limits())
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
         replica.region = region
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
@@ -271,7 +280,7 @@ class ReplicaStore(dict[str, Replica]):
         room, term = message.room, message.term
         participants = self._slices.get(owner, {}).pop(room, {}) if message.follows_slices else {}
         existing = self.get(room)
-        is_higher = existing is None or (existing.term, existing.owner) <= (term, owner)
+        is_higher = existing is None or existing.is_superseded or (existing.term, existing.owner) <= (term, owner)
         if existing is not None and existing.owner != owner:
             self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
         if is_higher:
