@@ -20,6 +20,12 @@ from palaver.sharing.ownership import Ownership
 from properties.test_census_histories import BrokenInvariant, history
 
 
+def history_of_large_rooms(seed: int) -> None:
+    """Run a history in which a handover leaves no replica behind, as for large rooms. That replica would hide several bugs."""
+    with patch("palaver.sharing.router.is_large", return_value=True):
+        history(seed)
+
+
 class Bug(NamedTuple):
     """Replacement of some source code of a method, with the seed of a history that detects the replacement."""
 
@@ -37,7 +43,7 @@ class Bug(NamedTuple):
         exec(source.replace(self.correct, self.wrong), vars(sys.modules[self.target.__module__]), definitions)
         with patch.object(self.target, self.method, definitions[self.method]):
             try:
-                history(seed)
+                history_of_large_rooms(seed)
             except BrokenInvariant:
                 return True
         return False
@@ -84,7 +90,7 @@ def test_history_breaks_an_invariant_without_each_safeguard_of_the_census(name: 
 @pytest.mark.release
 @pytest.mark.parametrize("seed", sorted({bug.seed for bug in BUGS.values()}))
 def test_histories_that_detect_the_bugs_pass_with_all_safeguards(seed: int) -> None:
-    history(seed)
+    history_of_large_rooms(seed)
 
 
 if __name__ == "__main__":
