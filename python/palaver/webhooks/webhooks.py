@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 MAX_UNCONFIRMED_SECONDS: Final = 10.0
 """Maximum time for which unsent events from before a crash are held back, in seconds. Duplicates are better than long delays."""
 FLUSH_SECONDS: Final = 5.0
-"""Maximum time that a stopping node delivers events, in seconds. With the default drain, the node exits within the 10 s of
+"""Maximum time that a stopping node delivers events, in seconds. Together with the default drain, less than the 10 s of
 `docker stop`."""
 FLUSH_RETRY_SECONDS: Final = 0.75
 """Time that a stopping node waits while only failing receivers have events left, in seconds. Enough for one retry."""
