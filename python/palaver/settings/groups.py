@@ -129,7 +129,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     drain_seconds: Annotated[
         DrainSeconds,
         "Default period over which a drain spreads the disconnects. A longer period avoids a reconnect storm, but must stay "
-        "about 5 s below your process manager's stop timeout.",
+        "about 8 s below your process manager's stop timeout.",
     ] = 2.0
     workers: Annotated[
         Workers,
@@ -410,7 +410,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     call: Annotated[
         Literal["node", "p2p"],
         "Kind of call if neither the first participant nor their token chooses one. node: through the media node (SFU). p2p: "
-        "directly between the participants, for small groups. Without a reachable media node, all calls are p2p.",
+        "directly between the participants, for small groups. Without a recent media node, all new calls are p2p.",
     ] = "node"
     agents: Annotated[
         Annotated[tuple[AgentName, ...], Meta(max_length=32)], "Names of the agents that join every room."
