@@ -193,6 +193,7 @@ class CrowdedRoom(Stage):
             "mediaError": {"where": "here", "name": "Error"},
             "sendMessage": {"topic": "chat", "data": "x", "to": [each.peer for each in self.people]},
             "sendMessage to moderators": {"topic": "chat", "data": "x", "to": "moderators"},
+            "deleteMessages": {"identity": "owner"},
             "claim": {"name": "another", "ttlMs": 1000},
             "release": {"name": "l0"},
             "updatePeer": {"peer": first, "name": "somebody"},

@@ -129,7 +129,12 @@ class RandomRequests:
             "claim": lambda who: {"name": pick("vw"), **some(ttlMs=500)},
             "release": lambda who: {"name": pick("vw")},
             "updatePeer": lambda who: some(peer=peer(), name=pick("NM"), attributes={"hand": pick(["up", None])}),
-            "updateRoom": lambda who: some(maxPeers=pick([0, 2, 4]), attributes={"topic": pick(["a", None])}),
+            "updateRoom": lambda who: some(
+                chat=pick(["everybody", "participants", "moderators"]),
+                maxPeers=pick([0, 2, 4]),
+                attributes={"topic": pick(["a", None])},
+            ),
+            "deleteMessages": lambda who: {"identity": pick([*ROLES])},
             "reportAgent": lambda who: some(jobs=1, free=1),
             "lockRoom": lambda who: some(mode="knock", admit=[pick([*ROLES])]),
             "unlockRoom": lambda who: {},

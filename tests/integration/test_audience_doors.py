@@ -1,12 +1,17 @@
-"""LiveKit's SDK, an encoder and a player in a room with an audience, which gets its events in batches."""
+"""LiveKit's SDK, an encoder, a player and the manual's example in a room with an audience."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+from livekit.protocol.room import UpdateParticipantRequest
+
 from harness.encoder import encoder
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, _wait_for_data_channels, join, ours
+from harness.livekit.server_api import call_api, server_token
+from harness.manual import GATEWAY, code_blocks, run_example, wait_for_line
 from harness.node import running_node
 from harness.waiting import wait_until
 from harness.whip import WHIP_ENABLED, endpoint_url, player
@@ -30,6 +35,7 @@ async def test_livekit_clients_in_the_audience_of_a_large_room_listen_chat_and_b
             await _wait_for_data_channels(node, 2)
             await lena.run("say", "a question", "chat", [], True)
             await wait_until(lambda: heard == [("Lena", "a question")], "the host gets the question")
+            await mike.until(lambda state: state["messages"], "gets the question")
             await host.say("an answer", topic="chat")
             state = await mike.until(lambda state: len(state["messages"]) >= 2, "gets both messages")
             assert [text for _, _, text in state["messages"]] == ["a question", "an answer"]
@@ -49,3 +55,53 @@ async def test_whep_player_in_the_audience_of_a_large_room_plays_a_whip_stream_t
                 await viewer.wait_for_playback()
                 await wait_until(lambda: host.room.audience == 1, "the player is counted")
                 assert [peer.identity for peer in host.room.peers.values()] == ["encoder"]
+
+
+@pytest.mark.parametrize("key", ["", pytest.param("secret", marks=pytest.mark.release)], ids=["plain", "encrypted"])
+async def test_livekit_application_sees_who_chats_and_moves_a_viewer_to_the_stage_and_back(key: str) -> None:
+    async with (
+        running_node(doors={"livekit": True}, rooms={"listed_peers": 1}) as node,
+        python_client() as host,
+        python_client() as lena,
+    ):
+
+        async def update(**fields: object) -> None:
+            request = UpdateParticipantRequest(room=ROOM, identity="lena", **fields)
+            await call_api(node, server_token(room=ROOM, roomAdmin=True), "UpdateParticipant", request)
+
+        async def allow_publishing(is_allowed: bool) -> None:
+            await update(permission={"can_publish": is_allowed, "can_publish_data": True, "can_subscribe": True})
+            await lena.until(lambda state: state["participants"]["lena"]["canPublish"] == is_allowed, "is told")
+            await host.until(lambda state: ("lena" in state["participants"]) == is_allowed, "sees the change")
+
+        await join(host, node, "host", sharedKey=key)
+        await join(lena, node, "lena", sharedKey=key, grants={"canPublish": False, "canPublishData": True})
+        await update(metadata="hand raised")
+        await host.until(lambda state: state["participants"].get("lena", {}).get("metadata"), "sees the hand")
+        for is_allowed in True, False, True:
+            await allow_publishing(is_allowed)
+        await lena.run("speak")
+        await host.until(lambda state: state["tones"].get("lena", 0) > 10, "hears the viewer")
+        await allow_publishing(False)
+
+        await _wait_for_data_channels(node, 2)
+        await lena.run("say", "thanks", "chat", [], True)
+        state = await host.until(lambda state: state["messages"], "gets the message")
+        assert state["messages"] == [["lena", "chat", "thanks"]]
+
+
+async def test_documented_webinar_host_lets_a_viewer_speak_and_removes_a_spammer(tmp_path: Path) -> None:
+    (program,) = code_blocks("docs/webinars.md", "python")
+    async with running_node() as node:
+        token = node.token("host", ROOM, role="moderator")
+        async with run_example(program, token, folder=tmp_path, places={GATEWAY: node.url, "garden": ROOM}) as host:
+            await wait_for_line("the webinar is open", host)
+            async with ours(node, "vera", role="observer") as vera, ours(node, "sam", role="observer") as sam:
+                await vera.say("May I speak?")
+                await wait_until(lambda: vera.room.grants["canPublish"] and len(sam.room.peers) == 2)
+                await vera.say("Thank you")
+                await wait_until(lambda: not vera.room.grants["canPublish"] and len(sam.room.peers) == 1)
+                deleted: list[str] = []
+                vera.on("messagesDeleted", lambda event: deleted.append(event["identity"]))
+                await sam.say("buy now")
+                await wait_until(lambda: deleted == ["sam"])

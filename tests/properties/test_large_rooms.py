@@ -84,6 +84,7 @@ class History:
         self.numbers = iter(range(10**6))
         self.seen: Counter[str] = Counter()
         self.host = self.join(role="owner")
+        self.host.client.call("updateRoom", chat="everybody")
         for _ in range(45):
             self.join()
         if seed % 4 in (1, 2):  # takeovers, messages and timers are spread over turns
@@ -128,6 +129,11 @@ class History:
 
     def promote(self) -> None:
         self.host.client.call("setRole", peer=self.guest().client.peer, role="moderator")
+
+    def send_back(self) -> None:
+        self.host.read_events()
+        if self.host.peers:
+            self.host.client.call("setRole", peer=self.chance.choice(sorted(self.host.peers)), role="observer")
 
     def acknowledge(self) -> None:
         for person in self.chance.sample(self.people, self.chance.choice([3, len(self.people)])):
@@ -174,7 +180,8 @@ class History:
             self.leave: 1,
             self.kick: 1,
             self.publish: 1,
-            self.promote: 1,
+            self.promote: 2,
+            self.send_back: 2,
             self.acknowledge: 3,
             lambda: self.guest().client.lose(): 2,
             lambda: self.cluster.advance(self.chance.choice([0.05, 0.05, 0.3])): 5,

@@ -186,7 +186,7 @@ class RoomsApi:
             return self._administration.prepared.change(call.path["room"], call.body)
         # Changes by moderators last until the room closes. The prepared settings are the operator's.
         room, body = self._find_room(call), call.body
-        update = UpdateRoom(body.attributes, body.max_peers, body.if_version, body.listed_peers)
+        update = UpdateRoom(body.attributes, body.max_peers, body.if_version, body.listed_peers, body.chat)
         return self._administration.update_room(room, update, moderator_of(call.caller, room))
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:

@@ -15,6 +15,7 @@ from palaver.protocol.methods.room_admin import Ban, KickUser, LockRoom, UnlockR
 from palaver.protocol.types import (
     Attributes,
     CallKind,
+    ChatSetting,
     ClientTraits,
     Count,
     JoinedAt,
@@ -207,6 +208,7 @@ class PreparedRoomView(Result):
     ends_at: float | None = None
     empty_s: float | None = None
     listed_peers: int | None = None
+    chat: ChatSetting = None
 
 
 class JobView(Result):
@@ -263,6 +265,7 @@ class RoomView(Result):
     recording_problem: Annotated[str, Meta(description="Reason why published media do not reach the disk now.")] = ""
     agents: Annotated[list[JobView], Meta(description="Requested agents.")] = []
     listed_peers: Annotated[int | None, Meta(description="Size of the list. Omitted: the node's setting.")] = None
+    chat: ChatSetting = None
     audience: Annotated[int, Meta(description="Number of unlisted participants, who are among `participants`.")] = 0
     publishers: Annotated[int, Meta(description="Number of participants who publish audio or video.")] = 0
     wait_s: Annotated[float | None, Meta(description="`waitS` of the request that has opened the room.")] = None

@@ -79,6 +79,7 @@ def prepared_view(room: PreparedRoom) -> PreparedRoomView:
         plan.ends_at,
         plan.empty_seconds,
         plan.listed_peers,
+        plan.chat,
     )
 
 
@@ -96,6 +97,7 @@ def unopened_view(room: PreparedRoom) -> RoomView:
         attributes=prepared.attributes,
         max_peers=prepared.max_peers,
         listed_peers=prepared.listed_peers,
+        chat=prepared.chat,
         call=prepared.call,
         prepared=prepared,
     )
@@ -117,6 +119,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         attributes=room.attributes,
         max_peers=room.max_peers,
         listed_peers=room.listed_peers,
+        chat=room.shown_chat_mode,
         audience=room.dispatcher.audience_size,
         media_node=room.media.media_node,
         media_nodes=_media_node_views(room),

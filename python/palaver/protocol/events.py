@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from palaver.protocol.types import (
     Candidate,
+    ChatMode,
     ClientTraits,
     Encoding,
     JoinedAt,
@@ -72,6 +73,8 @@ class PeerLeft(Event):
     by: str | None = None
     identity: str = ""
     media_loss: MediaLoss | None = None
+    unlisted: bool = False
+    """Whether the participant has only gone back to the audience, and may be announced again under the same peer id."""
 
 
 class PeerSuspended(Event):
@@ -302,6 +305,28 @@ class LossyMessage(Message):
     droppable: ClassVar[bool] = True
 
 
+class Deletion(Struct, frozen=True, omit_defaults=True):
+    """Messages of one sender that a moderator has deleted."""
+
+    identity: str
+    until: int
+    """Latest `at` of the deleted messages, in milliseconds since the Unix epoch."""
+    id: str = ""
+    """Id of the deleted message. Omitted: all messages of the sender."""
+
+    def covers(self, message: Message) -> bool:
+        return message.identity == self.identity and message.at <= self.until and self.id in ("", message.id)
+
+
+class MessagesDeleted(Event):
+    """Event that tells all clients, including the moderator's, to remove messages. The fields are those of `Deletion`."""
+
+    by: str
+    identity: str
+    until: int
+    id: str = ""
+
+
 class RoomUpdated(Event):
     """Event with the changed attributes and participant limits of the room. Empty fields are omitted."""
 
@@ -309,6 +334,7 @@ class RoomUpdated(Event):
     attributes: dict[str, str] = {}
     max_peers: int | None = None
     listed_peers: int | None = None
+    chat: ChatMode = "participants"
 
 
 class RoomLocked(Event):

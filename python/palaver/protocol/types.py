@@ -73,6 +73,11 @@ MediaLoss = Literal["node", "connection"]
 """Cause of a failed media connection: its media node was lost or drained, or the connection itself broke."""
 CallKind = Literal["node", "p2p"]
 """Topology of a call: through the SFU ("node"), or peer to peer."""
+ChatMode = Literal["everybody", "participants", "moderators"]
+"""Senders of messages in a room: all roles, all except observers, or only moderators and agents."""
+ChatSetting = Annotated[
+    ChatMode | None, Meta(description="Who may send messages. `participants`, the default, excludes observers.")
+]
 Role = Literal["owner", "moderator", "presenter", "participant", "observer"]
 
 Fingerprint = Annotated[str, Meta(max_length=256, pattern="^[0-9A-Fa-f:]+\\Z")]

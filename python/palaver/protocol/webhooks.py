@@ -8,7 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.methods.producer import CodecName, Encrypted, LayerSizes, ProducerInfo
 from palaver.protocol.mixes import Mix
-from palaver.protocol.types import JoinedAt, MediaLoss, Result, Role, Source
+from palaver.protocol.types import ChatMode, JoinedAt, MediaLoss, Result, Role, Source
 
 EventName = Literal[
     "room_started",
@@ -81,6 +81,9 @@ class WebhookRoom(Result):
     ] = ""
     listed_peers: Annotated[
         int | UnsetType, Meta(description="Number of listed participants, if the room sets it. Only in `room_updated`.")
+    ] = UNSET
+    chat: Annotated[
+        ChatMode | UnsetType, Meta(description="Who may send messages, unless `participants`. Only in `room_updated`.")
     ] = UNSET
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from palaver.protocol.events import AudienceSize, LossyMessage
+from palaver.rooms.chat_rules import ChatBudget
 from palaver.rooms.participant import LOSSY_CHANNEL, Participant
 from palaver.rooms.session import LogEntry
 from palaver.rooms.timers import TimerQueue
@@ -25,11 +27,6 @@ NEXT_TICK_SECONDS: Final = 0.001
 """Delay that moves a timer out of the current run of the timers, in seconds."""
 SIZE_INTERVAL_SECONDS: Final = 2.0
 """Minimum interval between two `audienceSize` events, in seconds."""
-MESSAGES_PER_SECOND: Final = 20
-"""Sustained rate of messages to everybody in a room with an audience. The listed and the unlisted each have this budget."""
-MESSAGES_AT_ONCE: Final = 40
-MESSAGE_BYTES: Final = 1024
-"""Size of a message's data that counts as one further message, in bytes."""
 
 
 @dataclass(eq=False, repr=False)
@@ -71,9 +68,9 @@ class Audience:
         """Events for the next batch."""
         self._waiting_bytes = 0
         self._batch_started_at = self._size_announced_at = -math.inf
-        self._has_batch_timer = self._has_size_timer = self._is_closed = False
-        self._budget_full_at = {False: -math.inf, True: -math.inf}
-        """Time when the token bucket for messages to everybody is full again, for listed (False) and unlisted senders."""
+        self._has_batch_timer = self._has_size_timer = self._is_closed = self._is_prepaid = False
+        self._budgets = {False: ChatBudget(), True: ChatBudget()}
+        """Budgets for messages to everybody, of speakers (False) and of viewers."""
 
     def add(self, dispatcher: EventDispatcher, participant: Participant) -> None:
         self.participants[participant.peer] = participant
@@ -107,18 +104,28 @@ class Audience:
 
     # --- messages to everybody ---
 
-    def message_delay(self, sender: Participant) -> float:
-        """Return how long a participant must wait before sending a message to everybody, in seconds; 0.0: not at all."""
-        if sender.is_moderator or not self.participants:
+    def message_delay(self, sender: Participant, size: int) -> float:
+        """Return how long a participant must wait before sending `size` bytes to everybody, in seconds; 0.0: not at all."""
+        if not self._has_budget(sender):
             return 0.0
-        allowed_at = self._budget_full_at[sender.is_unlisted] - (MESSAGES_AT_ONCE - 1) / MESSAGES_PER_SECOND
-        return max(0.0, allowed_at - 1e-6 - self._context.clock())  # tolerance for rounding errors
+        return self._budgets[sender.is_viewer].delay(sender.identity, size, self._context.clock())
 
     def charge_message(self, sender: Participant, size: int) -> None:
         """Count a message to everybody, with `size` bytes of data, against the room's budget."""
-        if not sender.is_moderator and self.participants:
-            full_at = max(self._budget_full_at[sender.is_unlisted], self._context.clock())
-            self._budget_full_at[sender.is_unlisted] = full_at + (1 + size // MESSAGE_BYTES) / MESSAGES_PER_SECOND
+        if self._has_budget(sender):
+            self._budgets[sender.is_viewer].charge(sender.identity, size, self._context.clock())
+
+    @contextmanager
+    def prepaid(self) -> Iterator[None]:
+        """Exempt the messages in a `with` block from the budget, because a door has charged them in their original form."""
+        self._is_prepaid = True
+        try:
+            yield
+        finally:
+            self._is_prepaid = False
+
+    def _has_budget(self, sender: Participant) -> bool:
+        return not (sender.is_moderator or self._is_prepaid) and (sender.is_viewer or bool(self.participants))
 
     # --- delivery ---
 

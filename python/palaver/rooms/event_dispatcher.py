@@ -10,7 +10,7 @@ import msgspec
 
 from palaver.native import broadcast_event
 from palaver.protocol.codec import JSON, Codec
-from palaver.protocol.events import Event, LossyMessage, Message, ProducerClosed
+from palaver.protocol.events import Deletion, Event, LossyMessage, Message, MessagesDeleted, ProducerClosed
 from palaver.rooms.audience import Audience, DeliveryContext
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
@@ -158,6 +158,15 @@ class EventDispatcher:
         participant.is_unlisted = False
         self._add_outside_audience(participant)
 
+    def move_to_audience(self, participant: Participant) -> None:
+        """Stop listing a participant, who gets the queued events and all later ones with the audience."""
+        peer = participant.peer
+        del self._sessions[peer], self.listed[peer]
+        self._auto_subscribed.pop(peer, None)
+        participant.is_unlisted = True
+        self.audience = self.audience or Audience(self._context)
+        self.audience.add(self, participant)
+
     def remove(self, participant: Participant) -> None:
         peer = participant.peer
         del self.participants[peer]
@@ -271,7 +280,7 @@ class EventDispatcher:
         for entry in entries:
             if self.faults.active:
                 self._push_each(entry, participants)
-            elif entry.to is None and not entry.kind.of_producers:  # `for_others` events are never about the unlisted
+            elif entry.to is None and not (entry.kind.of_producers or entry.kind.for_others):
                 self._broadcast(entry, everybody)
             else:
                 recipients = [participant for participant in participants if self.is_visible(entry, participant)]
@@ -375,7 +384,21 @@ class RoomChat:
 
     def retain(self, message: Message, limits: LimitSettings) -> None:
         """Retain a message for participants who join later."""
-        changed, room = self.retained.add(message, limits.kept_messages, limits.kept_bytes), self._room
+        self._mark_changed(self.retained.add(message, limits.kept_messages, limits.kept_bytes))
+
+    def delete(self, deletion: Deletion, by: str) -> None:
+        """Remove messages from the history, and tell all clients to remove them."""
+        room = self._room
+        room.chat_rules.add_deletion(deletion)
+        room.dispatcher.work += len(self.retained.messages)
+        self._mark_changed(self.retained.delete(deletion))
+        for job in room.jobs.values():
+            job.messages = [message for message in job.messages if not deletion.covers(message)]
+        room.mark_changed("")
+        room.notify(MessagesDeleted(room.dispatcher.visible_actor(by), deletion.identity, deletion.until, deletion.id))
+
+    def _mark_changed(self, changed: list[int]) -> None:
+        room = self._room
         if room.dirty_records is not None:
             room.dirty_records.messages.update(dict.fromkeys(changed))
             room.log.stir()
@@ -390,20 +413,22 @@ class RoomChat:
         """Return a participant's sent and received chat messages that it has not acknowledged, up to event number `until`."""
         room, log = self._room, self._room.log
         return [
-            message_of(entry)
+            message
             for entry in log.newest(min(len(log), max(0, log.seq - participant.session.seq_done)))
             if type(entry) is LogEntry and entry.kind is Message and entry.seq <= until
             if entry.but == participant.peer or room.dispatcher.is_visible(entry, participant)
+            if not room.chat_rules.is_deleted(message := message_of(entry))
         ]
 
     def logged(self, to: Participant | None = None) -> list[Message]:
         """Return the messages in the event log, oldest first. With `to`, return only those sent to this participant."""
         room, since = self._room, 0 if to is None else to.session.joined_seq
         return [
-            message_of(entry)
+            message
             for entry in room.log.newest(len(room.log))
             if type(entry) is LogEntry and entry.kind is Message and entry.seq > since
             if to is None or room.dispatcher.is_visible(entry, to)
+            if not room.chat_rules.is_deleted(message := message_of(entry))
         ]
 
 
@@ -437,6 +462,10 @@ class RetainedMessages:
         while self._bytes > max_bytes:
             changed.append(self._remove(next(iter(self.messages))))
         return changed
+
+    def delete(self, deletion: Deletion) -> list[int]:
+        """Drop the messages that a deletion covers, and return their serial numbers."""
+        return [self._remove(number) for number, message in [*self.messages.items()] if deletion.covers(message)]
 
     def _insert(self, number: int, message: Message) -> None:
         size = len(msgspec.json.encode(message))

@@ -17,6 +17,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import Message
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.types import Role
+from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Consumer, Participant, Producer
 from palaver.rooms.replica import (
@@ -74,6 +75,7 @@ def merge_rooms(
     with room.muting(by=EXTERNAL_ACTOR):
         room.mutes.merge(remote.room.mutes)
     room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)
+    merger.merge_chat_rules(remote.room.chat_rules)
     merger.merge_recording(remote)
     merger.merge_jobs(remote)
     adopted: list[tuple[Participant, ParticipantRecord]] = []
@@ -160,14 +162,20 @@ class _RoomMerger(Struct, frozen=True):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
                 existing.reply_cache.merge(self._read_participant(record).reply_cache)
                 room.mark_changed(existing.peer)
-            room.set_role(existing, role, by=EXTERNAL_ACTOR)
+            self._merge_role(existing, role)
             return None
         if existing.peer != record.peer:
             self.manager.replace_session(existing)
             return self._add_participant(record, role)
         self._update_participant(existing, record)
-        room.set_role(existing, role, by=EXTERNAL_ACTOR)
+        self._merge_role(existing, role)
+        if record.is_unlisted:
+            room.return_to_audience(existing, self.manager.settings.listed_peers)
         return existing
+
+    def _merge_role(self, participant: Participant, role: Role) -> None:
+        if self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
+            self.room.return_to_audience(participant, self.manager.settings.listed_peers)
 
     def _read_participant(self, record: ParticipantRecord) -> Participant:
         """Return a participant of the remote copy that is only read, and never added to the room."""
@@ -282,6 +290,15 @@ class _RoomMerger(Struct, frozen=True):
             local.end_at(name, expiry)
         self.manager.expire_leases(room)
 
+    def merge_chat_rules(self, remote: ChatRules) -> None:
+        """Apply the deletions of both copies, and the chat mode that was set last."""
+        room, local = self.room, self.room.chat_rules
+        for deletion in [deletion for deletion in remote.deletions if deletion not in local.deletions]:
+            room.messages.delete(deletion, by=EXTERNAL_ACTOR)
+        if remote.mode_changed_at > local.mode_changed_at:
+            local.mode, local.mode_changed_at = remote.mode, remote.mode_changed_at
+            room.announce_settings(by=EXTERNAL_ACTOR)
+
     def send_missing_messages(self, remote: Snapshot) -> None:
         """Deliver the chat messages that were sent on the other side of the partition, and adopt the retained ones.
 
@@ -291,6 +308,7 @@ class _RoomMerger(Struct, frozen=True):
         since = last_repeated(history, self.common_seq)
         sent = [*messages_after(since, remote)]
         retained = self._retained_by_other_side(remote, None if remote.seq - len(remote.events) > since else sent)
+        retained = [message for message in retained if not room.chat_rules.is_deleted(message)]
         received = {
             peer: last_seq
             for peer, participant in room.participants.items()
@@ -298,7 +316,7 @@ class _RoomMerger(Struct, frozen=True):
             and not is_unreplicated(history, last_seq)
         }
         for seq, message, record in sent:
-            if message.id not in delivered:
+            if message.id not in delivered and not room.chat_rules.is_deleted(message):
                 delivered.add(message.id)
                 to = frozenset({record.to}) if isinstance(record.to, str) else record.to
                 if informed := {peer for peer, last_seq in received.items() if last_seq >= seq}:

@@ -700,7 +700,11 @@ class Participant(Struct, eq=False):
     """Number of peer-to-peer connections that this participant initiated. Only these count against the participant's limit, so
     that other peers cannot exhaust the limit."""
     is_unlisted: bool = False
-    """Whether the participant is in the room's audience. Only `Room.list_participant` may change the value after the join."""
+    """Whether the participant is in the room's audience. Only `Room` may change the value after the join."""
+    is_listed_for_chat: bool = False
+    """Whether the participant is listed only so that LiveKit's clients can name the sender of its messages."""
+    chatted_at: float = -math.inf
+    """Time of the viewer's last reliable data for LiveKit's clients, in monotonic seconds."""
     caught_up_seq: int = 0
     """Number of the last event that was examined for the unlisted participant ahead of the audience's batch."""
     joined_at: int = 0
@@ -733,6 +737,8 @@ class Participant(Struct, eq=False):
         grants: dict[str, Any] = msgspec.to_builtins(self.grants)
         if self.role == "observer" or self.hidden:
             grants["canPublish"] = grants["canPublishData"] = False
+        if self.role == "observer" and self.grants.can_publish_data and not self.hidden:
+            grants["canChat"] = True  # independent of the chat mode, whose changes would otherwise walk the audience
         grants["roomAdmin"] = self.is_moderator
         return grants
 
@@ -750,6 +756,20 @@ class Participant(Struct, eq=False):
     def is_listed(self) -> bool:
         """Whether the others know of the participant, and are told of its changes."""
         return not (self.is_unlisted or self.grants.hidden)
+
+    @property
+    def is_viewer(self) -> bool:
+        """Whether the participant shares the audience's budget for messages."""
+        return self.is_unlisted or self.is_listed_for_chat or self.role == "observer"
+
+    @property
+    def may_publish_media(self) -> bool:
+        return self.grants.can_publish and self.role != "observer" and not self.hidden
+
+    @property
+    def is_exempt_from_closed_chat(self) -> bool:
+        """Whether the participant sends and receives messages while the room's chat is for moderators only."""
+        return self.is_moderator or self.grants.agent
 
     @property
     def info(self) -> PeerInfo:

@@ -18,6 +18,7 @@ from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResul
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, Encoding, Kind, MediaLoss, Role, Source
+from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.event_dispatcher import RetainedMessages
 from palaver.rooms.jobs import Job
 from palaver.rooms.observer import RoomIncarnation
@@ -203,6 +204,7 @@ class ParticipantRecord(Record, frozen=True):
     media_session: bytes = b""
     media_at: str | None = None
     """Id of the participant's media node. None in records of release 0.2, where all use `RoomRecord.media_at`."""
+    is_listed_for_chat: bool = False
 
 
 class PeerConnectionRecord(Record, frozen=True):
@@ -259,6 +261,7 @@ class RoomRecord(Record, frozen=True):
     recording_status: Mix | None = None
     recording_store: S3Store | None = None
     recording_problem: str = ""
+    chat_rules: ChatRules = field(default_factory=ChatRules)
 
 
 class Snapshot(Record, frozen=True):

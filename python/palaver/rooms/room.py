@@ -22,9 +22,10 @@ from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import CallKind, MediaLoss, Role
+from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
 from palaver.rooms.audience import DeliveryContext
+from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job, keep_messages
@@ -329,6 +330,7 @@ class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
     listed_peers: int | None = None
     wait_seconds: float | None = None
     """Time for which a room that was opened in advance has waited for its first participant at most, in seconds."""
+    chat: ChatMode | None = None
 
 
 LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
@@ -350,6 +352,7 @@ class Room:
         "_observer",
         "attributes",
         "call",
+        "chat_rules",
         "deliver",
         "departed",
         "dirty_records",
@@ -437,6 +440,7 @@ class Room:
         self.mutes = ModeratorMutes()
         """Mutes that moderators have imposed. Change them only inside `with muting(…)`, which reports the changes."""
         self.role_revocations = RoleDemotions()
+        self.chat_rules = ChatRules()
         self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""
@@ -484,7 +488,22 @@ class Room:
             bool(self.recorders) or UNSET,
             self.listed_peers or UNSET,
             self.dispatcher.audience_size or UNSET,
+            self.shown_chat_mode or UNSET,
         )
+
+    @property
+    def shown_chat_mode(self) -> ChatMode | None:
+        """Chat mode of the room, or None for the default, which results omit."""
+        return None if self.chat_rules.mode == "participants" else self.chat_rules.mode
+
+    def role_in_chat(self, participant: Participant) -> Role:
+        """Return the role whose right to send messages a participant has. The participant's grants still apply."""
+        is_admitted = participant.role == "observer" and self.chat_rules.mode == "everybody"
+        return "participant" if is_admitted else participant.role
+
+    def is_chat_closed_to(self, participant: Participant) -> bool:
+        """Return whether a participant may only send messages to moderators and agents."""
+        return self.chat_rules.mode == "moderators" and not participant.is_exempt_from_closed_chat
 
     def track_changes(self, dirty_rooms: list[str] | None) -> None:
         """Start tracking changes for replication: each change appends the room's id to `dirty_rooms`. None stops the tracking."""
@@ -585,9 +604,13 @@ class Room:
         self, attributes: dict[str, str], max_peers: int | None, listed_peers: int | None, by: str
     ) -> None:
         self.attributes, self.max_peers, self.listed_peers = attributes, max_peers, listed_peers
+        self.announce_settings(by)
+
+    def announce_settings(self, by: str) -> None:
         self.version += 1
         self.mark_changed(by)
-        self.notify(events.RoomUpdated(self.dispatcher.visible_actor(by), attributes, max_peers, listed_peers), but=by)
+        actor, chat = self.dispatcher.visible_actor(by), self.chat_rules.mode
+        self.notify(events.RoomUpdated(actor, self.attributes, self.max_peers, self.listed_peers, chat), but=by)
         self.observe("room_updated", by=by, details=self.head)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
@@ -658,7 +681,7 @@ class Room:
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
-        if self.attributes or self.max_peers is not None or self.listed_peers is not None:
+        if self.attributes or self.max_peers is not None or self.listed_peers is not None or self.shown_chat_mode:
             self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)
@@ -680,9 +703,9 @@ class Room:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
         if participant.role == role:
             return False
-        if RANK[role] > participant.rank:
-            self.list_participant(participant)
-        participant.role = role
+        is_promotion, participant.role = RANK[role] > participant.rank, role
+        if is_promotion:
+            self.list_participant(participant)  # with the new role, because the moderator gets no `peerRole`
         self.mark_changed(participant.peer)
         self.bump_version(participant)
         self.observe("role_changed", participant, by=by)
@@ -787,6 +810,9 @@ class Room:
 
         The others see an ordinary join. The caller must have checked the room's limit with `SessionManager.check_listing`.
         """
+        if participant.is_listed_for_chat:
+            participant.is_listed_for_chat = False
+            self.mark_changed(participant.peer)
         if not participant.is_unlisted:
             return
         self.dispatcher.take_out_of_audience(participant)
@@ -795,6 +821,29 @@ class Room:
         self._announce_join(participant)
         if participant.session.suspended_shown:
             self.announce_suspension(participant)
+
+    def return_to_audience(self, participant: Participant, default_listed_peers: int) -> None:
+        """Unlist a participant who may not publish media, if the room has an audience or lists more than `listedPeers`."""
+        listed_peers = self.listed_peers or default_listed_peers
+        is_large = self.dispatcher.audience_size > 0 or len(self.dispatcher.listed) > listed_peers
+        if listed_peers and is_large and not participant.may_publish_media:
+            self.unlist_participant(participant)
+
+    def unlist_participant(self, participant: Participant) -> None:
+        """Move a listed participant to the audience, unless the others must know the participant. The others see a leave."""
+        peer, grants = participant.peer, participant.grants
+        is_always_listed = (
+            participant.is_moderator or grants.recorder or grants.agent or participant.identity in self.jobs
+        )
+        is_referenced = participant.producers or participant.peer_connections or self.leases.held_by(peer)
+        if not participant.is_listed or is_always_listed or is_referenced:
+            return
+        self.notify(events.PeerLeft(peer, "left", identity=participant.identity, unlisted=True), but=peer)
+        self.bump_version(participant)
+        self.speakers.remove(peer)
+        self.dispatcher.move_to_audience(participant)
+        participant.is_listed_for_chat = False
+        self.mark_changed(peer)
 
     def announce_suspension(self, participant: Participant) -> None:
         """Announce that a participant has lost their connection or has reconnected."""

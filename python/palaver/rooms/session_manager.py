@@ -460,9 +460,7 @@ class SessionManager:
         replaced = room.find_participant(claims.identity)
         if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
             return False
-        has_place = (
-            len(dispatcher.listed) < listed_peers and dispatcher.count_outside_audience < self._unreserved_places
-        )
+        has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
         return (grants.hidden or not has_place) and self._may_unlist(room.id)
 
     @property
@@ -470,10 +468,14 @@ class SessionManager:
         """Number of places outside an audience that anybody may take. The others are kept for moderators and promotions."""
         return self.limits.room_participants - self.limits.room_participants // 10
 
+    def can_list(self, room: Room, *, by_moderator: bool = False) -> bool:
+        limit = self.limits.room_participants if by_moderator else self._unreserved_places
+        return room.dispatcher.count_outside_audience < limit
+
     def check_listing(self, room: Room, participant: Participant, *, by_moderator: bool = False) -> None:
         """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
-        limit = self.limits.room_participants if by_moderator else self._unreserved_places
-        if participant.is_unlisted and room.dispatcher.count_outside_audience >= limit:
+        if participant.is_unlisted and not self.can_list(room, by_moderator=by_moderator):
+            limit = self.limits.room_participants if by_moderator else self._unreserved_places
             raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
 
     def _check_not_draining(self, id: str) -> None:

@@ -16,6 +16,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import (
+    DeleteMessages,
     SendMessage,
     SendMessageResult,
     UpdatePeer,
@@ -163,13 +164,15 @@ class ModerationService:
         return self.set_lock(room, lock_with_exception, actor).changed
 
     def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> RoomVersionResult:
-        """Change the attributes and size limits of a room. Participants stay. Raise ProtocolError conflict or too_large."""
+        """Change a room's attributes, size limits and chat mode. Participants stay. Raise ProtocolError conflict or too_large."""
         _check_may_change(room, actor)
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
         max_peers = room.max_peers if params.max_peers is None else params.max_peers or None
         listed_peers = room.listed_peers if params.listed_peers is None else params.listed_peers or None
-        if (attributes, max_peers, listed_peers) == (room.attributes, room.max_peers, room.listed_peers):
+        if params.chat is not None and params.chat != room.chat_rules.mode:
+            room.chat_rules.mode, room.chat_rules.mode_changed_at = params.chat, self.wall()
+        elif (attributes, max_peers, listed_peers) == (room.attributes, room.max_peers, room.listed_peers):
             return RoomVersionResult(room.version, False)
         room.update_settings(attributes, max_peers, listed_peers, actor.peer)
         return RoomVersionResult(room.version, True)
@@ -187,6 +190,8 @@ class ModerationService:
         if (name, attributes) != (target.name, target.attributes):
             if target.peer == actor.peer and not target.hidden:
                 self.sessions.check_listing(room, target)
+            elif actor.peer not in room.participants and not target.hidden and self.sessions.can_list(room):
+                room.list_participant(target)  # applications raise a viewer's hand through their server
             room.update_participant(target, name, attributes, actor.peer)
             self.sessions.updates.report(room, target, actor.peer)
         return UpdatePeerResult(room.version, name, attributes)
@@ -204,7 +209,12 @@ class ModerationService:
         room.role_revocations.record_grants(token, grants, decision.made_at)
         session.decision, session.claims = decision, decision.claims
         by = room.dispatcher.visible_actor(actor.peer)
+        could_publish = target.may_publish_media
         room.set_grants(target, decision.claims.grants, by)
+        if could_publish:
+            room.return_to_audience(target, self.sessions.settings.listed_peers)
+        elif target.may_publish_media and self.sessions.can_list(room, by_moderator=True):
+            room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
         self.send_token(session)
 
@@ -223,10 +233,19 @@ class ModerationService:
             room.messages.retain(event, self.sessions.limits)
         return SendMessageResult(id, at)
 
-    def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
-        """Assign a role to a participant.
+    def delete_messages(self, room: Room, params: DeleteMessages, actor: Principal) -> None:
+        """Delete messages. Raise ProtocolError forbidden if their sender is in the room with a higher role than the actor."""
+        sender = room.find_participant(params.identity)
+        if sender is not None and sender.rank > actor.rank:
+            raise ProtocolError("forbidden", "you cannot delete messages of a higher role than your own", need="role")
+        # A previous owner of the room, whose clock may be ahead, has set the time of some messages.
+        until = max([int(self.wall() * 1000), *(message.at for message in room.messages.retained.messages.values())])
+        room.messages.delete(events.Deletion(params.identity, until, params.id or ""), actor.peer)
 
-        If it is lower than the role in the participant's token, it also applies when the participant joins again. Raise
+    def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
+        """Assign a role to a participant. In a large room, an observer goes back to the audience.
+
+        If the role is lower than the role in the participant's token, it also applies when the participant joins again. Raise
         ProtocolError not_found, forbidden, conflict or limit.
         """
         target = room.participants.get(params.peer)
@@ -246,6 +265,8 @@ class ModerationService:
             self.sessions.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
             room.set_role(target, params.role, by=actor.peer)
+            if params.role == "observer":
+                room.return_to_audience(target, self.sessions.settings.listed_peers)
             if target.session.claims is not None:
                 room.role_revocations.record(target.session.claims, params.role, self.wall())
                 room.mark_changed("")  # the record may change even if the role does not
@@ -292,6 +313,8 @@ class ModerationService:
                 raise ProtocolError("forbidden", RANK_TOO_LOW, need="role")
         in_force = self._store_records(records, actor, room)
         ban_id = next((record.id for record in in_force if record.kind == "ban"), None)
+        if params.delete_messages:
+            self.delete_messages(room, DeleteMessages(identity), actor)
         if target is not None:
             self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)

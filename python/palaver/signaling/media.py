@@ -787,7 +787,9 @@ class MediaEventHandler:
         if label == LOSSY_CHANNEL:
             if is_text:
                 self.on_lossy_message(participant.session, data)
-        elif (handler := self.data_handlers.get(label)) and "data" in participant.media_rights.sends:
+            return
+        rights = MediaRights.of(participant.grants, room.role_in_chat(participant))
+        if (handler := self.data_handlers.get(label)) and "data" in rights.sends:
             handler.received(room, participant, label, data, is_text)
             self.sessions.deliver_all()
 

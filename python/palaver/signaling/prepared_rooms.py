@@ -90,6 +90,7 @@ class PreparedRooms:
             request.ends_at,
             request.empty_s,
             request.listed_peers or None,
+            chat=request.chat,
         )
         return self._put(request.id, plan)
 
@@ -100,7 +101,9 @@ class PreparedRooms:
         have, invalid_params, too_large or unavailable.
         """
         room, prepared = self.sessions.find_room(id), self.get(id)
-        update = UpdateRoom(request.attributes, request.max_peers, request.if_version, request.listed_peers)
+        update = UpdateRoom(
+            request.attributes, request.max_peers, request.if_version, request.listed_peers, request.chat
+        )
         if prepared is None:
             room = self.administration.find_room(id)
             prepared_only = request.lock, request.call, request.opens_at, request.ends_at, request.empty_s
@@ -195,6 +198,7 @@ class PreparedRooms:
             room.plan = plan = prepared.plan
             room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
             room.listed_peers = plan.listed_peers
+            room.chat_rules.mode = plan.chat or "participants"
             room.call = self.streams.kind_of_call(plan.call or room.call)
             self._schedule_end(room)
 
@@ -215,8 +219,11 @@ class PreparedRooms:
             }
             max_peers = None if plan.max_peers == before.max_peers else plan.max_peers or 0
             listed_peers = None if plan.listed_peers == before.listed_peers else plan.listed_peers or 0
+            chat = None if plan.chat == before.chat else plan.chat or "participants"
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self.administration.update_room(room, UpdateRoom(changes, max_peers, None, listed_peers), OPERATOR)
+                self.administration.update_room(
+                    room, UpdateRoom(changes, max_peers, None, listed_peers, chat), OPERATOR
+                )
             if plan.lock != before.lock:
                 self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
@@ -266,6 +273,7 @@ def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> P
         "listed_peers": UNSET if request.listed_peers is None else request.listed_peers or None,
         "lock": lock if lock is UNSET or lock is None else new_lock(lock, plan.lock),
         "call": request.call,
+        "chat": request.chat or UNSET,
         "opens_at": request.opens_at,
         "ends_at": request.ends_at,
         "empty_seconds": request.empty_s,

@@ -182,7 +182,7 @@ class EventEncoder:
         if (details := observed.details) is not None:
             if isinstance(details, RoomProperties):
                 room.attributes, room.max_peers = details.attributes, details.max_peers or None
-                room.listed_peers = details.listed_peers
+                room.listed_peers, room.chat = details.listed_peers, details.chat
             else:
                 setattr(webhook_event, _FIELDS[type(details)], details)
         current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)

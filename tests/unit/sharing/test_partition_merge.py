@@ -457,3 +457,21 @@ def test_partition_merge_does_not_resend_old_messages_that_the_event_log_has_dro
     parted.cluster.advance(1.0)
     assert parted.cluster.owner() == parted.loser, "the room stays where its people are"
     assert messages_to(bob) == []
+
+
+@pytest.mark.parametrize("side", ["here", "there"])
+@pytest.mark.parametrize("heckler", ["heckler here", "heckler there"])
+def test_partition_merge_keeps_the_webinar_decisions_of_either_side(side: str, heckler: str) -> None:
+    parted = Parted("owner here", "owner there", heckler)
+    people = parted.people
+    people["owner here"].call("updateRoom", listedPeers=1, chat="everybody")
+    people[heckler].call("sendMessage", topic="chat", data="before", keep=True)
+    parted.part()
+    people[heckler].call("sendMessage", topic="chat", data="during", keep=True)
+    people[f"owner {side}"].call("deleteMessages", identity=heckler)
+    people[f"owner {side}"].call("setRole", peer=people[heckler].peer, role="observer")
+    people[f"owner {side}"].call("updateRoom", chat="moderators")
+    snapshot = parted.mend()["owner there"]
+    assert (snapshot["room"]["chat"], snapshot.get("messages"), len(snapshot["deletions"])) == ("moderators", None, 1)
+    assert len(people["owner here"].take("messagesDeleted")) == 1
+    assert heckler not in parted.roster()

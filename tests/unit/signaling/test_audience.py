@@ -1,4 +1,4 @@
-"""Rooms with an audience: who is listed, what the unlisted may do, and how events reach them (protocol, "Large rooms")."""
+"""Rooms with an audience: who is listed, what the unlisted may do, and how events reach them (docs/webinars.md)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import pytest
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
-from palaver.rooms.audience import BATCH_SECONDS, MESSAGES_AT_ONCE, MESSAGES_PER_SECOND, SIZE_INTERVAL_SECONDS
+from palaver.rooms.audience import BATCH_SECONDS, SIZE_INTERVAL_SECONDS
+from palaver.rooms.chat_rules import MESSAGES_AT_ONCE, MESSAGES_PER_SECOND
 
 MICROPHONE = {"id": "mic", "transport": "t", "kind": "audio", "source": "microphone"}
 
@@ -202,10 +203,8 @@ def test_audience_shares_one_chat_rate_limit_that_does_not_apply_to_listed_parti
     refused.call("sendMessage", topic="chat", data="a private question", to="moderators")
     for sender in listed, hall.host:
         sender.call("sendMessage", topic="chat", data="hello")
-    hall.advance(1 / MESSAGES_PER_SECOND)
-    refused.call("sendMessage", topic="chat", data="x" * 4000)
     with pytest.raises(Refusal) as refusal:
-        senders[0].call("sendMessage", topic="chat", data="hello")
+        refused.call("sendMessage", topic="chat", data="x" * 4000)
     assert refusal.value.data["afterMs"] == 4000 // MESSAGES_PER_SECOND, "a long message counts as several"
 
 

@@ -152,6 +152,7 @@ REQUESTS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
     "updatePeer of oneself": plainly(name="another"),
     "updatePeer of another": lambda scene: {"peer": scene.tim.peer, "name": "another"},
     "updateRoom": plainly(attributes={"topic": "news"}),
+    "deleteMessages": plainly(identity="tim"),
     "reportAgent": plainly(free=1),
     "lockRoom": plainly(),
     "unlockRoom": plainly(),

@@ -37,6 +37,7 @@ LEFT_BEHIND = {
         "logged_error_times": "are counted anew",
         "report": "comes again within half a second",
         "shown_grants": "are derived from the grants",
+        "chatted_at": "protects packets that this process holds",
         "caught_up_seq": "belongs to a batch of this process",
     },
     WebRtcTransport: {

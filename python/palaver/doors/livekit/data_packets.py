@@ -9,7 +9,8 @@ from __future__ import annotations
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Collection
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from functools import partial
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -22,6 +23,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.rooms import recipients_of
 from palaver.admin.schemas import MessageBody
 from palaver.doors.livekit.agent_sessions import AgentSessions
+from palaver.doors.livekit.audience_chat import AudienceChat
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL, DataTrackRouter
 from palaver.doors.livekit.ids import participant_sid, peer_of
 from palaver.doors.livekit.reliable_data import RELIABLE, Packet, ReliableDelivery
@@ -86,6 +88,7 @@ class DataPacketRouter:
         self._send_message = plane.messages.send_message
         self._administration = plane.administration
         self._agent_sessions = AgentSessions()
+        self._audience_chat = AudienceChat(plane.sessions)
         self._nonces: OrderedDict[int, None] = OrderedDict()
         """Hashes of the recent nonces, each with its room and sender, oldest first."""
         self._is_converting = False
@@ -125,9 +128,16 @@ class DataPacketRouter:
         if kind in ("rpc_ack", "rpc_response") and self.intercept_rpc(participant, packet):
             return
         audience, addressed = room.dispatcher.audience, _recipients(room, packet)
-        if addressed is not room.participants or audience is None or not audience.participants:
+        if room.is_chat_closed_to(participant):  # LiveKit's protocol cannot refuse a packet
+            exempt = (other.peer for other in room.dispatcher.outside_audience() if other.is_exempt_from_closed_chat)
+            addressed = [peer for peer in exempt if peer in addressed]
+        if (
+            addressed is not room.participants
+            or audience is None
+            or not (audience.participants or participant.is_viewer)
+        ):
             audience = None
-        elif participant.is_unlisted and audience.message_delay(participant):
+        elif participant.is_viewer and not self._audience_chat.admit(audience, participant, packet):
             log.debug("a data packet exceeds the budget of a room with an audience", extra={"room": room.id})
             return
         else:
@@ -143,9 +153,9 @@ class DataPacketRouter:
         others = self._send_packet(room, label, peers, packet, participant.peer)
         if (others or audience is not None) and kind == "user" and len(packet.user.payload) <= MAX_DATA:
             topic, to = packet.user.topic or DEFAULT_TOPIC, others if audience is None else None
-            self._convert(participant, SendMessage(topic, data_of(packet.user.payload), to=to, lossy=label == LOSSY))
-        elif audience is not None and participant.is_unlisted:
-            audience.charge_message(participant, len(data))
+            message = SendMessage(topic, data_of(packet.user.payload), to=to, lossy=label == LOSSY)
+            with audience.prepaid() if audience is not None and participant.is_viewer else nullcontext():
+                self._convert(participant, message)
 
     def _is_repeated(self, room: Room, sender: str, nonce: bytes) -> bool:
         """Return whether a sender has used a nonce before, and remember the nonce. Packets without a nonce are never repeats."""
@@ -193,9 +203,21 @@ class DataPacketRouter:
         packet.kind = DataPacket.LOSSY if label == LOSSY else DataPacket.RELIABLE
         data = packet.SerializeToString()
         if label == RELIABLE:
-            return self.delivery.send(room, peers, Packet(data, sender, packet.sequence))
+            return self._send_reliable(room, peers, Packet(data, sender, packet.sequence))
         without_channel = room.media.send_data(label, peers, data, sender=sender)
         return [peer for peer in without_channel if peer not in room.dispatcher.data_clients]
+
+    def _send_reliable(self, room: Room, peers: Collection[str], packet: Packet) -> list[str]:
+        sender, clients = room.participants.get(packet.sender), room.dispatcher.data_clients
+        if sender is not None and room.dispatcher.audience is not None and not clients.keys().isdisjoint(peers):
+            self._audience_chat.introduce(room, sender)
+            if self._audience_chat.hold(sender, len(packet.data), partial(self._send_held, room, peers, packet)):
+                return [peer for peer in peers if peer not in clients]
+        return self.delivery.send(room, peers, packet)
+
+    def _send_held(self, room: Room, peers: Collection[str], packet: Packet) -> None:
+        if not room.has_moved:
+            self.delivery.send(room, peers, packet)
 
     # --- requests of other nodes ---
 

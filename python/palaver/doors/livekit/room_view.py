@@ -57,7 +57,6 @@ DISCONNECT_REASONS: Final[Mapping[tuple[str, MediaLoss | None], DisconnectReason
     ("shutdown", None): DisconnectReason.SERVER_SHUTDOWN,
 }
 """LiveKit's reason, by the reason of a leave and the loss of media before the leave. The rows with None are the defaults."""
-OBSERVER_GRANTS: Final = {"canPublish": False, "canPublishData": False}
 
 
 class RoomView:
@@ -71,6 +70,7 @@ class RoomView:
         """
         self.own_peer = joined.you.peer
         self.grants: Mapping[str, Any] = joined.you.grants
+        self._may_observers_chat = joined.room.chat == "everybody"
         self.participants: dict[str, PeerInfo] = {peer.peer: peer for peer in joined.peers}
         you = joined.you
         self.participants[self.own_peer] = PeerInfo(
@@ -150,10 +150,19 @@ class RoomView:
             version=self.last_version,
             joined_at=participant.joined_at // 1000,
             joined_at_ms=participant.joined_at,
-            permission=permission_of(self.grants if peer == self.own_peer else _effective_grants(participant)),
+            permission=permission_of(self._effective_grants(participant)),
             **client_of(participant.traits),
             **profile_of(participant.attributes),
         )
+
+    def _effective_grants(self, participant: PeerInfo) -> Mapping[str, Any]:
+        if participant.peer == self.own_peer:
+            may_chat = self._may_observers_chat and self.grants.get("canChat")
+            return {**self.grants, "canPublishData": True} if may_chat else self.grants
+        if participant.role != "observer":
+            return participant.grants
+        may_chat = self._may_observers_chat and participant.grants.get("canPublishData", True)
+        return {**participant.grants, "canPublish": False, "canPublishData": may_chat}
 
     def others(self) -> list[ParticipantInfo]:
         return self._describe_all(peer for peer in self.participants if peer != self.own_peer)
@@ -196,7 +205,7 @@ class RoomView:
         for event in missed:
             params = event["params"]
             match event["method"]:
-                case events.PeerLeft.method:
+                case events.PeerLeft.method if not (params.get("unlisted") and params["peer"] in self.participants):
                     yield self.remove_participant(msgspec.convert(params, events.PeerLeft))
                 case events.ActiveSpeakers.method:
                     speakers = msgspec.convert(params, events.ActiveSpeakers)
@@ -233,6 +242,7 @@ class RoomView:
                 participant.role, participant.grants = event.role, event.grants
                 yield self.update([event.peer])
             case events.PeerLeft():
+                self._unseen += event.unlisted
                 yield self.remove_participant(event)
             case events.ProducerAdded() if event.kind != "data":
                 self.tracks[event.id] = Track.of(event)
@@ -270,6 +280,9 @@ class RoomView:
                 self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
                 self.room.max_participants = as_uint32(event.max_peers or 0)
                 yield self.room_update()
+                if self._may_observers_chat != (event.chat == "everybody"):
+                    self._may_observers_chat = not self._may_observers_chat
+                    yield self.update(self.participants)
             case events.AudienceSize():
                 self._unseen = event.size + event.listed - len(self.participants)
                 yield self.room_update()
@@ -348,10 +361,6 @@ def with_metadata(attributes: Mapping[str, str], metadata: str) -> dict[str, str
 def attribute_changes(attributes: Mapping[str, str], metadata: str) -> dict[str, str | None]:
     """Convert a LiveKit update of a participant. Empty attributes are removed, and empty metadata means no change."""
     return {name: value or None for name, value in with_metadata(attributes, metadata).items()}
-
-
-def _effective_grants(participant: PeerInfo) -> Mapping[str, Any]:
-    return {**participant.grants, **OBSERVER_GRANTS} if participant.role == "observer" else participant.grants
 
 
 def permission_of(grants: Mapping[str, Any]) -> ParticipantPermission:

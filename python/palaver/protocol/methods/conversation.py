@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from palaver.protocol.types import AttributeValue, Count, Label, ListedPeers, Name, Params, Result
+from palaver.protocol.types import AttributeValue, ChatSetting, Count, Label, ListedPeers, Name, Params, Result
 
 MAX_DATA: Final = 16 * 1024
 """Maximum size of a message's data as JSON, in bytes."""
@@ -34,6 +34,11 @@ class SendMessageResult(Result):
     at: Annotated[int, Meta(description="Milliseconds since the Unix epoch.")]
 
 
+class DeleteMessages(Params):
+    identity: Annotated[Name, Meta(description="Identity of the sender, who may have left.")]
+    id: Annotated[Name | None, Meta(description="Id of one message. Omitted: all messages of the sender.")] = None
+
+
 class UpdatePeer(Params):
     peer: Annotated[Name | None, Meta(description="Peer id of the participant. Default: your own.")] = None
     name: Label | None = None
@@ -51,3 +56,4 @@ class UpdateRoom(Params):
     max_peers: Annotated[Count | None, Meta(description="Maximum number of participants; 0: the node's limit.")] = None
     if_version: Count | None = None
     listed_peers: ListedPeers = None
+    chat: ChatSetting = None

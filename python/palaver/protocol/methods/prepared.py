@@ -8,7 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom
-from palaver.protocol.types import Attributes, CallKind, Count, ListedPeers, Name, Params
+from palaver.protocol.types import Attributes, CallKind, ChatSetting, Count, ListedPeers, Name, Params
 
 Time = Annotated[float, Meta(ge=0, le=1e11)]
 """Time in seconds since the Unix epoch. The upper limit rejects values that are mistakenly in milliseconds."""
@@ -38,6 +38,7 @@ class PrepareRoom(Params):
     ends_at: EndsAt = None
     empty_s: EmptyS = None
     listed_peers: ListedPeers = None
+    chat: ChatSetting = None
 
 
 class ChangeRoomSettings(UpdateRoom):

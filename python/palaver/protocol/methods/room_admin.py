@@ -54,6 +54,9 @@ class KickUser(Params):
         ]
         | None
     ) = None
+    delete_messages: Annotated[bool, Meta(description="Whether to delete the identity's messages in this room.")] = (
+        False
+    )
 
 
 class KickUserResult(Result):

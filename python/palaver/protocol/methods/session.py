@@ -6,12 +6,13 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from palaver.protocol.events import Message
+from palaver.protocol.events import Deletion, Message
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.producer import CreateProducer, OwnProducerInfo, ProducerInfo
 from palaver.protocol.types import (
     Attributes,
     CallKind,
+    ChatMode,
     ClientTraits,
     Clock,
     Count,
@@ -140,6 +141,7 @@ class RoomProperties(Result, omit_defaults=False):
     audience: Annotated[
         int | UnsetType, Meta(description="Number of unlisted participants, if any. It changes without a new version.")
     ] = UNSET
+    chat: Annotated[ChatMode | UnsetType, Meta(description="Who may send messages. Omitted: `participants`.")] = UNSET
 
 
 class JoinSdpAnswer(Result):
@@ -165,6 +167,7 @@ class JoinResult(Result):
     limits: Annotated[
         dict[str, int], Meta(description="Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`.")
     ] = {}
+    deletions: Annotated[list[Deletion], Meta(description="Recently deleted messages, which you may still show.")] = []
 
 
 class Leave(Params):
@@ -197,6 +200,10 @@ class RoomInfo(Params):
     fields: Annotated[list[Literal["counts", "peers", "producers"]], Meta(max_length=3)] | None = None
     cursor: Name | None = None
     if_version: Count | None = None
+    audience: Annotated[bool, Meta(description="Whether `peers` lists the audience instead. Needs `roomAdmin`.")] = (
+        False
+    )
+    identity: Annotated[Name | None, Meta(description="Identity to which the list is restricted.")] = None
 
 
 class RoomInfoResult(Result):

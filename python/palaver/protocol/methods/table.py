@@ -168,13 +168,17 @@ METHODS: dict[str, Method] = {
         "ConversationHandler", conversation.SendMessage, conversation.SendMessageResult,
         "Send a message to everybody or to some participants.", copied="never",
     ),
+    "deleteMessages": Method(
+        "ConversationHandler", conversation.DeleteMessages, session.Empty,
+        "Delete one message or all messages of a sender.", copied="first",
+    ),
     "updatePeer": Method(
         "ConversationHandler", conversation.UpdatePeer, conversation.UpdatePeerResult,
         "Change your name and attributes, or those of another participant.",
     ),
     "updateRoom": Method(
         "ConversationHandler", conversation.UpdateRoom, room_admin.RoomVersionResult,
-        "Change the attributes or size limit of the room.",
+        "Change the attributes, size limits or chat mode of the room.",
     ),
     "claim": Method(
         "LeaseHandler", lease.ClaimLease, lease.ClaimResult,

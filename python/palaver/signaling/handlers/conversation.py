@@ -12,6 +12,7 @@ from palaver.protocol import events
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import (
+    DeleteMessages,
     SendMessage,
     SendMessageResult,
     UpdatePeer,
@@ -19,8 +20,9 @@ from palaver.protocol.methods.conversation import (
     UpdateRoom,
 )
 from palaver.protocol.methods.room_admin import RoomVersionResult
+from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.webhooks import WebhookMessage
-from palaver.rooms.audience import MESSAGES_PER_SECOND
+from palaver.rooms.chat_rules import MESSAGES_PER_SECOND
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -39,7 +41,7 @@ from palaver.signaling.router import HandlerMethod
 
 @dataclass(eq=False, repr=False)
 class ConversationHandler:
-    """Handler of `sendMessage`, `updatePeer` and `updateRoom`."""
+    """Handler of `sendMessage`, `deleteMessages`, `updatePeer` and `updateRoom`."""
 
     sessions: SessionManager
     administration: ModerationService
@@ -48,22 +50,31 @@ class ConversationHandler:
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
-        return {"sendMessage": self.send, "updatePeer": self.update_peer, "updateRoom": self.update_room}
+        return {
+            "sendMessage": self.send,
+            "deleteMessages": self.delete,
+            "updatePeer": self.update_peer,
+            "updateRoom": self.update_room,
+        }
 
     def send(self, message: Message, params: SendMessage) -> SendMessageResult:
         room, sender = message.room_and_participant
-        require_publishing(sender.grants, sender.role, "data")
+        require_publishing(sender.grants, room.role_in_chat(sender), "data")
         if params.id is not None and (cached := sender.reply_cache.replies(SendMessageResult).get(params.id)):
             return cached
         check_retention(params, is_for_all=params.to is None)
         size = check_data(params.data, message.codec is MSGPACK)
         to = None if params.to is None else _recipients(room, params.to)
+        if room.is_chat_closed_to(sender) and (
+            to is None or not all(room.participants[peer].is_exempt_from_closed_chat for peer in to)
+        ):
+            raise ProtocolError("forbidden", "the chat is closed: you can only write to moderators", need="roomAdmin")
         if to is None:
             _charge_audience_budget(room, sender, size)
         message.work = room.dispatcher.count_outside_audience if params.to == "moderators" else len(params.to or ())
         kind = events.LossyMessage if params.lossy else events.Message
         id = params.id or self.sessions.new_id("m")
-        name = (sender.name or "") if params.keep or sender.is_unlisted else ""
+        name = (sender.name or "") if params.keep or sender.is_viewer else ""
         event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self.wall() * 1000), name)
         # A notification gets no reply, so a client never has to repeat it to get one.
         is_fire_and_forget = params.lossy and message.id is UNSET
@@ -76,6 +87,11 @@ class ConversationHandler:
         if not params.lossy:
             self._observe(room, sender, event, size, to)
         return result
+
+    def delete(self, message: Message, params: DeleteMessages) -> Empty:
+        room, actor = caller_as_moderator(message)
+        self.administration.delete_messages(room, params, actor)
+        return EMPTY
 
     def _observe(
         self, room: Room, sender: Participant, event: events.Message, size: int, to: frozenset[str] | None
@@ -108,8 +124,8 @@ def _charge_audience_budget(room: Room, sender: Participant, size: int) -> None:
     audience = room.dispatcher.audience
     if audience is None:
         return
-    if delay := audience.message_delay(sender):
-        rule = f"a room with an audience carries {MESSAGES_PER_SECOND} messages a second to everybody"
+    if delay := audience.message_delay(sender, size):
+        rule = f"a room with an audience carries {MESSAGES_PER_SECOND} messages a second, shared among its senders"
         raise ProtocolError("rate_limited", rule, after_ms=math.ceil(delay * 1000))
     audience.charge_message(sender, size)
 

@@ -43,7 +43,13 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
-from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
+from palaver.signaling.admission import (
+    attributes_size,
+    check_attributes,
+    may_update_itself,
+    require_grant,
+    require_moderator,
+)
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, retry_at_media_nodes
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
@@ -539,6 +545,7 @@ class SessionHandler:
             resumed=False,
             nodes=self._other_nodes(message),
             messages=[*room.messages.retained.messages.values()],
+            deletions=room.chat_rules.deletions,
             data_channels=self.streams.supports_data_channels(room),
             limits={
                 "consumers": limits.consumers_per_peer,
@@ -585,17 +592,21 @@ class SessionHandler:
         room, viewer = message.session.room, message.session.participant
         if room is None or params.room not in (None, room.id):
             room, viewer = self._find_other_room(message, params.room), None
-        if params.if_version == room.version:
+        if params.audience:
+            require_moderator("observer" if viewer is None else viewer.role)
+        elif params.if_version == room.version:  # the audience changes without a new version
             return NotModifiedResult(True)
         message.work = _snapshot_size(room)
         fields = params.fields or ["counts", "peers", "producers"]
         result = RoomInfoResult(room.head, room.version)
-        present = [*room.dispatcher.listed.values()]
+        present = _select_participants(room, params)
         start = _page_start(params.cursor)
-        page = present[start : start + PAGE]
+        page = [participant for participant in present[start : start + PAGE] if not participant.hidden]
+        if params.audience:
+            message.work += len(page)
         if "counts" in fields:
             producers = sum(_may_list(viewer, producer) for producer in room.media.producers)
-            result.counts = {"peers": len(present), "producers": producers}
+            result.counts = {"peers": len(room.dispatcher.listed), "producers": producers}
         if "peers" in fields:
             result.peers = [participant.info for participant in page]
         if "producers" in fields:
@@ -653,6 +664,16 @@ def _locked(lock: RoomLock) -> ProtocolError:
 def _may_list(viewer: Participant | None, producer: Producer) -> bool:
     """Return whether roomInfo may list a producer for `viewer`. None stands for a caller outside the room."""
     return producer.allow is None if viewer is None else producer.is_visible_to(viewer.identity)
+
+
+def _select_participants(room: Room, params: RoomInfo) -> list[Participant]:
+    """Return the participants of all pages of a roomInfo. The audience includes hidden participants."""
+    audience = {} if room.dispatcher.audience is None else room.dispatcher.audience.participants
+    group = audience if params.audience else room.dispatcher.listed
+    if params.identity is None:
+        return [*group.values()]
+    peer = room.peer_of.get(params.identity, "")
+    return [group[peer]] if peer in group else []
 
 
 def _page_start(cursor: str | None) -> int:
