@@ -27,6 +27,7 @@ const MOVED = {
 const INLINED = {
   "palaver": ["happy-eyeballs", "heartbeat", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
   "palaver-call": ["stats"],
+  "palaver-media-node": ["subscriptions"],
 };
 
 const compile = (...options) => execFileSync("tsc", options, { stdio: "inherit", shell: process.platform === "win32" });
@@ -41,7 +42,7 @@ if (process.argv[2] === "served") {
   compile("--emitDeclarationOnly", "--outDir", "dist/cjs");
   compile(...code, "--removeComments");
   for (const [importer, parts] of Object.entries(INLINED)) await inline(`${importer}.js`, parts.map((part) => `palaver-${part}.js`));
-  await minify("dist", readdirSync("dist"), { lineLimit: 2000 });
+  await minify("dist", readdirSync("dist"), { lineLimit: 4000 });
   compile(...code, "--removeComments", ...commonjs, "--outDir", "dist/cjs");
   writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
   // Types are emitted once, for CommonJS, because ES modules may import CommonJS types but not the reverse.

@@ -39,6 +39,8 @@ export function setUpAccessControls(client, guests) {
     const { room, you } = client;
     const mode = room?.locked === true ? (room.lock ?? "closed") : room?.locked || "open";
     for (const choice of $("door").elements) if (choice.value === mode) choice.checked = true;
+    $("locked").hidden = mode === "open";
+    $("locked").title = translate(ANNOUNCEMENTS[mode]);
     $("waiting").hidden = guests.list.length === 0 || !isModerator(you);
     $("knocks").replaceChildren(...guests.list.map(({ identity, name }) => make("li", {},
       make("b", { className: "name" }, isolated(name)),

@@ -3,19 +3,32 @@
 
 import { $, make } from "./demo-dom.js";
 import { withText, translate, currentLanguage } from "./demo-language.js";
+import { actionMenu, actionsForIdentity } from "./demo-moderation.js";
 import { announce, tryAction } from "./demo-notice.js";
+import { isModerator, mayChat } from "./demo-roles.js";
 import { isolated } from "./isolated.js";
 import { LINK } from "./palaver-chat.js";
 
+/** @typedef {import("./palaver-chat.js").ChatMessage} ChatMessage */
+/** @typedef {import("./palaver.js").Palaver} Palaver */
+
 let unread = 0;
+/** @type {WeakMap<ChatMessage, HTMLElement>} */ const items = new WeakMap();
 
 /** Split a text into strings and link elements for its URLs. @param {string} text @returns {(string | Node)[]} */
 const withLinks = (text) =>
   text.split(LINK).map((part, n) => (n % 2 ? make("a", { href: part, target: "_blank", rel: "noopener noreferrer" }, part) : part));
 
-/** @param {import("./palaver-chat.js").Chat} chat */
-export function setUpChat(chat) {
-  chat.on("message", showMessage);
+/** @param {import("./palaver-chat.js").Chat} chat @param {Palaver} client */
+export function setUpChat(chat, client) {
+  chat.on("message", (message) => {
+    showMessage(client, message);
+    while ($("messages").childElementCount > chat.messages.length) $("messages").firstChild.remove();
+  });
+  chat.on("deleted", removeMessages);
+  client.on("changed", () => drawPermissions(client));
+  for (const choice of $("chat-mode").elements)
+    choice.onchange = () => tryAction(() => client.call("updateRoom", { chat: choice.value })).then(() => drawPermissions(client));
   $("messages").replaceChildren();
   $("say").onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
@@ -37,15 +50,39 @@ async function send(chat, text) {
   }
 }
 
-/** @param {import("./palaver-chat.js").ChatMessage} message */
-function showMessage({ name, text, at, isYou }) {
+/** @param {Palaver} client */
+function drawPermissions(client) {
+  $("chat-closed").hidden = mayChat(client);
+  $("say").hidden = $("react").disabled = !mayChat(client);
+  $("messages").classList.toggle("moderated", isModerator(client.you));
+  for (const choice of $("chat-mode").elements) choice.checked = choice.value === (client.room?.chat ?? "participants");
+}
+
+/** @param {ChatMessage[]} messages */
+function removeMessages(messages) {
+  const unreadItems = unread ? [...$("messages").children].slice(-unread) : [];
+  for (const message of messages) items.get(message)?.remove();
+  setUnread(unreadItems.filter(({ isConnected }) => isConnected).length);
+}
+
+/** @param {Palaver} client @param {ChatMessage} message */
+function showMessage(client, message) {
+  const { id, identity, name, text, at, isYou } = message;
+  const [manageButton, actions] = actionMenu(name, async () => [
+    { label: translate("moderate.deleteMessage"), run: () => client.call("deleteMessages", { identity, id }) },
+    ...(await actionsForIdentity(client, identity)),
+  ]);
   const item = make("li", {},
+    manageButton,
     isYou ? withText(make("b"), "chat.you") : make("b", {}, isolated(name)),
     make("time", {}, new Date(at).toLocaleTimeString(currentLanguage(), { hour: "2-digit", minute: "2-digit" })),
     make("p", {}, ...withLinks(text)),
+    actions,
   );
+  items.set(message, item);
   $("messages").append(item);
-  item.scrollIntoView({ block: "end" });
+  // A busy chat must not move an open menu away from the pointer.
+  if (isYou || !$("messages").querySelector(".actions:not([hidden])")) item.scrollIntoView({ block: "end" });
   if (!$("chat").hidden || isYou) return;
   setUnread(unread + 1);
   announce(translate("chat.writes", { name }));

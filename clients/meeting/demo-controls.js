@@ -5,6 +5,7 @@ import { $, showTrack } from "./demo-dom.js";
 import { translate } from "./demo-language.js";
 import { tryAction } from "./demo-notice.js";
 import { isEnabled } from "./demo-preferences.js";
+import { isWebinar } from "./demo-roles.js";
 import { canShareScreen } from "./palaver-device-publisher.js";
 import { DEVICES } from "./palaver-devices.js";
 
@@ -35,6 +36,7 @@ export function setUpControls(call, publisher) {
   $("leave").onclick = () => client.leave();
   call.on("state", ({ participants: [you] }) => {
     if (you) drawButtons(you);
+    for (const source of [...DEVICES, "screen"]) $(source).disabled = you?.role === "observer" && isWebinar(client);
     drawSharedScreen(you?.tracks ?? {});
   });
 }

@@ -26,13 +26,14 @@ export function setUpInvitations(current) {
 /** Show an invitation link in the dialog. Reuse a matching invitation of this moderator, or create one. */
 async function show() {
   const knock = $("invite-knock").checked;
+  const guestRole = $("invite-viewers").checked ? "observer" : "participant";
   draw(null, "");
   try {
     const { invitations } = await client.call("listInvitations");
     const isReusable = (/** @type {Invitation} */ { by, role, uses, name, until = Infinity, ...rest }) =>
-      by === client.you?.identity && role === "participant" && !uses && !name && Boolean(rest.knock) === knock &&
+      by === client.you?.identity && role === guestRole && !uses && !name && Boolean(rest.knock) === knock &&
       Number(until) > Date.now() / 1000 + MIN_LIFETIME_SECONDS;
-    draw(invitations.find(isReusable) ?? (await client.call("createInvitation", { knock, key: crypto.randomUUID?.() })));
+    draw(invitations.find(isReusable) ?? (await client.call("createInvitation", { knock, role: guestRole, key: crypto.randomUUID?.() })));
   } catch (error) {
     draw(null, explain(error));
   }
@@ -71,6 +72,6 @@ $("invite-button").onclick = $("alone-invite").onclick = () => {
   $("invite").showModal();
   void show();
 };
-$("invite-knock").onchange = show;
+$("invite-knock").onchange = $("invite-viewers").onchange = show;
 $("invite-copy").onclick = copy;
 $("invite-revoke").onclick = revoke;

@@ -16,6 +16,7 @@ import { PictureInPicture } from "./demo-picture-in-picture.js";
 import { QualityMonitor } from "./demo-quality.js";
 import { setUpReactions } from "./demo-reactions.js";
 import { setUpRecording } from "./demo-recording.js";
+import { isWebinar } from "./demo-roles.js";
 import { playNotification } from "./demo-sounds.js";
 import { Stage } from "./demo-stage.js";
 import { explain } from "./demo-words.js";
@@ -35,7 +36,7 @@ export class MeetingController extends CallController {
     super({ ...options, videos: "shown" }, devices, client);
     this.preferredKind = options.call ?? undefined;
     setUpAccessControls(client, this.guests);
-    setUpChat(this.chat);
+    setUpChat(this.chat, client);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("youMoved", ({ room }) => showNotice(translate("notice.moved", { room })));
     client.on("state", ({ state }) => this.#showState(state));
@@ -73,8 +74,20 @@ export class MeetingController extends CallController {
     call.on("problem", ({ error }) => showProblem(call, error));
     setUpInvitations(client);
     const onlyWatches = () => client.you?.grants.canPublish === false || client.you?.role === "observer";
-    if (onlyWatches()) showNotice(translate("notice.onlyWatching"), { isRelevant: onlyWatches });
+    if (onlyWatches())
+      showNotice(translate(isWebinar(client) ? "notice.inAudience" : "notice.onlyWatching"), { topic: "stage", isRelevant: onlyWatches });
     else if (DEVICES.some((source) => this.devices.wanted.has(source) && !this.maySend(source))) showNotice(translate("reason.forbidden"));
+    let wasWatching = onlyWatches();
+    call.listen({
+      youRole: () => {
+        if (wasWatching === onlyWatches()) return;
+        wasWatching = onlyWatches();
+        if (wasWatching) return showNotice(translate("notice.inAudience"), { topic: "stage", isRelevant: onlyWatches });
+        if (!this.maySend("microphone")) return;
+        const action = { label: translate("asked.open"), run: () => void publisher.toggle("microphone") };
+        showNotice(translate("notice.maySpeak"), { topic: "stage", action, isRelevant: () => !call.local.has("microphone") });
+      },
+    });
   }
 
   /** @param {string} state */
@@ -122,8 +135,9 @@ function setUpActivityNotices(call) {
     people = new Map(participants.map(({ peer, name, attributes }) => [peer, { name, hand: Boolean(attributes.hand) }]));
   });
   call.listen({
-    peerJoined: ({ peer, identity, name }) => peer !== client.you?.peer && notify("joined", name || identity),
-    peerLeft: ({ peer }) => notify("left", people.get(peer)?.name),
+    // With an audience, a join is mostly a viewer who becomes listed.
+    peerJoined: ({ peer, identity, name }) => peer !== client.you?.peer && !client.room?.audience && notify("joined", name || identity),
+    peerLeft: ({ peer, unlisted }) => !unlisted && notify("left", people.get(peer)?.name),
     peerUpdated: ({ peer, attributes }) => {
       const known = people.get(peer);
       if (attributes?.hand && !known?.hand && peer !== client.you?.peer) notify("hand", known?.name);

@@ -3,20 +3,16 @@
 
 import { $, make } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
+import { actionButtons, actionMenu, actionsFor, actionsForIdentity, listAudience } from "./demo-moderation.js";
 import { tryAction } from "./demo-notice.js";
-import { compareRanks, isModerator, roleName } from "./demo-roles.js";
+import { isModerator, roleName } from "./demo-roles.js";
 import { avatar, nameOf, ParticipantViews } from "./demo-tile.js";
-import { DEVICES } from "./palaver-devices.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./palaver.js").Palaver} Palaver */
-/** @typedef {{label: string, run: () => Promise<any>}} Action */
+/** @typedef {import("./demo-moderation.js").Action} Action */
 
 const QUALITY_LABELS = /** @type {const} */ ({ good: "people.goodLine", weak: "people.weakLine", bad: "people.badLine" });
-const DEVICE_ACTION_LABELS = /** @type {const} */ ({
-  microphone: { mute: "moderate.mute", unmute: "moderate.askMicrophone" },
-  camera: { mute: "moderate.cameraOff", unmute: "moderate.askCamera" },
-});
 
 /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} qualityMonitor */
 export function setUpPeopleList(call, qualityMonitor) {
@@ -26,6 +22,8 @@ export function setUpPeopleList(call, qualityMonitor) {
   $("roll").replaceChildren();
   $("mute-all").onclick = () => tryAction(() => client.call("mute", all));
   $("unmute-all").onclick = () => tryAction(() => client.call("unmute", all));
+  $("viewers").open = false;
+  $("viewers").ontoggle = () => ($("viewers").open ? tryAction(() => showViewers(client)) : $("viewer-list").replaceChildren());
   call.on("state", () => {
     const { participants, audience } = call.state;
     const [you] = participants;
@@ -41,8 +39,20 @@ export function setUpPeopleList(call, qualityMonitor) {
     $("people-button").setAttribute("aria-label", audience ? `${count}. ${inAudience}` : count);
     $("audience").textContent = inAudience;
     $("audience").hidden = !audience;
+    $("viewers").hidden = !audience || !isModerator(you);
     $("moderation").hidden = !isModerator(you);
   });
+}
+
+/** Load a page of the audience into its list. No events keep the list current. @param {Palaver} client @param {string} [after] cursor */
+async function showViewers(client, after) {
+  $("more-viewers").hidden = true;
+  const { peers, cursor } = await listAudience(client, after ? { cursor: after } : {});
+  if (!after) $("viewer-list").replaceChildren();
+  $("viewer-list").append(...(peers ?? []).map(({ identity, name = identity }) =>
+    make("li", {}, make("span", { className: "who name" }, name), ...actionMenu(name, () => actionsForIdentity(client, identity)))));
+  $("more-viewers").hidden = !cursor;
+  $("more-viewers").onclick = () => tryAction(() => showViewers(client, cursor ?? undefined));
 }
 
 /** Row of one participant in the list. The buttons are replaced only when their labels change, so that they keep the focus. */
@@ -85,8 +95,7 @@ class ParticipantRow {
     if (labels === this.#labels) return;
     this.#labels = labels;
     const hadFocus = this.#actions.contains(document.activeElement);
-    this.#actions.replaceChildren(...actions.map(({ label, run }) =>
-      make("button", { type: "button", textContent: label, onclick: () => tryAction(run) })));
+    this.#actions.replaceChildren(...actionButtons(actions));
     if (hadFocus) this.#manageButton.focus();
   }
 }
@@ -99,49 +108,3 @@ const statusOf = ({ role, attributes, on, suspended }, quality) => [
   on.screen && translate("people.sharing"),
   quality,
 ].filter(Boolean).join(" · ");
-
-/** Return the actions that your role allows on a participant.
- * @param {Palaver} client @param {Participant} you @param {Participant} who @returns {Action[]} */
-function actionsFor(client, you, who) {
-  if (!isModerator(you) || who.isYou) return [];
-  const { peer } = who;
-  const actions = DEVICES.flatMap((source) => deviceActions(client, who, source));
-  if (who.on.screen) actions.push({ label: translate("moderate.endScreen"), run: () => endScreen(client, peer) });
-  if (compareRanks(you, who) < 0) return actions;
-  if (who.attributes.hand)
-    actions.push({ label: translate("moderate.lowerHand"), run: () => client.call("updatePeer", { peer, attributes: { hand: null } }) });
-  if (compareRanks(you, who) === 0) return actions;
-  const setRole = (/** @type {"participant"|"moderator"} */ role) => () => client.call("setRole", { peer, role });
-  if (who.role === "moderator") actions.push({ label: translate("moderate.makeGuest"), run: setRole("participant") });
-  else if (who.role !== "owner") actions.push({ label: translate("moderate.makeModerator"), run: setRole("moderator") });
-  actions.push({ label: translate("moderate.remove"), run: () => confirmRemoval(client, who) });
-  return actions;
-}
-
-/** @param {Palaver} client @param {Participant} who @param {"microphone"|"camera"} source @returns {Action[]} */
-function deviceActions(client, { peer, on }, source) {
-  const target = { peer, source };
-  const labels = DEVICE_ACTION_LABELS[source];
-  if (on[source]) return [{ label: translate(labels.mute), run: () => client.call("mute", { target }) }];
-  const hasProducer = [...client.producers.values()].some((producer) => producer.peer === peer && producer.source === source);
-  return hasProducer ? [{ label: translate(labels.unmute), run: () => client.call("unmute", { target }) }] : [];
-}
-
-/** @param {Palaver} client @param {string} peer */
-async function endScreen(client, peer) {
-  const producers = [...client.producers.values()].filter((producer) => producer.peer === peer && producer.source.startsWith("screen"));
-  await Promise.all(producers.map(({ id }) => client.call("closeProducer", { id })));
-}
-
-/** Remove a participant after a confirmation, optionally with a ban for a day. @param {Palaver} client @param {Participant} who */
-async function confirmRemoval(client, { peer, name }) {
-  const dialog = $("remove");
-  $("remove-title").textContent = translate("remove.title", { name });
-  $("remove-for-today").checked = false;
-  dialog.returnValue = "";
-  dialog.showModal();
-  await new Promise((closed) => dialog.addEventListener("close", closed, { once: true }));
-  if (dialog.returnValue !== "remove") return;
-  const ban = $("remove-for-today").checked ? { ban: { scope: /** @type {const} */ ("room"), ttlS: 86_400 } } : {};
-  await client.call("kickUser", { peer, ...ban });
-}

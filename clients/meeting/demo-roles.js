@@ -1,7 +1,7 @@
 // @ts-check
 /** Permissions by role, as the node applies them (protocol § 5), so that the page offers no action that would be refused. */
 
-/** @typedef {import("./palaver-call-state.js").Participant} Participant */
+/** @typedef {import("./palaver.js").Palaver} Palaver */
 
 import { isTextKey, translate } from "./demo-language.js";
 
@@ -19,5 +19,14 @@ export function roleName(role) {
 export const isModerator = (you) => rank(you?.role ?? "") >= rank("moderator");
 
 /** Return the rank of `you` minus the rank of `who`. Changing attributes needs at least 0; changing the role or removing needs more.
- * @param {Participant} you @param {Participant} who */
+ * @param {{role: string}} you @param {{role: string}} who */
 export const compareRanks = (you, who) => rank(you.role) - rank(who.role);
+
+/** @param {Palaver} client */
+export const isWebinar = ({ room }) => Boolean(room?.audience || room?.listedPeers || room?.chat === "everybody");
+
+/** Return whether you may send messages to everybody. @param {Palaver} client */
+export function mayChat({ you, room }) {
+  if (you?.role === "observer") return room?.chat === "everybody" && you.grants.canChat === true;
+  return you?.grants.canPublishData !== false && (room?.chat !== "moderators" || isModerator(you));
+}

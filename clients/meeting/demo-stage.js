@@ -5,6 +5,7 @@ import { $ } from "./demo-dom.js";
 import { translate } from "./demo-language.js";
 import { gridCapacity, tileToEnlarge, layoutOf } from "./demo-layout.js";
 import { showNotice, dropStaleNotices, hasNotice } from "./demo-notice.js";
+import { isWebinar } from "./demo-roles.js";
 import { ScreenTile, CameraTile, ParticipantViews } from "./demo-tile.js";
 import { splitByCamera } from "./palaver-call-controller.js";
 import { onGesture } from "./palaver-playback.js";
@@ -35,7 +36,9 @@ export class Stage {
 
   draw() {
     const { participants, speakers } = this.call.state;
-    const cameras = participants.flatMap(splitByCamera);
+    // Viewers of a webinar take no space from its speakers.
+    const onStage = isWebinar(this.call.client) ? participants.filter(({ role }) => role !== "observer") : participants;
+    const cameras = (onStage.length > 0 ? onStage : participants).flatMap(splitByCamera);
     this.#tiles.draw(cameras, (tile, who) => {
       const isFaded = !who.isYou && (who.suspended || isBroken(who));
       if (tile.draw(who, noteOf(who, this.call.kind), isFaded, this.qualityMonitor.qualityOf(who))) this.#playVideo(tile.video);

@@ -44,7 +44,7 @@ async def test_a_moderator_can_mute_ask_to_unmute_promote_and_remove_a_participa
     await expect(row(ben, "ben")).to_contain_text("Moderator")
     await expect(ben.page.locator("#moderation")).to_be_visible()
     await press("Remove…")
-    await olga.page.get_by_label("not come back").check()
+    await olga.page.get_by_label("Ban them").check()
     await olga.page.get_by_role("button", name="Remove", exact=True).click()
     await expect(ben.page.locator("#problem")).to_contain_text("You are banned")
     await olga.wait_until_connected(1)
@@ -60,7 +60,7 @@ async def test_meeting_page_opened_without_a_token_asks_for_one_and_validates_th
     await anna.wait_until_connected(1)
     ben = await meeting.open(f"{node.http}/#room=garden&mode=p2p", "ben")
     await expect(ben.page.locator("#summary")).to_contain_text("garden")
-    for pasted, told in ("nonsense", "This is no join link."), (ben.page.url, "only shows the way"):
+    for pasted, told in ("nonsense", "This is not a join link."), (ben.page.url, "only shows the way"):
         await ben.page.fill("#token", pasted)
         await ben.click("join")
         await expect(ben.page.locator("#problem")).to_contain_text(told)

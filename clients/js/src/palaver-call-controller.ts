@@ -77,7 +77,7 @@ export class CallController extends Emitter<CallControllerEvents> {
     this.chat = new Chat(client);
     this.guests = new WaitingGuests(client);
     this.view = { ...INITIAL_VIEW, options: devices.options };
-    this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+    for (const change of ["message", "deleted"] as const) this.chat.on(change, () => this.#update({ messages: this.chat.messages }));
     this.guests.on("change", (guests) => this.#update({ guests }));
     this.#cleanups = [
       devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),

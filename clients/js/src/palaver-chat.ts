@@ -22,9 +22,12 @@ export interface ChatMessage {
   isYou: boolean;
 }
 
-/** Chat of one client. Emits `message` for each message, including your own and those from before you joined. */
-export class Chat extends Emitter<{ message: ChatMessage }> {
-  /** All messages, the oldest first. Each new message replaces the array. */
+/**
+ * Chat of one client. Emits `message` for each message, including your own and those from before you joined, and `deleted` with the
+ * messages that a moderator has deleted.
+ */
+export class Chat extends Emitter<{ message: ChatMessage; deleted: ChatMessage[] }> {
+  /** All messages, the oldest first. Each change replaces the array. */
   messages: readonly ChatMessage[] = [];
   readonly #client: Palaver;
 
@@ -34,6 +37,13 @@ export class Chat extends Emitter<{ message: ChatMessage }> {
     this.#client = client;
     client.on("message", ({ topic, id, from, identity, data, at, name }) => {
       if (topic === TOPIC) this.#add(id, from, identity, data, at, name);
+    });
+    client.on("messagesDeleted", ({ identity, until, id }) => {
+      const isDeleted = (message: ChatMessage) => message.identity === identity && message.at <= until && (!id || message.id === id);
+      const deleted = this.messages.filter(isDeleted);
+      if (deleted.length === 0) return;
+      this.messages = this.messages.filter((message) => !isDeleted(message));
+      this.emit("deleted", deleted);
     });
   }
 

@@ -496,6 +496,7 @@ class ChatPanel {
   }
 
   draw(messages: readonly ChatMessage[], isOpen: boolean): void {
+    if (messages !== this.#drawn) this.#dropDeleted(messages);
     if (isOpen) this.#lastRead = messages.at(-1)?.id ?? this.#lastRead;
     const lastRead = messages.findIndex(({ id }) => id === this.#lastRead);
     this.unread = messages.slice(lastRead + 1).filter(({ isYou }) => !isYou).length;
@@ -509,6 +510,16 @@ class ChatPanel {
     while (this.#list.children.length > messages.length) this.#list.firstChild?.remove();
     this.#drawn = messages;
     if (added.at(-1)?.isYou) this.#log.scrollTop = 0; // the end, because the log is laid out in reverse
+  }
+
+  /** Clear the list if a moderator has deleted some of the drawn messages, and keep the position of the last read message. */
+  #dropDeleted(messages: readonly ChatMessage[]): void {
+    const kept = new Set(messages);
+    if (messages.length >= this.#drawn.length && this.#drawn.slice(1).every((message) => kept.has(message))) return;
+    const read = this.#drawn.slice(0, this.#drawn.findIndex(({ id }) => id === this.#lastRead) + 1);
+    this.#lastRead = read.filter((message) => kept.has(message)).at(-1)?.id ?? "";
+    this.#drawn = [];
+    this.#list.replaceChildren();
   }
 }
 

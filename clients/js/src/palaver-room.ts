@@ -1,6 +1,6 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 
-import type { Events, JoinResult, Lease, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
+import type { Deletion, Events, JoinResult, Lease, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
@@ -103,7 +103,8 @@ export class Room {
       const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
       const maxPeers = (params.maxPeers ?? this.details.maxPeers) || undefined; // 0 removes the limit
       const listedPeers = (params.listedPeers ?? this.details.listedPeers) || undefined;
-      this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers });
+      const chat = params.chat ?? this.details.chat;
+      this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers, chat });
     } else if (method === "mute" || method === "unmute") this.#applyMute(params.target, method === "mute");
     else if (method === "pauseProducer" || method === "resumeProducer") {
       const producer = this.producers.get(params.id);
@@ -121,7 +122,8 @@ export class Room {
    */
   acceptsMessage(to: readonly string[] | string | null | undefined): boolean {
     const hasReceiver = !to || to === "moderators" || [...to].some((peer) => this.peers.has(peer) || peer === this.you?.peer);
-    return hasReceiver && this.you?.grants["canPublishData"] !== false;
+    const isOpen = this.details?.chat !== "moderators" || this.you?.grants["roomAdmin"] === true;
+    return hasReceiver && isOpen && this.you?.grants["canPublishData"] !== false;
   }
 
   /**
@@ -148,6 +150,7 @@ export class Room {
     const producer = this.producers.get(params.id);
     const sender = this.peers.get(params.from);
     if (type === "message") return this.#recordMessage(params.id);
+    else if (type === "messagesDeleted") this.#recordDeletion(params);
     else if (type === "peerJoined" && !isYou) this.peers.set(params.peer, peerOf(params));
     else if (type === "peerLeft") this.peers.delete(params.peer);
     else if (type === "peerSuspended" && peer) peer.suspended = true;
@@ -159,10 +162,12 @@ export class Room {
     else if (type === "peerUpdated" && (peer ?? isYou))
       Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
     else if (type === "roomUpdated" && this.details)
-      Object.assign(this.details, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers, listedPeers: params.listedPeers });
+      Object.assign(this.details, {
+        attributes: params.attributes ?? {}, maxPeers: params.maxPeers, listedPeers: params.listedPeers, chat: params.chat,
+      });
     else if (type === "audienceSize" && this.details) {
       this.details.audience = params.size;
-      if (this.you?.unlisted && params.listed > this.peers.size) this.you.unlisted = false;
+      if (this.you && !this.you.grants["hidden"]) this.you.unlisted = params.listed <= this.peers.size;
     } else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
     else if (type === "producerClosed") (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
     else if (type === "producerUpdated" && producer) producer.metadata = params.metadata ?? "";
@@ -194,6 +199,8 @@ export class Room {
       for (const id of own)
         if (!this.#ownProducers.has(id)) events.push(["producerClosed", { id, peer: reply.you.peer, reason: "missed" }]);
     events.push(...this.#membershipChanges(peers, producers), ...this.leases.replace(reply.room.leases), ...this.#propertyChanges(before));
+    for (const deletion of reply.deletions ?? [])
+      if (this.#recordDeletion(deletion) && before.size) events.push(["messagesDeleted", { ...deletion, by: "hidden" }]);
     for (const message of reply.messages ?? []) if (this.#recordMessage(message.id)) events.push(["message", message]);
     return events;
   }
@@ -206,15 +213,20 @@ export class Room {
     return true;
   }
 
+  /** Remember a deletion among the message ids, which contain no line breaks. Return false if the deletion was received before. */
+  #recordDeletion(deletion: Deletion): boolean {
+    return this.#recordMessage(`${deletion.identity}\n${deletion.until}\n${deletion.id}`);
+  }
+
   /** Express the current roles, names, attributes, lock, recording and audience as events, keyed by event name and peer id for comparison. */
   #propertyEvents(): Map<string, RoomEvent> {
     const { you, details } = this;
     if (!you || !details) return new Map();
-    const { attributes, maxPeers, listedPeers, audience, locked, lock, recorded } = details;
+    const { attributes, maxPeers, listedPeers, chat = "participants", audience, locked, lock, recorded } = details;
     const by = "hidden"; // a snapshot does not say who made the change
     const events: RoomEvent[] = [
       ["youRole", { role: you.role, grants: you.grants, by }],
-      ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), ...(listedPeers && { listedPeers }), by }],
+      ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), ...(listedPeers && { listedPeers }), ...(chat !== "participants" && { chat }), by }],
       ["audienceSize", { size: audience ?? 0, listed: this.peers.size + (you.unlisted ? 0 : 1) }],
       locked ? ["roomLocked", { mode: lock ?? "closed", by }] : ["roomUnlocked", { by }],
       [recorded ? "recordingStarted" : "recordingEnded", {}],

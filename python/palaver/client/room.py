@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -115,6 +116,8 @@ class Room:
         """Pairs of a peer id and a track source, such as "camera", for which that peer has ever created a producer."""
         self._message_ids: dict[str, None] = {}
         """Ids of the last messages, used as an ordered set."""
+        self._deletions = deque[dict[str, Any]](reply.get("deletions", ()), MAX_MESSAGE_IDS)
+        """Deletions of messages that need no further event."""
         self.leases = Leases()
         self._set_room_state(reply)
         self._set_members(reply)
@@ -133,6 +136,8 @@ class Room:
         self.listed_peers: int | None = room.get("listedPeers")
         self.audience: int = room.get("audience", 0)
         """Number of participants who are counted and not listed in `peers`. May include this client."""
+        self.chat: str = room.get("chat", "participants")
+        """Who may send messages: everybody, participants (all except observers) or moderators."""
         self.call: str = room.get("call", "node")
         """Kind of call: through the media node (node) or peer-to-peer (p2p)."""
         self.recorded: bool = room.get("recorded", False)
@@ -162,6 +167,8 @@ class Room:
         self._set_members(reply)
         self.own = _own_producers(reply)
         closed = own - self.own if reply.get("resumed") and "producers" in reply["you"] else set()
+        deletions = [deletion for deletion in reply.get("deletions", ()) if deletion not in self._deletions]
+        self._deletions.extend(deletions)
         size = {"size": self.audience, "listed": len(self.peers) + (not reply["you"].get("unlisted"))}
         return [
             *(Event("producerClosed", {"id": id, "peer": self.you.id, "reason": "missed"}) for id in closed),
@@ -169,6 +176,7 @@ class Room:
             *self.leases.replace(reply["room"].get("leases", {})),
             *self._state_changes(before),
             *([] if self.audience == audience else [Event("audienceSize", size)]),
+            *(Event("messagesDeleted", {**deletion, "by": "hidden"}) for deletion in deletions),
             *self.news(reply),
         ]
 
@@ -188,6 +196,8 @@ class Room:
             room["maxPeers"] = self.max_peers
         if self.listed_peers is not None:
             room["listedPeers"] = self.listed_peers
+        if self.chat != "participants":
+            room["chat"] = self.chat
         lock_event, lock_params = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})
         events = {
             ("youRole", OWN_PEER): {"role": self.you.role, "grants": self.grants},
@@ -266,6 +276,7 @@ class Room:
                     self.max_peers = params["maxPeers"] or None  # 0 removes the limit
                 if params.get("listedPeers") is not None:
                     self.listed_peers = params["listedPeers"] or None
+                self.chat = params.get("chat") or self.chat
             case "mute" | "unmute" if params["target"] != "self":
                 self._apply_mute(params["target"], is_muted=method == "mute")
             case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
@@ -312,7 +323,8 @@ class Room:
         A message that will be refused must use the WebSocket, because a data channel has no replies.
         """
         has_receiver = to in (None, "moderators") or any(peer in self.peers or peer == self.you.id for peer in to or ())
-        return has_receiver and bool(self.grants.get("canPublishData", True))
+        is_open = self.chat != "moderators" or bool(self.grants.get("roomAdmin"))
+        return has_receiver and is_open and bool(self.grants.get("canPublishData", True))
 
     def may_send(self, peer: str, source: str) -> bool:
         """Return whether a peer may send a track source, such as "camera", in a peer-to-peer call.
@@ -363,7 +375,9 @@ class Room:
                 return self._remember_message(event["id"])
             case "roomUpdated":
                 self.attributes, self.max_peers = dict(event.get("attributes", {})), event.get("maxPeers")
-                self.listed_peers = event.get("listedPeers")
+                self.listed_peers, self.chat = event.get("listedPeers"), event.get("chat", "participants")
+            case "messagesDeleted":
+                self._deletions.append({key: event[key] for key in ("identity", "until", "id") if key in event.params})
             case "audienceSize":
                 self.audience = event["size"]
             case "producerAdded" if event["peer"] != self.you.id:

@@ -1,7 +1,7 @@
 /** Selection of the producers that an SFU call receives, and their placement on connections. */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, mock, test } from "node:test";
-import { fitsInOffer, MAX_PER_KIND, nextBatch, nextStep, SubscriptionSelector } from "../../../clients/js/dist/palaver-subscriptions.js";
+import { fitsInOffer, MAX_PER_KIND, nextBatch, nextStep, SubscriptionSelector } from "../../../clients/js/dist/cjs/palaver-subscriptions.js";
 
 beforeEach(() => mock.timers.enable({ apis: ["setTimeout"] }));
 afterEach(() => mock.timers.reset());

@@ -140,3 +140,16 @@ def test_client_applies_its_own_changes_of_room_lock_and_participant_limit_to_it
     room.replied("lockRoom", {}, result)
     room.replied("updateRoom", {"maxPeers": 0}, result)
     assert (room.mode, room.max_peers) == ("closed", None)
+
+
+@needs_websocket
+def test_both_clients_report_a_missed_deletion_and_chat_mode_of_a_snapshot_once() -> None:
+    later = JOINED | {"room": JOINED["room"] | {"chat": "moderators"}, "deletions": [{"identity": "ben", "until": 5}]}
+    expected = [["roomUpdated", "messagesDeleted"], []]
+    room = Room(JOINED)
+    assert [[event.name for event in room.replace(later)] for _ in range(2)] == expected
+    script = f"""import {{ Room }} from "{CLIENT}/dist/cjs/palaver-room.js";
+        const room = new Room();
+        const names = {json.dumps([JOINED, later, later])}.map((reply) => room.replace(reply, false).map(([name]) => name));
+        console.log(JSON.stringify(names.slice(1)));"""
+    assert json.loads(run(*node_command(), "--input-type=module", "--eval", script, cwd=CLIENT)) == expected

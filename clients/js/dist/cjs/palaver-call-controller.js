@@ -33,7 +33,8 @@ class CallController extends palaver_emitter_js_1.Emitter {
         this.chat = new palaver_chat_js_1.Chat(client);
         this.guests = new palaver_guests_js_1.WaitingGuests(client);
         this.view = { ...exports.INITIAL_VIEW, options: devices.options };
-        this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+        for (const change of ["message", "deleted"])
+            this.chat.on(change, () => this.#update({ messages: this.chat.messages }));
         this.guests.on("change", (guests) => this.#update({ guests }));
         this.#cleanups = [
             devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),

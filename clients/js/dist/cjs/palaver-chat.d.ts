@@ -14,12 +14,16 @@ export interface ChatMessage {
     at: number;
     isYou: boolean;
 }
-/** Chat of one client. Emits `message` for each message, including your own and those from before you joined. */
+/**
+ * Chat of one client. Emits `message` for each message, including your own and those from before you joined, and `deleted` with the
+ * messages that a moderator has deleted.
+ */
 export declare class Chat extends Emitter<{
     message: ChatMessage;
+    deleted: ChatMessage[];
 }> {
     #private;
-    /** All messages, the oldest first. Each new message replaces the array. */
+    /** All messages, the oldest first. Each change replaces the array. */
     messages: readonly ChatMessage[];
     /** The chat must be created before the client joins, because the history arrives with the join. */
     constructor(client: Palaver);

@@ -16,6 +16,14 @@ class Chat extends palaver_emitter_js_1.Emitter {
             if (topic === TOPIC)
                 this.#add(id, from, identity, data, at, name);
         });
+        client.on("messagesDeleted", ({ identity, until, id }) => {
+            const isDeleted = (message) => message.identity === identity && message.at <= until && (!id || message.id === id);
+            const deleted = this.messages.filter(isDeleted);
+            if (deleted.length === 0)
+                return;
+            this.messages = this.messages.filter((message) => !isDeleted(message));
+            this.emit("deleted", deleted);
+        });
     }
     async say(text) {
         const id = (0, palaver_requests_js_1.newId)();

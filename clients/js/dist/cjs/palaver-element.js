@@ -458,6 +458,8 @@ class ChatPanel {
         this.#input.focus();
     }
     draw(messages, isOpen) {
+        if (messages !== this.#drawn)
+            this.#dropDeleted(messages);
         if (isOpen)
             this.#lastRead = messages.at(-1)?.id ?? this.#lastRead;
         const lastRead = messages.findIndex(({ id }) => id === this.#lastRead);
@@ -475,6 +477,15 @@ class ChatPanel {
         this.#drawn = messages;
         if (added.at(-1)?.isYou)
             this.#log.scrollTop = 0;
+    }
+    #dropDeleted(messages) {
+        const kept = new Set(messages);
+        if (messages.length >= this.#drawn.length && this.#drawn.slice(1).every((message) => kept.has(message)))
+            return;
+        const read = this.#drawn.slice(0, this.#drawn.findIndex(({ id }) => id === this.#lastRead) + 1);
+        this.#lastRead = read.filter((message) => kept.has(message)).at(-1)?.id ?? "";
+        this.#drawn = [];
+        this.#list.replaceChildren();
     }
 }
 function messageElement({ name, text, at, isYou }, isSameAuthor) {

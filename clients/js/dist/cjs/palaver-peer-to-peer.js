@@ -72,6 +72,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => this.#connectAll(fresh),
+            peerJoined: ({ peer }) => this.client.you?.unlisted && !this.#connections.has(peer) && this.#offerUnlessConnected(peer),
             peerLeft: ({ peer }) => {
                 this.#disconnect(peer);
                 for (const byPeer of [this.#offers, this.#queues, this.#announced])
@@ -144,13 +145,15 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             for (const local of this.local.values())
                 local.producer = "";
         }
-        for (const peer of this.client.peers.keys()) {
-            const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
-            if (connection.pc.connectionState !== "connected")
-                void this.#enqueue(peer, palaver_call_js_1.P2P, () => this.#offer(peer, connection));
-        }
+        for (const peer of this.client.peers.keys())
+            this.#offerUnlessConnected(peer);
         if (fresh)
             void this.publish({});
+    }
+    #offerUnlessConnected(peer) {
+        const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
+        if (connection.pc.connectionState !== "connected")
+            void this.#enqueue(peer, palaver_call_js_1.P2P, () => this.#offer(peer, connection));
     }
     async #enqueue(peer, transport, step) {
         if (transport !== palaver_call_js_1.P2P)

@@ -133,6 +133,8 @@ export interface ChangeRoom {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
     /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -153,6 +155,8 @@ export interface ChangeRoomSettings {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
     /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
@@ -336,6 +340,18 @@ export interface DebugPingResult {
     epoch: number | null;
     load: Record<string, number>;
     path?: Record<string, unknown>[] | undefined;
+}
+export interface DeleteMessages {
+    /** Identity of the sender, who may have left. */
+    identity: string;
+    /** Id of one message. Omitted: all messages of the sender. */
+    id?: string | null | undefined;
+}
+/** Messages of one sender that a moderator has deleted. */
+export interface Deletion {
+    identity: string;
+    until: number;
+    id?: string | undefined;
 }
 /** @deprecated Use `RelayDeliveryResult`. */
 export interface Delivered {
@@ -584,6 +600,8 @@ export interface JoinResult {
     dataChannels?: boolean | undefined;
     /** Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`. */
     limits?: Record<string, number> | undefined;
+    /** Recently deleted messages, which you may still show. */
+    deletions?: Deletion[] | undefined;
 }
 export interface JoinSdpAnswer {
     transport: string;
@@ -596,6 +614,8 @@ export interface KickUser {
     reason?: string | undefined;
     ban?: Ban | null | undefined;
     revokeBefore?: number | null | undefined;
+    /** Whether to delete the identity's messages in this room. */
+    deleteMessages?: boolean | undefined;
 }
 export interface KickUserResult {
     kicked: boolean;
@@ -709,6 +729,13 @@ export interface Message {
     id: string;
     at: number;
     name?: string | undefined;
+}
+/** Event that tells all clients, including the moderator's, to remove messages. The fields are those of `Deletion`. */
+export interface MessagesDeleted {
+    by: string;
+    identity: string;
+    until: number;
+    id?: string | undefined;
 }
 /** Status of a recording. Times are seconds since the Unix epoch. */
 export interface Mix {
@@ -975,6 +1002,7 @@ export interface PeerLeft {
     by?: string | null | undefined;
     identity?: string | undefined;
     mediaLoss?: "connection" | "node" | null | undefined;
+    unlisted?: boolean | undefined;
 }
 export interface PeerQuality {
     peer: string;
@@ -1038,6 +1066,8 @@ export interface PrepareRoom {
     emptyS?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
 export interface PreparedRoomView {
@@ -1051,6 +1081,8 @@ export interface PreparedRoomView {
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 /** @deprecated Use `PreparedRoomView`. */
 export interface PreparedView {
@@ -1064,6 +1096,8 @@ export interface PreparedView {
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 export interface ProducerAdded {
     id: string;
@@ -1282,12 +1316,18 @@ export interface RoomHead {
     listedPeers?: number | undefined;
     /** Number of unlisted participants, if any. It changes without a new version. */
     audience?: number | undefined;
+    /** Who may send messages. Omitted: `participants`. */
+    chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 export interface RoomInfo {
     room?: string | null | undefined;
     fields?: ("counts" | "peers" | "producers")[] | null | undefined;
     cursor?: string | null | undefined;
     ifVersion?: number | null | undefined;
+    /** Whether `peers` lists the audience instead. Needs `roomAdmin`. */
+    audience?: boolean | undefined;
+    /** Identity to which the list is restricted. */
+    identity?: string | null | undefined;
 }
 export interface RoomInfoResult {
     room: RoomProperties;
@@ -1319,6 +1359,8 @@ export interface RoomProperties {
     listedPeers?: number | undefined;
     /** Number of unlisted participants, if any. It changes without a new version. */
     audience?: number | undefined;
+    /** Who may send messages. Omitted: `participants`. */
+    chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 export interface RoomUnlocked {
     by: string;
@@ -1329,6 +1371,7 @@ export interface RoomUpdated {
     attributes?: Record<string, string> | undefined;
     maxPeers?: number | null | undefined;
     listedPeers?: number | null | undefined;
+    chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 export interface RoomVersionResult {
     version: number;
@@ -1373,6 +1416,8 @@ export interface RoomView {
     agents?: JobView[] | undefined;
     /** Size of the list. Omitted: the node's setting. */
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
     /** Number of unlisted participants, who are among `participants`. */
     audience?: number | undefined;
     /** Number of participants who publish audio or video. */
@@ -1542,6 +1587,8 @@ export interface UpdateRoom {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
+    /** Who may send messages. `participants`, the default, excludes observers. */
+    chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 export interface ValidateToken {
     token?: string | null | undefined;
@@ -1686,6 +1733,8 @@ export interface WebhookRoom {
     metadata?: string | undefined;
     /** Number of listed participants, if the room sets it. Only in `room_updated`. */
     listedPeers?: number | undefined;
+    /** Who may send messages, unless `participants`. Only in `room_updated`. */
+    chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 /** @deprecated Use `WebhookBanOrRevocation`. */
 export interface WebhookRuling {
@@ -1970,12 +2019,17 @@ export interface Verbs {
         params: SendMessage;
         result: SendMessageResult;
     };
+    /** Delete one message or all messages of a sender. */
+    deleteMessages: {
+        params: DeleteMessages;
+        result: Empty;
+    };
     /** Change your name and attributes, or those of another participant. */
     updatePeer: {
         params: UpdatePeer;
         result: UpdatePeerResult;
     };
-    /** Change the attributes or size limit of the room. */
+    /** Change the attributes, size limits or chat mode of the room. */
     updateRoom: {
         params: UpdateRoom;
         result: RoomVersionResult;
@@ -2096,6 +2150,7 @@ export interface Events {
     activeSpeakers: ActiveSpeakers & EventHead;
     peerQuality: PeerQuality & EventHead;
     message: Message & EventHead;
+    messagesDeleted: MessagesDeleted & EventHead;
     roomUpdated: RoomUpdated & EventHead;
     roomLocked: RoomLocked & EventHead;
     roomUnlocked: RoomUnlocked & EventHead;

@@ -6,9 +6,12 @@ const TOPIC = "chat";
 const MAX_MESSAGES = 1000;
 /** Pattern of a URL without trailing punctuation. Splitting a message by this pattern leaves the URLs at the odd indexes. */
 export const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
-/** Chat of one client. Emits `message` for each message, including your own and those from before you joined. */
+/**
+ * Chat of one client. Emits `message` for each message, including your own and those from before you joined, and `deleted` with the
+ * messages that a moderator has deleted.
+ */
 export class Chat extends Emitter {
-    /** All messages, the oldest first. Each new message replaces the array. */
+    /** All messages, the oldest first. Each change replaces the array. */
     messages = [];
     #client;
     /** The chat must be created before the client joins, because the history arrives with the join. */
@@ -18,6 +21,14 @@ export class Chat extends Emitter {
         client.on("message", ({ topic, id, from, identity, data, at, name }) => {
             if (topic === TOPIC)
                 this.#add(id, from, identity, data, at, name);
+        });
+        client.on("messagesDeleted", ({ identity, until, id }) => {
+            const isDeleted = (message) => message.identity === identity && message.at <= until && (!id || message.id === id);
+            const deleted = this.messages.filter(isDeleted);
+            if (deleted.length === 0)
+                return;
+            this.messages = this.messages.filter((message) => !isDeleted(message));
+            this.emit("deleted", deleted);
         });
     }
     /** Send a message to everybody, including participants who join later. Rejects if the node refuses the message. */

@@ -484,6 +484,8 @@ class ChatPanel {
         this.#input.focus();
     }
     draw(messages, isOpen) {
+        if (messages !== this.#drawn)
+            this.#dropDeleted(messages);
         if (isOpen)
             this.#lastRead = messages.at(-1)?.id ?? this.#lastRead;
         const lastRead = messages.findIndex(({ id }) => id === this.#lastRead);
@@ -501,6 +503,16 @@ class ChatPanel {
         this.#drawn = messages;
         if (added.at(-1)?.isYou)
             this.#log.scrollTop = 0; // the end, because the log is laid out in reverse
+    }
+    /** Clear the list if a moderator has deleted some of the drawn messages, and keep the position of the last read message. */
+    #dropDeleted(messages) {
+        const kept = new Set(messages);
+        if (messages.length >= this.#drawn.length && this.#drawn.slice(1).every((message) => kept.has(message)))
+            return;
+        const read = this.#drawn.slice(0, this.#drawn.findIndex(({ id }) => id === this.#lastRead) + 1);
+        this.#lastRead = read.filter((message) => kept.has(message)).at(-1)?.id ?? "";
+        this.#drawn = [];
+        this.#list.replaceChildren();
     }
 }
 function messageElement({ name, text, at, isYou }, isSameAuthor) {

@@ -97,6 +97,8 @@ export class PeerToPeerCall extends Call {
         this.watchMedia();
         this.listen({
             snapshot: ({ fresh }) => this.#connectAll(fresh),
+            // Newcomers make the offers, but they do not see the audience.
+            peerJoined: ({ peer }) => this.client.you?.unlisted && !this.#connections.has(peer) && this.#offerUnlessConnected(peer),
             peerLeft: ({ peer }) => {
                 this.#disconnect(peer);
                 for (const byPeer of [this.#offers, this.#queues, this.#announced])
@@ -172,13 +174,15 @@ export class PeerToPeerCall extends Call {
             for (const local of this.local.values())
                 local.producer = "";
         }
-        for (const peer of this.client.peers.keys()) {
-            const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
-            if (connection.pc.connectionState !== "connected")
-                void this.#enqueue(peer, P2P, () => this.#offer(peer, connection));
-        }
+        for (const peer of this.client.peers.keys())
+            this.#offerUnlessConnected(peer);
         if (fresh)
             void this.publish({});
+    }
+    #offerUnlessConnected(peer) {
+        const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
+        if (connection.pc.connectionState !== "connected")
+            void this.#enqueue(peer, P2P, () => this.#offer(peer, connection));
     }
     /** Run a signaling step after all earlier steps with the same peer. */
     async #enqueue(peer, transport, step) {
