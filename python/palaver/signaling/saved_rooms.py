@@ -1,7 +1,7 @@
 """Rules of rooms that a drain or a shutdown has interrupted, stored until their participants return.
 
 A room that no other node can continue closes with its node. The next room of that name opens with the same lock, attributes,
-limits, mutes and demotions. Each former participant passes the lock once.
+limits, chat rules, mutes and demotions. Each former participant passes the lock once.
 
 Saved rooms are entries of the store for prepared rooms, so every worker and node can reopen them. Earlier releases replicate
 these entries without reading them.
@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import CallKind
+from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
@@ -48,6 +49,7 @@ class SavedRoom(Struct):
     call: CallKind
     plan: PreparedRoomSettings | None
     returning: dict[str, float]
+    chat_rules: ChatRules
 
     def apply_plan(self, plan: PreparedRoomSettings) -> None:
         """Apply the prepared settings that the operator has changed since the room was saved."""
@@ -56,6 +58,8 @@ class SavedRoom(Struct):
             if getattr(plan, name) != getattr(before, name):
                 setattr(self, name, getattr(plan, name))
         self.call = plan.call or self.call
+        if plan.chat != before.chat:
+            self.chat_rules.mode = plan.chat or "participants"
 
 
 @dataclass(eq=False, repr=False)
@@ -147,7 +151,7 @@ def _has_rules(room: Room) -> bool:
     if room.id.startswith(REGISTRY):
         return False
     is_moderated = room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions()
-    return is_moderated or any((room.lock, room.attributes, room.max_peers, room.listed_peers, room.plan))
+    return is_moderated or any((room.lock, room.attributes, room.max_peers, room.listed_peers, room.chat, room.plan))
 
 
 def _entry(room: Room, until: float) -> VersionedEntry:
