@@ -20,7 +20,11 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.doors.livekit.ids import producer_of
 from palaver.doors.livekit.subscriptions import Subscriptions
+from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant
+from palaver.rooms.replica import take_snapshot
+from palaver.sharing import wire
+from palaver.sharing.replica.replica_store import Replica
 
 LAYERS = [
     {"quality": VideoQuality.LOW, "width": 320, "height": 180},
@@ -166,6 +170,28 @@ async def test_livekit_track_announced_before_a_resume_is_published_after_it(ann
     async with ann.connected():
         await ann.offer()
     assert [*ann.participant.producers] == [id]
+
+
+@pytest.mark.parametrize("is_replicated", [True, False])
+async def test_livekit_client_joins_again_only_if_its_track_was_lost_with_the_rooms_owner(
+    node: RunningNode, ann: Ann, is_replicated: bool
+) -> None:
+    async with ann.connected():
+        sid = f"TR_{await ann.publish()}" if is_replicated else "TR_lost"
+    plane, owner = node.node.plane, NodeIncarnation("owner", 1)
+    replica, snapshot = Replica(owner, plane.sessions.limits), take_snapshot(plane.sessions.rooms["r"])
+    replica.room = wire.encode(snapshot.room)
+    replica.put_participant(ann.participant.peer, wire.encode(snapshot.participants[0]))
+    replica.add_events(wire.ReplicatedEvents("r", snapshot.seq, snapshot.old, [*map(wire.encode, snapshot.events)]))
+    replica.skip_sequence_numbers(owner)
+    plane.sessions.rooms["r"].media.router = None  # the media node keeps the transport
+    plane.sessions.hand_over("r")
+    plane.continue_room(replica.snapshot(), 0.0, fell_silent=True)
+    async with joined(node, ann.token, f"/rtc?reconnect=1&sid={ann.sid}") as ann.socket:
+        await ann.receive("reconnect")
+        await ann.send(sync_state={"publish_tracks": [{"track": {"sid": sid}}]})
+        await ann.send(ping=1)
+        await ann.receive("pong" if is_replicated else "leave")
 
 
 async def test_resumed_livekit_client_receives_the_room_and_track_changes_that_it_missed(

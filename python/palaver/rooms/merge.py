@@ -30,8 +30,9 @@ from palaver.rooms.replica import (
     messages_after,
 )
 from palaver.rooms.rights import RANK
-from palaver.rooms.room import LeaseTable, Room, is_unreplicated, last_common_seq, last_repeated, merge_locks
+from palaver.rooms.room import LeaseTable, Room, merge_locks
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated
 from palaver.rooms.turns import Steps, in_steps
 
 COMPARED_FIELDS = (

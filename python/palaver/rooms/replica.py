@@ -44,11 +44,11 @@ from palaver.rooms.room import (
     Room,
     RoomLock,
     RoomTimer,
-    add_takeover,
 )
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.term_history import add_takeover
 from palaver.rooms.turns import Steps, in_steps
 
 

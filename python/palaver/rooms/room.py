@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from itertools import pairwise
 from typing import Final, Literal
 
 from msgspec import UNSET, Struct
@@ -46,6 +45,7 @@ from palaver.rooms.rights import RANK, Claims, Grants, ModeratorMutes, RoleDemot
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.term_history import TermHistory
 from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
 
 
@@ -247,47 +247,6 @@ class LeaseTable(Struct):
     def shift_clock(self, offset: float) -> LeaseTable:
         """Return a copy with `offset` seconds added to the expiry times, for the clock of another node."""
         return LeaseTable(self.held, {name: ends + offset for name, ends in self.ends.items()}, self.last)
-
-
-MAX_TAKEOVERS: Final = 8
-"""Maximum number of ownership changes that a room remembers. Two copies that diverged before these have no known common event."""
-
-TAKEOVER_SEQ_GAP: Final = 1 << 20
-"""Size of the gap that a room's new owner leaves in the event numbers, so that it never reuses those of unreplicated events."""
-
-TermHistory = dict[str, int]
-"""History of a room's owners: the last event number before each takeover by another node, by takeover id, oldest first. After a
-partition, the histories of two copies show where their event logs diverged."""
-
-
-def add_takeover(history: TermHistory, takeover_id: str, seq: int) -> TermHistory:
-    """Return the term history extended by a takeover whose new owner continues the event log after `seq`."""
-    return dict([*history.items(), (takeover_id, seq)][-MAX_TAKEOVERS:])
-
-
-def last_common_seq(one: TermHistory, other: TermHistory) -> int:
-    """Return the sequence number at which two copies of a room diverged, from their term histories; 0 if unknown."""
-    common = one.keys() & other.keys()
-    if not common:
-        return 0
-    diverging = ([seq for id, seq in history.items() if id not in common] for history in (one, other))
-    return min((seqs[0] for seqs in diverging if seqs), default=0)
-
-
-def is_unreplicated(history: TermHistory, seq: int) -> bool:
-    """Return whether a sequence number was skipped at a takeover, so that only the room's previous owner knew its event."""
-    return any(last < seq <= last + TAKEOVER_SEQ_GAP <= after for last, after in pairwise(history.values()))
-
-
-def last_repeated(history: TermHistory, seq: int) -> int:
-    """Return the event number after which a partition merge finds new chat messages: `seq`, advanced past any repeated ones.
-
-    A node that takes over a room logs the recent chat messages again under new numbers. A merge must not deliver these twice.
-    """
-    for last, after in pairwise(history.values()):
-        if last <= seq and last + TAKEOVER_SEQ_GAP <= after:
-            seq = max(seq, after)
-    return seq
 
 
 class RoomLock(Struct, frozen=True):

@@ -19,6 +19,7 @@ from palaver.protocol.events import (
 )
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, viewer_prefix
+from palaver.rooms.term_history import renumber
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
@@ -317,6 +318,25 @@ class SignalingSession(RoomEventListener):
         """Return the sequence number after which to replay events to a client that reports `last_seq` as its last one."""
         last_seq = max(last_seq, self.joined_seq)  # events before the join are not for this participant
         return max(last_seq, self.seq_done) if last_seq >= self.seq_seen else last_seq
+
+    def missed_events(self, last_seq: int) -> list[bytes] | None:
+        """Return the encoded events for a client that resumes after `last_seq`, or None if the client needs a snapshot.
+
+        An unreachable owner may have answered requests that it has not replicated, so clients get a snapshot after its loss.
+        LiveKit's protocol has no snapshots. Its door gets the events from before the takeover, and compares the state itself.
+        """
+        room, participant = self.room, self.participant
+        assert room is not None and participant is not None, "only a joined session can resume"
+        seq = self.first_missed(last_seq)
+        entries = room.log.after(seq if participant.data_client is None else renumber(room.term_history, seq))
+        if entries is None:
+            return None
+        prev, missed = last_seq, []
+        for entry in entries:
+            if room.dispatcher.is_visible(entry, participant):
+                missed.append(entry.message(self.codec, prev))
+                prev = entry.seq
+        return missed
 
     def is_foreign_seq(self, last_seq: int) -> bool:
         """Return whether the client's `last_seq` comes from the other side of a partition and cannot be replayed from here."""

@@ -40,9 +40,9 @@ from palaver.rooms.room import (
     PreparedRoomSettings,
     Room,
     RoomTimer,
-    is_unreplicated,
 )
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
+from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import ParticipantUpdateThrottle, Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import AgentSettings, LimitSettings, RoomSettings
@@ -571,7 +571,7 @@ class SessionManager:
         new_session.transition("end")
         session.on_reconnected()
         can_replay = epoch in (None, session.room.log.epoch) and not session.is_foreign_seq(last_seq)
-        missed = self._missed_events(session, session.room, session.participant, last_seq) if can_replay else None
+        missed = session.missed_events(last_seq) if can_replay else None
         if missed is None and is_unreplicated(session.room.term_history, last_seq):
             session.former_seq = last_seq
         session.last_seq = session.room.log.seq
@@ -579,19 +579,6 @@ class SessionManager:
         session.awaits_join_reply = True
         self.resumes["snapshot" if missed is None else "replayed"] += 1
         return session, missed
-
-    def _missed_events(
-        self, session: SignalingSession, room: Room, participant: Participant, last_seq: int
-    ) -> list[bytes] | None:
-        prev, entries = last_seq, room.log.after(session.first_missed(last_seq))
-        if entries is None:
-            return None
-        missed = []
-        for entry in entries:
-            if room.dispatcher.is_visible(entry, participant):
-                missed.append(entry.message(session.codec, prev))
-                prev = entry.seq
-        return missed
 
     def suspend(self, session: SignalingSession, now: float, max_seconds: float = math.inf) -> float:
         """Suspend a session that has lost its socket. Return the end of its grace period, at most `max_seconds` after `now`."""

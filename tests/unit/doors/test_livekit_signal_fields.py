@@ -93,7 +93,8 @@ SUPPORTED = {
     "SubscriptionPermission": "all_participants track_permissions",
     "TrackPermission": "participant_sid all_tracks track_sids participant_identity",
     "SyncState": (
-        "answer subscription offer track_sids_disabled datachannel_receive_states publish_data_tracks data_subscription"
+        "answer subscription offer track_sids_disabled datachannel_receive_states publish_data_tracks data_subscription "
+        "publish_tracks"
     ),
     "DataChannelReceiveState": "publisher_sid last_seq",
     "UpdateDataSubscription": "updates",
@@ -122,7 +123,7 @@ DIFFERENT = {
     "LeaveRequest": "regions",
     "ReconnectResponse": "client_configuration",
     "SignalRequest": "trickle update_layers store_data_blob_request get_data_blob_request",
-    "SyncState": "publish_tracks data_channels",
+    "SyncState": "data_channels",
     "UpdateDataSubscription.Update": "options",
     "SimulateScenario": (
         "speaker_update switch_candidate_protocol subscriber_bandwidth disconnect_signal_on_resume "

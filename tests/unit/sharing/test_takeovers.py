@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import DelayedCluster, MediaCluster
+from harness.nodes import ClusterClient, DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
@@ -259,3 +259,37 @@ def test_transport_on_a_media_node_lost_with_the_owner_is_reported_as_failed() -
     bob.call("createProducer", id="words", transport="t", kind="data", source="data")
     *_, bob = takeover.fail_and_resume()
     assert bob.take("transportState") == [{"event": "transportState", "transport": "send", "state": "failed"}]
+
+
+def enter_as_livekit_client(takeover: Takeover, node: str) -> ClusterClient:
+    client = takeover.enter(node, "lena")
+    takeover.room.expect_data_channel(takeover.room.participants[client.peer])
+    takeover.cluster.advance(0.1)
+    return client
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+def test_livekit_client_gets_its_missed_events_once_after_any_takeover(takeover: Takeover, failures: int) -> None:
+    lena, (speaker, guest, _) = enter_as_livekit_client(takeover, takeover.owner), takeover.away
+    speaker.call("createProducer", id="known", **TRACK)
+    lena.lose()
+    speaker.call("createProducer", id="missed", **TRACK)
+    guest.call("leave")
+    for _ in range(failures):
+        takeover.owner = takeover.cluster.owner()
+        takeover.cluster.advance(1.0)
+        takeover.cause_failure()
+        takeover.settle()
+    missed = takeover.resumed_client(lena).take("producerAdded", "peerLeft")
+    assert [event.get("id", event["peer"]) for event in missed] == ["missed", guest.peer]
+
+
+def test_livekit_client_that_has_seen_an_unreplicated_event_gets_no_replay() -> None:
+    takeover = Takeover("lost with its machine")
+    cluster, lena = takeover.cluster, enter_as_livekit_client(takeover, takeover.owner)
+    cluster.partition([takeover.owner], cluster.others(takeover.owner))
+    takeover.at_owner.call("createProducer", id="lost", **TRACK)
+    assert lena.take("producerAdded")
+    takeover.cause_failure()
+    takeover.settle()
+    assert cluster.connect_at(cluster.owner(), bearer=cluster.token("lena")).resume(lena)["missed"] == "snapshot"

@@ -21,7 +21,7 @@ from palaver.doors.livekit.agent_seats import fetch_seat
 from palaver.doors.livekit.data_replay import DataReplay
 from palaver.doors.livekit.data_tracks import DataTracks
 from palaver.doors.livekit.device_codecs import broken_encoders
-from palaver.doors.livekit.ids import participant_sid
+from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
     first_tracks,
@@ -61,6 +61,7 @@ from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
+from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
 from palaver.sdp import SdpError
 from palaver.signaling.plane import SignalingPlane
 
@@ -159,6 +160,8 @@ class LiveKitParticipant(ClientEventListener):
         """Counter of the client's SDP offers, sent as `generation` in `sdpOffer` so that the node can reject outdated offers."""
         self._has_moved = False
         """Whether the client has been sent to another room."""
+        self._known_tracks: set[str] | None = None
+        """Ids of the producers that the client may believe to publish, after a resume across the loss of the room's owner."""
         self._auto_subscribe = True
         self._is_adaptive = False
         self._syncs_tracks = True
@@ -299,6 +302,11 @@ class LiveKitParticipant(ClientEventListener):
             self._subscriber.restart = "ice"
         self._open_view(RoomView(joined, state.version + VERSION_STEP, traits_of(self._client_info)))
         self.publications.restore(state)
+        if joined.seq - state.last_seq >= TAKEOVER_SEQ_GAP:
+            closed = (
+                event["params"]["id"] for event in joined.missed if event["method"] == events.ProducerClosed.method
+            )
+            self._known_tracks = {*self.view.tracks, *dict(state.announced), *closed}
         response = rtc.ReconnectResponse(ice_servers=self._ice_servers(joined), server_info=self._server_info)
         response.last_message_seq = joined.you.last_packet
         self._socket.send(SignalResponse(reconnect=response))
@@ -476,6 +484,7 @@ class LiveKitParticipant(ClientEventListener):
         if code in LEAVE_REASONS:
             self._send_leave(LEAVE_REASONS[code], LeaveRequest.DISCONNECT)
         elif code != CloseCode.NORMAL:
+            self.refresh_token()  # a new owner must notice if the client has seen events that were lost
             self._send_leave(DisconnectReason.SERVER_SHUTDOWN, LeaveRequest.RESUME)
             self._socket.finish_later()
             return
@@ -652,6 +661,10 @@ class LiveKitParticipant(ClientEventListener):
 
     async def _restore_subscriptions(self, state: rtc.SyncState) -> None:
         """Restore the media sections and subscriptions of a resuming client."""
+        known, self._known_tracks = self._known_tracks, None
+        if known is not None and any(producer_of(sent.track.sid) not in known for sent in state.publish_tracks):
+            self._request_rejoin()  # the lost owner has not replicated the track, and only a join publishes it again
+            return
         if self._subscriber is not None:
             # An offer that ended between `restore` and the return of the consumers would mark their sections as inactive.
             await self._subscriber.wait()

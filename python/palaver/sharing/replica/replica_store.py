@@ -22,7 +22,7 @@ from palaver.rooms.replica import (
     Snapshot,
     relayed_event,
 )
-from palaver.rooms.room import TAKEOVER_SEQ_GAP, add_takeover
+from palaver.rooms.term_history import REPEATS_LOG, TAKEOVER_SEQ_GAP, add_takeover
 from palaver.settings import LimitSettings
 from palaver.sharing import wire
 
@@ -95,20 +95,20 @@ class Replica:
     def skip_sequence_numbers(self, me: NodeIncarnation) -> None:
         """Leave a gap in the numbers of events and webhooks, because the lost owner may have used more than it replicated.
 
-        Clients that resume from within the gap get a snapshot. That snapshot takes its chat messages from the log, so the
-        messages are logged again after the gap.
+        The events are logged again after the gap: snapshots take their chat messages from the log, and LiveKit clients cannot
+        resume without their missed events.
         """
         self.is_owner_unreachable = True
         last_seq = self.seq
-        messages = [wire.encode(event) for event in self._events() if event.kind == Message.method]
+        events = [wire.encode(event) for event in self._events()]
         self.log.leap(self.seq + TAKEOVER_SEQ_GAP)
-        for event in messages:
+        for event in events:
             self.log.keep(event, len(event))
-        self.old = self.seq
+        self.old += self.seq - last_seq
         room = msgspec.msgpack.decode(self.room, type=RoomRecord)
         if room.incarnation is not None:
             room.incarnation.seq += TAKEOVER_SEQ_GAP
-        term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{last_seq}", last_seq)
+        term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{last_seq}{REPEATS_LOG}", last_seq)
         self.room = wire.encode(replace(room, term_history=term_history))
 
     def slices(self, room: str) -> Iterator[wire.ReplicaSlice]:
