@@ -25,6 +25,8 @@ DECREASE: Final = 0.85
 """Fraction of the received bitrate to which the estimate drops under congestion, so that network queues drain."""
 INCREASE: Final = 1.05
 """Factor by which the bandwidth estimate grows after each interval without congestion."""
+PAUSE_MS: Final = 3_000
+"""Length of an interval from which video counts as having been paused, in milliseconds. A node pauses for at least 4 s."""
 SEND_TIME_WRAPS_MS: Final = 64_000
 """Period of abs-send-time, in milliseconds: 24 bits, 18 of them for fractions of a second."""
 MAX_SOURCES: Final = 255
@@ -78,6 +80,10 @@ class BandwidthEstimator:
         return (delay - self._first_delay + half) % SEND_TIME_WRAPS_MS - half
 
     def _update(self, elapsed_ms: int) -> None:
+        if elapsed_ms >= PAUSE_MS:
+            # The estimate cannot grow without video. Its old value would make the sender pause again at once, and for longer.
+            self._estimate, self._delayed_intervals = MAX_ESTIMATE, 0
+            return
         self._delays.append(self._min_delay)
         self._delayed_intervals = self._delayed_intervals + 1 if self._min_delay - min(self._delays) > QUEUE_MS else 0
         if self._delayed_intervals >= CONGESTED_INTERVALS:

@@ -40,6 +40,9 @@ class Line:
             if found is not None:
                 self.estimates.append(found[0])
 
+    def pause(self, seconds: float) -> None:
+        self._now = self._free + seconds
+
     def _times(self, bitrate: float, seconds: float) -> Iterator[float]:
         end = self._now + seconds
         while self._now < end:
@@ -59,6 +62,20 @@ def test_bandwidth_estimator_does_not_take_a_busy_event_loop_for_congestion() ->
     line = Line()
     line.send(2e6, 20, handled=lambda at: max(at, int(at) + 0.4))  # it stands still for 0.4 s of every second
     assert set(line.estimates) == {int(MAX_ESTIMATE)}
+
+
+def test_video_that_continues_after_a_pause_is_not_limited_by_the_estimate_that_caused_the_pause() -> None:
+    """A node pauses a video that exceeds the estimate, tries it again after 4 s, and doubles that time after each failure."""
+    line = Line()
+    line.send(1e6, 5)
+    line.send(1e6, 2, limit=5e5)
+    assert line.estimates[-1] < 5e5
+    line.pause(4)
+    line.estimates.clear()
+    line.send(1e6, 2)
+    assert min(line.estimates) > 1e6
+    line.send(1e6, 2, limit=5e5)
+    assert line.estimates[-1] < 5e5
 
 
 def test_congestion_lowers_the_bandwidth_estimate_until_it_clears() -> None:
