@@ -106,9 +106,6 @@ def turn_name(identity: str) -> str:
 
 UNREACHABLE_SECONDS: Final = 600.0
 """Time for which no room uses two media nodes together after a pipe between them has failed, in seconds."""
-PIPE_DOUBT_SECONDS: Final = 1.0
-"""Delay between the report of a silent pipe and the move of participants, in seconds. If one of the two nodes has failed, its
-link closes meanwhile, and only its own participants have to move."""
 
 
 @dataclass(eq=False, repr=False)
@@ -673,9 +670,12 @@ class MediaEventHandler:
         self.sessions.deliver_all()
 
     def pipe_silent(self, room: str, pipe: int) -> None:
-        """Move participants away from one end of a silent pipe, unless the pipe is closed within PIPE_DOUBT_SECONDS."""
+        """Move participants away from one end of a silent pipe, unless the pipe is closed within the link timeout.
+
+        If one of the two nodes has failed, its link closes meanwhile, and only its own participants have to move.
+        """
         if (open_room := self.sessions.rooms.get(room)) is not None:
-            when = self.sessions.now() + PIPE_DOUBT_SECONDS
+            when = self.sessions.now() + self.streams.settings.tree.cluster.link_timeout_seconds
             self.sessions.timers.call_at(when, partial(self.streams.pipe_failed, open_room, pipe))
 
     def pipe_lost(self, room: str, pipe: int) -> None:

@@ -10,10 +10,12 @@ from msgspec.structs import replace
 
 from harness.nodes import Cluster, MediaCluster
 from harness.plane import SDP
+from harness.settings import node_settings
 from harness.simulated_calls import SimulatedMeeting, SimulatedParticipant
 from harness.simulated_media import SimulatedMediaNode
 from harness.takeover import drain
 from palaver.admin.views import participant_view, room_view
+from palaver.links.port import SILENCE_SECONDS
 from palaver.rooms.participant import BACKUP_SUFFIX, SfuTransportId
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.room import Room
@@ -33,8 +35,9 @@ class ThreeRegions(MediaCluster):
 class Meeting(SimulatedMeeting):
     """Alice and Bob in Europe, Carol in America and Dave in Asia."""
 
-    def __init__(self, kind: type[MediaCluster] = ThreeRegions) -> None:
-        super().__init__(kind(*LOCATIONS, locations=LOCATIONS))
+    def __init__(self, kind: type[MediaCluster] = ThreeRegions, link_timeout: float = SILENCE_SECONDS) -> None:
+        settings = node_settings(cluster={"link_timeout_seconds": link_timeout})
+        super().__init__(kind(*LOCATIONS, locations=LOCATIONS, settings=settings))
         self.cluster.enter_at("owner", "visitor")
         self.cluster.advance(0.1)
 
@@ -180,6 +183,17 @@ def test_participants_are_moved_off_a_media_node_that_a_firewall_separates_from_
     streams._unreachable = {pair: until - UNREACHABLE_SECONDS for pair, until in streams._unreachable.items()}
     frank = meeting.join("frank", "asia")
     assert (meeting.node_of(erin) != "asia", meeting.node_of(frank)) == (True, "asia")
+
+
+def test_power_loss_of_a_media_node_moves_nobody_else_despite_a_long_link_timeout(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("harness.memory_links.SILENCE_SECONDS", 10.0)
+    meeting = Meeting(link_timeout=10.0).begin()
+    meeting.cluster.kill("eu", with_machine=True)
+    meeting.run(15.0)
+    assert (meeting.carol.cuts, meeting.dave.cuts) == (0, 0)
+    assert meeting.video_pairs == meeting.all_pairs
 
 
 def test_whip_encoder_keeps_its_connection_when_a_firewall_separates_the_media_nodes_of_its_room() -> None:
