@@ -107,6 +107,8 @@ class SimulatedWorker:
         self.registry.step()
         if self.registry.has_joined and self.registry.client is not None:
             for offer in self.registry.client.take("jobOffered"):
+                if (running := self.agents.get(offer["job"])) and running.number == offer["number"]:
+                    continue  # repeated by a resume
                 self.agents[offer["job"]] = Connection(self._office, offer["room"], offer["token"], offer["number"])
                 self._office.last_offer = offer
         for job, agent in [*self.agents.items()]:
@@ -151,7 +153,7 @@ class Office(Cluster):
             lambda: self.now,
             lambda: self.now + 1_700_000_000,
             node.router.ask_owner,
-            lambda: node.router.roster.last_unlinked_at,
+            lambda: node.router.roster.disconnects_until,
         )
 
         def answer(request: bytes, reply: Any) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from harness.agents import STEP, Office
 from harness.suites import seeds
+from harness.takeover import drain
 from palaver.node.agents import MAX_DELAY_SECONDS
 from palaver.settings import AgentSettings
 
@@ -72,6 +73,21 @@ def test_an_agent_that_is_slow_to_reconnect_after_the_loss_of_a_node_keeps_its_j
     office.run(2.0)
     assert office.active(job) == [worker]
     assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs[job].attempts == 1
+
+
+@pytest.mark.parametrize("node", "abc")
+def test_agent_keeps_its_job_when_a_drain_disconnects_it_together_with_its_worker(office: Office, node: str) -> None:
+    job = office.request("room")
+    office.run(2.0)
+    (worker,) = office.active(job)
+    drain(office, node)
+    office.run(2.0)
+    worker.kill()
+    worker.is_frozen = True
+    office.run(1.5)
+    worker.is_frozen = False
+    office.run(2.0)
+    assert office.active(job) == [worker]
 
 
 def test_agent_job_continues_after_losing_the_room_owner_node_and_its_worker_together(office: Office) -> None:

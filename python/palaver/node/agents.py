@@ -159,7 +159,7 @@ class AgentDispatcher:
     ) -> None:
         """Create the dispatcher. `ask_owner` is None without a cluster, where all registry rooms are local.
 
-        `node_lost_at()` returns the time at which this node last lost its link to another node.
+        `node_lost_at()` returns the latest time at which a lost or draining node drops its clients.
         """
         self._node_lost_at = node_lost_at
         self._settings = settings
@@ -371,7 +371,7 @@ class AgentDispatcher:
         may_be_stuck = agent is not None and agent.session.connected_at < room.opened_at and agent.session.lost_at > now
         if status is not None and not may_be_stuck:
             return since + settings.reconnect_seconds
-        # The worker may have been attached to a node that was just lost.
+        # The worker may have been attached to a node that was just lost, or that drains.
         return min(since, self._node_lost_at()) + settings.failover_seconds
 
     def _count_failure(self, room: Room, job: Job, dispatch: JobDispatchState, error: str, weight: float) -> None:

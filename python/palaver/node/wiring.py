@@ -288,7 +288,7 @@ class NodeComponents(NodeParts):
             time.monotonic,
             time.time,
             None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
-            lambda: -math.inf if rooms is None else rooms.router.roster.last_unlinked_at,
+            lambda: -math.inf if rooms is None else rooms.router.roster.disconnects_until,
         )
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 

@@ -18,6 +18,8 @@ meanwhile, because a member may already own them."""
 STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 """Length of a process stall after which other members may have closed their links and taken over this node's rooms, in
 seconds. The value follows the shortest possible `cluster.link_timeout_seconds`, because that of other members may differ."""
+DRAIN_SECONDS: Final = 30.0
+"""Time for which a draining node is assumed to disconnect clients, in seconds. Nodes do not announce their deadlines."""
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"
@@ -61,8 +63,8 @@ class NodeRoster:
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
-        self.last_unlinked_at = -math.inf
-        """Time at which a link to a member last ended, for whatever reason."""
+        self.disconnects_until = -math.inf
+        """Latest time at which a lost or draining node drops its clients. In the future if a drain has just begun."""
         self._unconfirmed: set[NodeIncarnation] = set()
         """Members that have not answered a probe since this node started or stalled. This node waits for them before it owns
         rooms."""
@@ -217,7 +219,7 @@ class NodeRoster:
         self._report_change()
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
-        self.last_unlinked_at = self.clock()
+        self.disconnects_until = max(self.disconnects_until, self.clock())
         if self._statuses.pop(member).weight and not has_ended:
             self.lost_at[member.node] = self.clock()
         self._unconfirmed.discard(member)
@@ -229,6 +231,8 @@ class NodeRoster:
 
     def _status_changed(self, before: wire.NodeStatus, after: wire.NodeStatus) -> None:
         """Apply a changed status. Figures of load and capacity change often, so they must cause no walk over the rooms."""
+        if before.weight and not after.weight:
+            self.disconnects_until = self.clock() + DRAIN_SECONDS
         figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}
         before = replace(before, **figures)
         if before != after:
