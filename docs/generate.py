@@ -23,6 +23,7 @@ from palaver.sharing.wire import Message
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 
 from compat.surface import PACKAGES, exported
+from harness import failure_table
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES
 from harness.livekit.server_scenarios import SERVER_FEATURES
 from harness.livekit.server_sdks import SERVER_SDKS
@@ -99,6 +100,7 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,
     ("building-on.md", "message-path"): lambda: textwrap.fill(name_list(MESSAGE_PATH), 140),
+    ("guarantees.md", "failures"): failure_table.markdown,
     ("coming-from-livekit.md", "features"): livekit_features,
     ("internals/rooms-across-nodes.md", "messages"): node_messages,
 }

@@ -149,6 +149,7 @@ def test_every_documented_test_file_exists(page: Path) -> None:
         ("settings.md", "settings"),
         ("building-on.md", "packages"),
         ("building-on.md", "message-path"),
+        ("guarantees.md", "failures"),
         ("coming-from-livekit.md", "features"),
         ("internals/rooms-across-nodes.md", "messages"),
     ],

@@ -149,6 +149,15 @@ class ProcessCluster:
         return all(alive_members(node) == names for node in self.alive)
 
 
+def open_room_at(node: ClusterNode) -> str:
+    """Open rooms until a node owns one, and return the name of that room."""
+    for room in map("call-{}".format, range(100)):
+        node.post(f"/v1/rooms/{room}/open", {"waitS": 600})
+        if room in node.rooms():
+            return room
+    raise AssertionError(f"{node.name} owns no room")
+
+
 def alive_members(node: ClusterNode) -> set[str]:
     return {one["name"] for one in node.members() if one["status"] == "alive"}
 

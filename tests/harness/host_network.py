@@ -135,6 +135,10 @@ class HostNetwork:
         """Return the prefix that runs a command on a host. The process becomes the command, so its pid stays valid."""
         return ("ip", "netns", "exec", self._name(host))
 
+    def pids(self, host: int) -> set[int]:
+        """Return the ids of the processes on a host."""
+        return {*map(int, subprocess.check_output(["ip", "netns", "pids", self._name(host)]).split())}
+
     def connect(self, host: int, port: int) -> socket.socket:
         """Return a connection to 127.0.0.1 of a host, which network faults do not affect."""
         with _in_namespace(self._name(host)):

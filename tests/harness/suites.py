@@ -42,6 +42,7 @@ ALONE = (
     "tests/integration/test_cluster_processes.py",
     # Nodes with a short link timeout, which a busy machine would exceed.
     "tests/integration/test_client_failover.py",
+    "tests/integration/test_failure_table.py",
     "tests/integration/test_livekit_agents.py",
     "tests/integration/test_nats_nodes.py::test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed",
     "tests/integration/test_proxy_failover.py",

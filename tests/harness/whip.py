@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 from urllib.parse import urljoin
@@ -120,13 +120,15 @@ class Player:
 
 
 @asynccontextmanager
-async def player(url: str, token: str = "") -> AsyncIterator[Player]:
+async def player(
+    url: str, token: str = "", *, addresses: Sequence[str] = LOOPBACK, tls: ssl.SSLContext | bool = True
+) -> AsyncIterator[Player]:
     """Watch by WHEP during the block."""
-    connection = peer_connection(addresses=LOOPBACK)
+    connection = peer_connection(addresses=addresses)
     try:
         receivers = [connection.addTransceiver(kind, direction="recvonly").receiver for kind in ("audio", "video")]
         await connection.setLocalDescription(await connection.createOffer())
-        reply = await ask(url, body=connection.localDescription.sdp, token=token)
+        reply = await ask(url, body=connection.localDescription.sdp, token=token, tls=tls)
         assert reply.status == 201, reply.text
         await connection.setRemoteDescription(RTCSessionDescription(reply.text, "answer"))
         yield Player(connection, *(Sink(receiver.track) for receiver in receivers))

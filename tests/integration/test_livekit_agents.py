@@ -14,7 +14,7 @@ from livekit import api
 from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse, MigrateJobRequest, UpdateWorkerStatus
 from livekit.protocol.models import ParticipantInfo
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
 from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS, BUSY_MACHINE, Call, count_workers, voice_call
 from harness.livekit.agent_tones import HUM, LOUD, RATE, Recognizer, synthesize
 from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
@@ -83,15 +83,6 @@ def test_tone_recognizer_hears_each_word_once_although_the_speech_has_dropouts()
 def caller_token(room: str, greeting: str = "") -> str:
     agents = [{"agentName": "tone", "metadata": greeting}]
     return make_token(KEY_ID, SECRET, "alice", room, roomConfig={"agents": agents})
-
-
-def open_room_at(node: ClusterNode) -> str:
-    """Open rooms until a node owns one, and return the name of that room."""
-    for room in map("call-{}".format, range(100)):
-        node.post(f"/v1/rooms/{room}/open", {"waitS": 600})
-        if room in node.rooms():
-            return room
-    raise AssertionError(f"{node.name} owns no room")
 
 
 async def check_other_listeners(node: NodeProcess) -> None:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 from livekit.protocol.rtc import SignalResponse
 
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive
-from harness.livekit.scenarios import FEATURES, ROOM, join, survive_the_loss_of_a_node
+from harness.livekit.scenarios import FEATURES, ROOM, join
 from harness.node import running_node
 
 
@@ -17,10 +15,6 @@ from harness.node import running_node
 async def test_livekit_python_sdk_application_works_unchanged(feature: str) -> None:
     async with running_node(doors={"livekit": True}) as node:
         await FEATURES[feature](node, python_client)
-
-
-async def test_livekit_python_sdk_call_continues_when_a_node_is_killed(tmp_path: Path) -> None:
-    await survive_the_loss_of_a_node(tmp_path, python_client)
 
 
 async def test_livekit_active_speaker_updates_carry_the_audio_levels_of_a_loud_and_a_quiet_speaker() -> None:

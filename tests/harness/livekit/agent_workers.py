@@ -25,8 +25,10 @@ SDK = "livekit-agents"
 
 
 @contextlib.asynccontextmanager
-async def sdk_worker(url: str, name: str = "tone", output: int | None = None) -> AsyncIterator[int]:
-    """Run a worker for the agent of agent.py during the block. Its process group has the id of the worker."""
+async def sdk_worker(
+    url: str, name: str = "tone", output: int | None = None, program: str = "agent.py"
+) -> AsyncIterator[int]:
+    """Run a worker for the agent of `program` during the block. Its process group has the id of the worker."""
     variables = {
         "LIVEKIT_URL": url,
         "LIVEKIT_API_KEY": KEY_ID,
@@ -35,7 +37,7 @@ async def sdk_worker(url: str, name: str = "tone", output: int | None = None) ->
         "NO_PROXY": "*",
     }
     process = await asyncio.create_subprocess_exec(
-        *(await asyncio.to_thread(python_with, SDK), HERE / "agent.py", "start"),
+        *(await asyncio.to_thread(python_with, SDK), HERE / program, "start"),
         env=os.environ | variables,
         stdout=output,
         start_new_session=True,

@@ -52,7 +52,7 @@ class LiveKitClient:
 
     async def receives(self, identity: str, *kinds: str) -> None:
         """Wait until further frames of another participant arrive."""
-        before = (await self._run(["state"]))["received"]
+        before = (await self.run("state"))["received"]
         for kind in kinds:
             key = f"{identity} {kind}"
             await self.until(
@@ -61,7 +61,7 @@ class LiveKitClient:
 
     async def hears(self, identity: str, frames: int = 20) -> None:
         """Wait for further loud audio frames of another participant. Only the Python SDK counts loud frames."""
-        goal = (await self._run(["state"]))["loud"].get(identity, 0) + frames
+        goal = (await self.run("state"))["loud"].get(identity, 0) + frames
         await self.until(lambda state: state["loud"].get(identity, 0) >= goal, f"hears {identity}")
 
     async def sees_height(self, identity: str, height: int) -> None:

@@ -6,14 +6,16 @@ globalThis.participant = (() => {
   const received = {};
   const heights = {};
   const log = [];
+  let played; // keys of `received` for the only tracks that get an element, which saves processor time
   const names = { camera: "camera", microphone: "microphone", screen_share: "screen", screen_share_audio: "screenAudio" };
   const hex = async (bytes) =>
     [...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 
   room.on(RoomEvent.TrackSubscribed, (track, _, { identity }) => {
+    const key = `${identity} ${track.kind}`;
+    if (played && !played.includes(key)) return;
     const element = track.attach();
     document.body.append(element);
-    const key = `${identity} ${track.kind}`;
     const count = (_, frame) => {
       received[key] = (received[key] ?? 0) + 1;
       if (track.kind !== "video") return;
@@ -58,6 +60,7 @@ globalThis.participant = (() => {
       room.options.singlePeerConnection = options.singlePeerConnection ?? true;
       room.options.adaptiveStream = options.adaptiveStream ?? false;
       room.options.dynacast = options.dynacast ?? false;
+      played = options.played;
       me.registerRpcMethod("greet", async ({ callerIdentity, payload }) => `${callerIdentity} says ${payload}`);
       await room.connect(url, token, { autoSubscribe: options.autoSubscribe ?? true });
     },
@@ -75,6 +78,7 @@ globalThis.participant = (() => {
       await me.publishTrack(film(180), { source: Track.Source.Camera, name: "picture" });
       await me.setMicrophoneEnabled(true);
     },
+    show: () => me.publishTrack(film(90), { source: Track.Source.Camera }),
     speak() {
       // The beeps of Chromium's synthetic microphone are too short to count as speech.
       const context = new AudioContext();

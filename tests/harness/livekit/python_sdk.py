@@ -44,6 +44,8 @@ class Participant:
         self.speakers: list[str] = []
         self.log: list[str] = []
         """Names of connection events, in order."""
+        self._frame_ms: int | None = None
+        """Duration of received audio frames. Long frames save processor time in a call with many tracks."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._published: dict[str, rtc.LocalTrackPublication] = {}
         self.room.on("track_subscribed", lambda track, _, who: self._start(self._count(track, who.identity)))
@@ -67,6 +69,7 @@ class Participant:
             auto_subscribe=options.get("autoSubscribe", True),
             dynacast=options.get("dynacast", False),
         )
+        self._frame_ms = options.get("audioFrameMs")
         if key := options.get("sharedKey"):
             settings.encryption = rtc.E2EEOptions(rtc.KeyProviderOptions(shared_key=key.encode()))
         await self.room.connect(url, token, settings)
@@ -275,7 +278,7 @@ class Participant:
 
     async def _count(self, track: rtc.Track, identity: str) -> None:
         is_video = track.kind == rtc.TrackKind.KIND_VIDEO
-        frames = rtc.VideoStream(track) if is_video else rtc.AudioStream(track)
+        frames = rtc.VideoStream(track) if is_video else rtc.AudioStream(track, frame_size_ms=self._frame_ms)
         key = f"{identity} {'video' if is_video else 'audio'}"
         async for event in frames:
             self.received[key] = self.received.get(key, 0) + 1

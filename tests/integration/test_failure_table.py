@@ -1,0 +1,95 @@
+"""Every kind of client notices of each failure what harness/failure_table.py says, and the call works again afterwards."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+import trustme
+
+from harness.browser import chromium_path
+from harness.cluster import wait_until_clients_know_all_nodes
+from harness.failure_table import DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, STALL, UNNOTICED
+from harness.host_network import needs_hosts
+from harness.mixed_call import CLIENT_HOST, mixed_call
+from harness.tls import trusting
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+
+pytestmark = [
+    needs_hosts(),
+    pytest.mark.timeout(1200),  # the first run installs the SDKs
+]
+needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
+
+IN_CI = ((OWNER,), POWER_LOSS)
+CASES = [
+    pytest.param(
+        roles,
+        failure,
+        id=f"{failure} of {'+'.join(roles)}".replace(" ", "_"),
+        marks=() if (roles, failure) == IN_CI else pytest.mark.release,
+    )
+    for roles, failure in OUTCOMES
+]
+
+
+@pytest.mark.parametrize(("roles", "failure"), CASES)
+async def test_clients_notice_what_the_table_says(tmp_path: Path, roles: tuple[str, ...], failure: str) -> None:
+    async with mixed_call(tmp_path, roles) as (call, node):
+        await call.fail(node, failure)
+        await call.assert_outcomes(OUTCOMES[roles, failure])
+        if failure == STALL:
+            await call.bring_back(node)
+            await call.assert_outcomes(UNNOTICED)
+
+
+@pytest.mark.release
+async def test_clients_outlast_their_first_token_and_certificate_and_can_still_resume(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority, file, ttl = trustme.CA(), tmp_path / "gateway.pem", TIMEOUT_SECONDS / 2
+    authority.cert_pem.write_to_path(tmp_path / "authority.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "authority.pem"))
+
+    def issue(expiry: float) -> None:
+        names = ("127.0.0.1", *(f"10.77.0.{host}" for host in range(1, CLIENT_HOST)))
+        issued = authority.issue_cert(*names, not_after=datetime.fromtimestamp(expiry, UTC))
+        issued.private_key_and_cert_chain_pem.write_to_path(file)
+
+    issue(expiry := time.time() + 3 * ttl)
+    settings = (f"gateway.tls_certificate={file}", f"gateway.tls_key={file}", "auth.leeway_seconds=0")
+    async with mixed_call(tmp_path, [HOME], *settings, tls=trusting(authority), ttl=ttl) as (call, home):
+        issue(expiry + 86_400)
+        # The nodes find the new certificate by themselves.
+        await wait_until(lambda: all(node.running.logged("settings reloaded") for node in call.cluster.alive), pause=1)
+        expiry = max(expiry, time.time() + ttl)
+        await wait_until(lambda: time.time() > expiry, seconds=4 * ttl, pause=1)
+        await call.assert_outcomes(UNNOTICED)
+        await call.fail(home, KILL)
+        await call.assert_outcomes(OUTCOMES[(HOME,), KILL])
+
+
+@pytest.mark.release
+@needs_chromium
+async def test_livekit_client_in_a_browser_keeps_its_session_when_the_owner_loses_power(tmp_path: Path) -> None:
+    async with mixed_call(tmp_path, [OWNER]) as (call, owner):
+        await call.add_browser()
+        await call.fail(owner, POWER_LOSS)
+        await call.assert_outcomes(OUTCOMES[(OWNER,), POWER_LOSS])
+
+
+@pytest.mark.release
+@needs_chromium
+async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart(tmp_path: Path) -> None:
+    async with mixed_call(tmp_path, [OWNER, HOME, MEDIA]) as (call, _):
+        await asyncio.to_thread(call.cluster.start_all, [2])
+        await wait_until_clients_know_all_nodes(call.cluster)
+        await call.add_browser()
+        for host in (1, 2):
+            node = call.cluster.nodes[host]
+            await call.fail(node, DRAIN)
+            await call.assert_outcomes(OUTCOMES[(OWNER, HOME, MEDIA), DRAIN])
+            await call.bring_back(node)
