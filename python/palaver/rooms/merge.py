@@ -157,7 +157,9 @@ class _RoomMerger(Struct, frozen=True):
         role = min(existing.role, record.role, key=RANK.__getitem__)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
-        if (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at):
+        is_newer = (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at)
+        # Both owners serve an encoder or player, which cannot make the new media connection that an adopted session needs.
+        if is_newer or (existing.media_session and existing.peer == record.peer):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
                 existing.reply_cache.merge(self._read_participant(record).reply_cache)
                 room.mark_changed(existing.peer)

@@ -196,6 +196,16 @@ def test_power_loss_of_a_media_node_moves_nobody_else_despite_a_long_link_timeou
     assert meeting.video_pairs == meeting.all_pairs
 
 
+def test_whip_encoder_that_two_owners_have_served_keeps_its_connection_in_the_merge(meeting: Meeting) -> None:
+    meeting.room.participants[meeting.dave.peer].media_session = b"record"
+    stale = msgspec.msgpack.decode(msgspec.msgpack.encode(take_snapshot(meeting.room)), type=Snapshot)
+    encoder = [record for record in stale.participants if record.media_session]
+    # The delay of the snapshot makes the same time of joining look later.
+    meeting.cluster.nodes[meeting.cluster.owner()].plane.merge_rooms(replace(stale, participants=encoder), 0.01)
+    transports = meeting.room.participants[meeting.dave.peer].transports.values()
+    assert {transport.state for transport in transports} == {"connected"}
+
+
 def test_whip_encoder_keeps_its_connection_when_a_firewall_separates_the_media_nodes_of_its_room() -> None:
     meeting = Meeting()
     meeting.cluster.firewalled = frozenset({"asia"})
