@@ -183,7 +183,7 @@ class MixedCall:
 
     async def assert_outcomes(self, expected: table.Outcomes) -> None:
         """Wait until the call works again, and compare what each participant has noticed since the previous check."""
-        observed = await self.recover()
+        observed = await self._recover()
         wrong = {
             name: observed[name]
             for name in self._names
@@ -191,7 +191,7 @@ class MixedCall:
         }
         assert not wrong, f"{wrong} instead of {expected}"
 
-    async def recover(self) -> dict[str, str]:
+    async def _recover(self) -> dict[str, str]:
         """Wait until the call works again, and return each participant's outcome. Restart a stream that has ended."""
         seats = await self._wait_for_seats(self._names - {"stage", "viewer"})
         kept = {name: table.NOTHING for name in ("stage", "viewer") if name in seats}
@@ -205,6 +205,7 @@ class MixedCall:
         }
         print("outcomes:", observed)
         assert observed["bystander"] == table.NOTHING
+        # The restart of a stream must not hide that only its encoder or only its player has ended.
         return observed | (kept if len(kept) < 2 else {})
 
     async def _seats(self) -> dict[str, Any]:
@@ -337,16 +338,19 @@ async def mixed_call(
 
     `settings` apply to all nodes, and `ttl` is the lifetime of the tokens, in seconds.
     """
-    python_with(SDK), installed("livekit-client", HERE)  # the hosts reach no package registry
+    # The hosts reach no package registry.
+    python_with(SDK)
+    installed("livekit-client", HERE)
     shared = min(FIRST_HOSTS[role] for role in roles)
     hosts = FIRST_HOSTS | dict.fromkeys(roles, shared)
     with host_cluster(directory, 0) as cluster, ExitStack() as processes:
         for host in range(1, SPARE_HOST + 1):
             address, region = cluster.network.address(host), "far" if host == SPARE_HOST else "near"
             own = (f"media.addresses={address}", f"gateway.host={address}", f"node.region={region}")
-            every = (*SETTINGS, *settings, *own, f"recording.folder={directory / 'calls'}")
+            url = f"gateway.url={'wss' if tls else 'ws'}://{address}:7880/v1"
+            every = (*SETTINGS, *settings, *own, url, f"recording.folder={directory / 'calls'}")
             media = NATIVE if host >= hosts[table.MEDIA] else ()
-            cluster.flags[host] = (*media, *(f"--set={setting}" for setting in every))
+            cluster.flags[host] = (*media, "--port=7880", *(f"--set={setting}" for setting in every))
         cluster.start_all([*{*hosts.values()}, SPARE_HOST])
         processes.callback(lambda: [_kill_processes(cluster, host) for host in cluster.nodes])
         cluster.network.add(CLIENT_HOST)
