@@ -151,7 +151,9 @@ def _has_rules(room: Room) -> bool:
     if room.id.startswith(REGISTRY):
         return False
     is_moderated = room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions()
-    return is_moderated or any((room.lock, room.attributes, room.max_peers, room.listed_peers, room.chat, room.plan))
+    return is_moderated or any(
+        (room.lock, room.attributes, room.max_peers, room.listed_peers, room.shown_chat_mode, room.plan)
+    )
 
 
 def _entry(room: Room, until: float) -> VersionedEntry:

@@ -60,6 +60,12 @@ def test_limits_mutes_demotions_and_withdrawn_grants_apply_from_the_first_join(s
     assert "microphone" in stage.connect().join(token=stage.token("otto"))["peers"][0]["muted"]
 
 
+def test_closed_chat_stays_closed_after_a_restart(stage: Stage) -> None:
+    stage.enter("otto", role="owner").call("updateRoom", chat="moderators")
+    restart(stage)
+    assert stage.enter("alice").call("roomInfo")["room"]["chat"] == "moderators"
+
+
 def test_rules_last_until_everybody_has_returned_and_left(stage: Stage) -> None:
     lock_with(stage, "alice")
     restart(stage)
