@@ -61,7 +61,5 @@ def test_replay_a_hundred_missed_events(benchmark: BenchmarkFixture) -> None:
     told, last = state(room), session.last_seq
     for _ in range(100):
         told.notify(EVENT)
-    assert session.room is not None and session.participant is not None
-    sessions, participant = room.stage.plane.sessions, session.participant
-    missed = benchmark(lambda: sessions._missed_events(session, told, participant, last))
+    missed = benchmark(lambda: session.missed_events(last))
     assert missed is not None and len(missed) == 100
