@@ -39,8 +39,8 @@ class Replica:
         """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
         self.is_superseded = False
         """Whether this node has requested a newer replica, which must replace this one."""
-        self._gaps = 0
-        """Number of calls of `skip_sequence_numbers`."""
+        self._version_discount = 0
+        """Amount by which `version` is below `seq`, after `skip_sequence_numbers`."""
         self.region = ""
         """Region of the owner, in which the room should continue. Only set once the owner is lost."""
         self.term = 0
@@ -71,10 +71,10 @@ class Replica:
     def version(self) -> tuple[int, int]:
         """Ownership term and last event number of the replica. Of two replicas, the one with the greater value is newer.
 
-        Skipped numbers do not count, because the owner may have continued with another successor. Not every change has an event,
-        so each lost link also lowers the number by one.
+        Skipped numbers and repeated events do not count, because the owner may have continued with another successor. Not every
+        change has an event, so each lost link also lowers the number by one.
         """
-        return self.term, self.seq - self._gaps * (TAKEOVER_SEQ_GAP + 1)
+        return self.term, self.seq - self._version_discount
 
     def add_events(self, message: wire.ReplicatedEvents) -> None:
         before = message.seq - len(message.events)
@@ -107,13 +107,13 @@ class Replica:
         resume without their missed events.
         """
         self.is_owner_unreachable = True
-        self._gaps += 1
         last_seq = self.seq
         events = [wire.encode(event) for event in self._events()]
         self.log.leap(self.seq + TAKEOVER_SEQ_GAP)
         for event in events:
             self.log.keep(event, len(event))
         self.old += self.seq - last_seq
+        self._version_discount += self.seq - last_seq + 1
         room = msgspec.msgpack.decode(self.room, type=RoomRecord)
         if room.incarnation is not None:
             room.incarnation.seq += TAKEOVER_SEQ_GAP
