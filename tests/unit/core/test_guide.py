@@ -79,13 +79,13 @@ async def test_ask_owner_agrees_on_owners_and_fails_no_request_while_members_are
         for _ in range(4):
             assert await members.pop(1).leave(TIMEOUT_SECONDS)
             await start()
+            await wait_until(lambda: members[-1].node_id.encode() in replies, "the new member answers")
 
     async with AsyncExitStack() as stack:
         for _ in range(3):
             await start()
         async with asyncio.TaskGroup() as tasks:
             await ask_while(tasks.create_task(replace_members()))
-        assert len(set(replies)) > 3
         views = [await owners(member) for member in members]
         assert views[0] == views[1] == views[2]
         assert set(views[0]) == {member.node_id.encode() for member in members}
