@@ -24,6 +24,8 @@ const CONGESTED_REMB: f64 = 0.9;
 const MARGIN: f64 = 1.2;
 /// Time after a rate increase within which congestion counts as a failure of that increase.
 const TRIAL_PERIOD: Duration = Duration::from_secs(10);
+/// Time after a rate increase in which an unchanged REMB is outdated. A receiver's estimate grows only while more media arrive.
+const REMB_DELAY: Duration = Duration::from_secs(3);
 const INITIAL_BACKOFF: Duration = Duration::from_secs(4);
 const MAX_BACKOFF: Duration = Duration::from_secs(64);
 
@@ -37,6 +39,8 @@ pub(crate) struct LossBasedRateController {
     /// Number of packets covered by receiver reports since the loss rate was last evaluated. `lost` counts the lost ones among them.
     expected: u32,
     lost: f64,
+    /// Latest REMB in bits per second.
+    remb: f64,
     lowered_at: Option<Instant>,
     /// Time of the latest rate increase, and the previous rate to fall back to, in bits per second.
     raised: Option<(Instant, f64)>,
@@ -52,6 +56,7 @@ impl LossBasedRateController {
             highest: HashMap::new(),
             expected: 0,
             lost: 0.0,
+            remb: f64::INFINITY,
             lowered_at: None,
             raised: None,
             next_probe: None,
@@ -80,7 +85,11 @@ impl LossBasedRateController {
 
     /// Process the receiver's own estimate (REMB), in bits per second.
     pub(crate) fn record_remb(&mut self, rate: f64, now: Instant) {
-        if rate < CONGESTED_REMB * self.needed {
+        // A receiver that sees congestion lowers its estimate. After a pause of video, the estimate rises slowly from its old value.
+        let before = std::mem::replace(&mut self.remb, rate);
+        let is_catching_up =
+            self.raised.is_some_and(|(at, _)| rate > before || (rate == before && now < at + REMB_DELAY));
+        if rate < CONGESTED_REMB * self.needed && !is_catching_up {
             self.lower(rate, now);
         }
     }
@@ -119,5 +128,31 @@ impl LossBasedRateController {
     /// Return the pacing rate in bits per second.
     pub(crate) fn pace(&self) -> f64 {
         (MARGIN * self.rate).min(MAX_RATE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Return whether a video of 1 Mbit/s that resumes after a REMB of 100 kbit/s stays allowed, given one REMB for each second.
+    fn stays_allowed(estimates: &[f64]) -> bool {
+        let (mut control, mut now) = (LossBasedRateController::new(), Instant::now());
+        control.budget(1e6, now);
+        control.record_remb(100e3, now);
+        now += INITIAL_BACKOFF;
+        control.probe_for(1e6, now);
+        for &estimate in estimates {
+            now += Duration::from_secs(1);
+            control.record_remb(estimate, now);
+        }
+        control.budget(1e6, now).rate >= 1e6
+    }
+
+    #[test]
+    fn resumed_video_continues_while_a_low_remb_rises_but_not_if_it_falls_or_stays() {
+        assert!(stays_allowed(&[100e3, 108e3, 117e3, 126e3]));
+        assert!(!stays_allowed(&[100e3, 108e3, 90e3]));
+        assert!(!stays_allowed(&[100e3; 3]));
     }
 }
