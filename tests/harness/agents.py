@@ -188,7 +188,7 @@ class Office(Cluster):
     def request(self, room: str, **options: Any) -> str:
         """Request an agent for an open room. Return the id of the job once it is replicated, as the admin API does."""
         sessions = self.nodes[self.owner(room)].plane.sessions
-        job = sessions.request_agent(sessions.rooms[room], "helper", **options)
+        job = sessions.jobs.request(sessions.rooms[room], "helper", **options)
         self.advance(2 * self.tick)
         return job.id
 

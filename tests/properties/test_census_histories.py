@@ -71,7 +71,7 @@ class History(Cluster):
         node = super().start(name)
         _call_before(node.router.ownership, "_become_owner", partial(self.check_new_owner, node))
         _call_before(node.plane.sessions, "_apply_plan", self.check_epoch)
-        _call_before(node.plane.sessions, "_discard_room", partial(self.record_closing, node))
+        node.plane.sessions.close_listeners.append(partial(self.record_closing, node))
         return node
 
     def linked_nodes(self, node: Node) -> list[Node]:
@@ -87,7 +87,7 @@ class History(Cluster):
         if node.runs:
             self.orphans = {orphan for orphan in self.orphans if orphan[1] != room}
 
-    def record_closing(self, node: Node, room: Room, *_: object) -> None:
+    def record_closing(self, node: Node, room: Room) -> None:
         if node.router.replica_sender.successor(room.id) and not self.is_node_missing:
             self.closings.append((self.now, room.id, max(room.log.epoch, room.leases.last)))
             self.counts["leases"] += room.leases.last > 0

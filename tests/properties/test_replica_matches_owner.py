@@ -91,7 +91,7 @@ class History:
             "kick": lambda: admin.kick(room, KickUser(peer), OPERATOR),
             "mute": lambda: mute_as(room, OPERATOR, MuteTarget(peer=peer)),
             "unmute": lambda: unmute_as(room, OPERATOR, MuteTarget(peer=peer)),
-            "request agent": lambda: node.plane.sessions.request_agent(room, "scribe"),
+            "request agent": lambda: node.plane.sessions.jobs.request(room, "scribe"),
             "transport state": lambda: media.transport_state(handle, pick(["connected", "failed"])),
             "speakers": lambda: media.speakers(room.id, pick([[], [peer]])),
             "connection quality": lambda: media.connection_quality(handle, pick([0.0, 0.3]), 50.0),

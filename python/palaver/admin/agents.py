@@ -62,9 +62,9 @@ class AgentsApi:
         ):  # whoever creates rooms also names their agents
             moderator_of(call.caller, self._sessions.rooms.get(id))
         room = self._sessions.find_room(id) or self._administration.prepared.open(
-            id, PreparedRoomSettings(), self._sessions.agent_settings.wait_seconds
+            id, PreparedRoomSettings(), self._sessions.jobs.settings.wait_seconds
         )
-        return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
+        return job_view(room, self._sessions.jobs.request(room, body.agent, body.metadata, body.restart == "always"))
 
     def retry_agent(self, call: OperationCall) -> JobView:
         room = self._administration.find_room(call.path["room"])
@@ -84,5 +84,5 @@ class AgentsApi:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
         if is_person(call.caller) and job in room.peer_of:  # the rules for removing a participant apply
             self._administration.kick(room, KickUser(identity=job, reason=DISMISSED), actor)
-        self._sessions.end_job(room, job, DISMISSED)
+        self._sessions.jobs.end(room, job, DISMISSED)
         return ChangedFlagResult(True)

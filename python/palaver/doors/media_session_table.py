@@ -144,7 +144,7 @@ class MediaSessionTable:
             return
         room, participant, table = suspended.room, suspended.participant, self._gateway.table
         assert room is not None and participant is not None, "a suspended session is in a room"
-        if table.closing or (table.draining and not self._plane.sessions.has_successor(room.id)):
+        if table.closing or (table.draining and not self._plane.sessions.capacity.has_successor(room.id)):
             return
         record = MediaSessionRecord.decode(participant.media_session)
         if record.stream_key and self._stream_keys is None:  # this node would not notice that the key is deleted

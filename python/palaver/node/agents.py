@@ -31,6 +31,7 @@ from palaver.protocol.events import JobOffered
 from palaver.protocol.methods.agent import JobOfferStatus
 from palaver.protocol.types import Params, Result
 from palaver.protocol.webhooks import WebhookJob
+from palaver.rooms.agent_jobs import NO_CALLERS
 from palaver.rooms.jobs import (
     MAX_JOBS,
     PARTICIPANT_AGENT,
@@ -52,7 +53,7 @@ from palaver.rooms.jobs import (
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import WorkerClaim
 from palaver.rooms.room import Room
-from palaver.rooms.session_manager import NO_CALLERS, SessionManager
+from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerReplyCallback
@@ -286,7 +287,7 @@ class AgentDispatcher:
             dispatch.alone_since = now
         waited = now - dispatch.alone_since
         if job.is_deserted or job.participant:
-            if waited >= self._sessions.departure_seconds(room):
+            if waited >= self._sessions.jobs.departure_seconds(room):
                 self._end(
                     room, job, "the participant of the job has left the room" if job.participant else NO_CALLERS, waited
                 )
@@ -392,13 +393,13 @@ class AgentDispatcher:
         room.observe("job_failed", details=WebhookJob(job.id, job.agent, job.attempts, error))
         if job.restart:
             dispatch.stalls = 0
-            self._sessions.fail_job(room, job, error)
+            self._sessions.jobs.fail(room, job, error)
             self._sessions.deliver_all()
         else:
             self._end(room, job, "the agent is lost")
 
     def _end(self, room: Room, job: Job, reason: str, waited: float = 0.0) -> None:
-        self._sessions.end_job(room, job.id, reason, waited)
+        self._sessions.jobs.end(room, job.id, reason, waited)
         self._sessions.deliver_all()
 
     def _request_offer(self, room: Room, job: Job, dispatch: JobDispatchState) -> None:
@@ -501,7 +502,7 @@ class AgentDispatcher:
             if room is None or not has_callers(room) or len(room.jobs) >= MAX_JOBS:
                 continue
             if not any((job.agent, job.participant) == (agent, identity) for job in room.jobs.values()):
-                self._sessions.request_agent(room, agent).participant = identity
+                self._sessions.jobs.request(room, agent).participant = identity
 
     # --- at the owner of a registry ---
 

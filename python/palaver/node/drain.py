@@ -107,7 +107,7 @@ class NodeDrain:
 
     def _set_draining(self, is_on: bool) -> None:
         self.is_on = is_on
-        self._sessions.set_draining(is_on)
+        self._sessions.capacity.is_draining = is_on
         self._gateway.set_draining(is_on)
         if self._rooms is not None:
             self._rooms.set_draining(is_on, with_siblings=self._with_siblings)

@@ -291,7 +291,7 @@ class _RoomMerger(Struct, frozen=True):
                 room.end_lease(name, "released", by=EXTERNAL_ACTOR)
             room.lease(name, latest.peer)
             local.end_at(name, expiry)
-        self.manager.expire_leases(room)
+        self.manager.room_timers.expire_leases(room)
 
     def merge_chat_rules(self, remote: ChatRules) -> None:
         """Apply the deletions of both copies, and the chat mode that was set last."""

@@ -458,7 +458,7 @@ def restore_in_steps(
     room.messages.retained = RetainedMessages(snapshot.messages)
     restorer.register_sessions()
     for kind, when in record.timer_deadlines.items():
-        manager.set_timer(room, kind, when + clock_offset)
+        manager.room_timers.set(room, kind, when + clock_offset)
     return room
 
 

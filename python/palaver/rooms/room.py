@@ -771,7 +771,7 @@ class Room:
     def list_participant(self, participant: Participant) -> None:
         """Take a participant out of the audience, if it is there, before an event names the participant.
 
-        The others see an ordinary join. The caller must have checked the room's limit with `SessionManager.check_listing`.
+        The others see an ordinary join. The caller must have checked the room's limit with `Capacity.check_listing`.
         """
         if participant.is_listed_for_chat:
             participant.is_listed_for_chat = False

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, Generic, Literal, TypeVar
@@ -17,51 +17,32 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
+from palaver.rooms.agent_jobs import AgentJobs
 from palaver.rooms.audience import DeliveryContext
+from palaver.rooms.capacity import Capacity
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import (
-    MAX_JOBS,
     REGISTRY,
-    ROOM_AGENT,
-    Job,
-    check_not_reserved,
-    has_callers,
-    is_agent,
-    is_caller,
     keep_messages,
 )
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import (
-    AgentDispatchClaim,
     ClaimOverrides,
     Claims,
     RoleDemotions,
     RoomConfigClaim,
-    is_moderator,
 )
-from palaver.rooms.room import (
-    DISCONNECTED_LEASE_SECONDS,
-    LeaveReason,
-    PreparedRoomSettings,
-    Room,
-    RoomTimer,
-)
+from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
+from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.term_history import is_unreplicated
-from palaver.rooms.timers import ParticipantUpdateThrottle, Timer, TimerQueue
+from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import AgentSettings, LimitSettings, RoomSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
-NO_CALLERS: Final = "the last participant has left the room"
-FULL_RETRY_MS: Final = 2000
-"""Retry delay for a join to a room whose owner is at `limits.sessions` and cannot move the room, in milliseconds."""
-
-
-class NodeFullError(ProtocolError):
-    """Refusal because this node is at `limits.sessions` or `limits.rooms`. Another node may have space."""
 
 
 class RandomBytePool:
@@ -336,18 +317,15 @@ class SessionManager:
         """Create the manager of a node without rooms.
 
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
-        `has_successor(room)` returns whether another node can take a room over, so that joins are accepted during a drain.
-        `may_unlist(room)` returns False if that node is of a release without audiences, and would list everybody.
+        `has_successor` and `may_unlist` are described in `Capacity`.
         `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` returns the demotions among
         them. `failure_detection_seconds` is the time that a client may need to detect that its node no longer responds.
         """
         self.limits = limits
         self.settings = rooms
-        self.agent_settings = agents or AgentSettings()
         self.rooms: dict[str, Room] = {}
         self.index = RoomIndex()
         self.sessions = self.index.sessions
-        self._is_draining = False
         self.resumes = {"replayed": 0, "snapshot": 0}
         self._observer = observer
         self._clock = clock
@@ -375,15 +353,22 @@ class SessionManager:
         self.turns = turns or TurnScheduler()
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
-        self.has_successor = has_successor
-        self._may_unlist = may_unlist
+        self.room_timers = RoomTimers(self.timers, clock, lambda: self.limits, self.close_room, self._discard_room)
+        self.jobs = AgentJobs(
+            agents or AgentSettings(), self.index.staffed, entropy, self._remove_participant, self._close_if_empty
+        )
+        self.capacity = Capacity(
+            rooms=self.rooms,
+            sessions=self.sessions,
+            limits=lambda: self.limits,
+            settings=lambda: self.settings,
+            faults=self.faults,
+            has_successor=has_successor,
+            may_unlist=may_unlist,
+        )
         self._apply_plan = apply_plan
         self._saved_demotions = saved_demotions
         self._failure_detection_seconds = failure_detection_seconds
-
-    def set_draining(self, is_draining: bool) -> None:
-        """Start or stop refusing new participants. Existing ones remain and may resume."""
-        self._is_draining = is_draining
 
     def configure(self, limits: LimitSettings, rooms: RoomSettings, failure_detection_seconds: float) -> None:
         self.limits, self.settings, self._failure_detection_seconds = limits, rooms, failure_detection_seconds
@@ -421,98 +406,19 @@ class SessionManager:
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
-        self.check_capacity(request.claims, request.room, publishes=request.publishes)
+        self.capacity.check_place(request.claims, request.room, publishes=request.publishes)
         if request.on_duplicate == "reject" and self._session_of(request.room, request.claims.identity) is not None:
             raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
-
-    def check_capacity(self, claims: Claims, id: str, *, publishes: bool = False) -> None:
-        """Raise ProtocolError node_draining, room_full or limit if the room or the node has no place for a token's holder."""
-        self._check_not_draining(id)
-        room = self.rooms.get(id)
-        if room is None:
-            self._check_room_limit()
-        else:
-            replaced = room.find_participant(claims.identity)
-            if replaced is not None and not replaced.is_unlisted:
-                return  # takes the place of that participant, so no limit applies
-            if not claims.grants.recorder:
-                self._check_room_size(room, replaced is None, self._joins_audience(room, claims, publishes))
-            if replaced is not None:
-                return
-        if len(self.sessions) >= self.limits.sessions:
-            rule = f"this node holds at most {self.limits.sessions} sessions"
-            if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
-                raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same")
-            raise NodeFullError("limit", rule)
-
-    def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
-        if (
-            is_additional
-            and room.max_peers is not None
-            and len(room.participants) - len(room.recorders) >= room.max_peers
-        ):
-            raise ProtocolError("room_full", f"the room holds at most {room.max_peers} participants")
-        if not is_unlisted and room.dispatcher.count_outside_audience >= self.limits.room_participants:
-            raise ProtocolError("room_full", f"the room holds at most {self.limits.room_participants} participants")
-
-    def _joins_audience(self, room: Room, claims: Claims, publishes: bool) -> bool:
-        """Return whether the holder of a token would join a room as an unlisted participant."""
-        listed_peers, grants, dispatcher = (
-            room.listed_peers or self.settings.listed_peers,
-            claims.grants,
-            room.dispatcher,
-        )
-        if (
-            not listed_peers
-            or publishes
-            or grants.recorder
-            or grants.agent
-            or claims.job
-            or room.id.startswith(REGISTRY)
-        ):
-            return False
-        replaced = room.find_participant(claims.identity)
-        if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
-            return False
-        has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
-        return (grants.hidden or not has_place) and self._may_unlist(room.id)
-
-    @property
-    def _unreserved_places(self) -> int:
-        """Number of places outside an audience that anybody may take. The others are kept for moderators and promotions."""
-        return self.limits.room_participants - self.limits.room_participants // 10
-
-    def can_list(self, room: Room, *, by_moderator: bool = False) -> bool:
-        limit = self.limits.room_participants if by_moderator else self._unreserved_places
-        return room.dispatcher.count_outside_audience < limit
-
-    def check_listing(self, room: Room, participant: Participant, *, by_moderator: bool = False) -> None:
-        """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
-        if participant.is_unlisted and not self.can_list(room, by_moderator=by_moderator):
-            limit = self.limits.room_participants if by_moderator else self._unreserved_places
-            raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
-
-    def is_ending(self, room: str) -> bool:
-        """Return whether this node drains and no other node could take the room over."""
-        return self._is_draining and not self.has_successor(room)
-
-    def _check_not_draining(self, id: str) -> None:
-        if self.is_ending(id) or (self.faults.active and self.faults.rejects_joins):
-            raise ProtocolError("node_draining")
-
-    def _check_room_limit(self) -> None:
-        if len(self.rooms) >= self.limits.rooms:
-            raise NodeFullError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
     def open_room(self, id: str, call: CallKind, plan: PreparedRoomSettings | None, wait_seconds: float) -> Room:
         """Open a room without participants, which closes unless somebody joins within `wait_seconds`.
 
         Raise ProtocolError node_draining or limit.
         """
-        self._check_not_draining(id)
-        self._check_room_limit()
+        self.capacity.check_not_draining(id)
+        self.capacity.check_room_limit()
         room = self._open(id, call, plan)
-        self.set_timer(room, "empty", self._clock() + wait_seconds)
+        self.room_timers.set(room, "empty", self._clock() + wait_seconds)
         return room
 
     def create_or_join(self, request: JoinRequest) -> Participant:
@@ -524,13 +430,13 @@ class SessionManager:
         session, claims = request.session, request.claims
         config = None if request.room.startswith(REGISTRY) else claims.room_config
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
-        is_unlisted = self._joins_audience(room, claims, request.publishes)
+        is_unlisted = self.capacity.joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
             self.replace_session(duplicate)
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
         if config is not None:
-            self._request_agents(room, config.agents)
+            self.jobs.request_missing(room, config.agents)
         participant = Participant(
             request.peer,
             session,
@@ -652,20 +558,9 @@ class SessionManager:
         self._remove_participant(session, reason, by, cause)
         if room is None:
             return
-        if room.id in self.index.staffed and participant is not None and not has_callers(room):
-            if is_caller(participant):
-                for job in [*room.jobs.values()]:
-                    job.is_deserted = True
-                    room.mark_changed("")
-                    if not self.departure_seconds(room):
-                        self._dismiss_agent(room, job.id, NO_CALLERS)
-            self._dismiss_avatars(room)
+        if room.id in self.index.staffed and participant is not None:
+            self.jobs.on_leave(room, participant)
         self._close_if_empty(room)
-
-    def departure_seconds(self, room: Room) -> float:
-        """Return how long the agents of a room stay after their callers have left."""
-        seconds = None if room.plan is None else room.plan.empty_seconds
-        return self.agent_settings.departure_seconds if seconds is None else seconds
 
     def _close_if_empty(self, room: Room, waited: float = 0.0) -> None:
         """Close an empty room, now or after its delay. `waited` is the part of the delay that has passed, in seconds."""
@@ -676,67 +571,10 @@ class SessionManager:
             return
         seconds = None if room.plan is None else room.plan.empty_seconds
         seconds = self.settings.empty_seconds if seconds is None else seconds
-        if seconds > waited and not self._is_draining:
-            self.set_timer(room, "empty", self._clock() + seconds - waited)
+        if seconds > waited and not self.capacity.is_draining:
+            self.room_timers.set(room, "empty", self._clock() + seconds - waited)
         else:
             self._discard_room(room)
-
-    def request_agent(self, room: Room, agent: str, metadata: str = "", restart: bool = True) -> Job:
-        """Create a job for an agent in a room, which the node then offers to a worker. Raise ProtocolError forbidden or limit."""
-        check_not_reserved(room.id)
-        if len(room.jobs) >= MAX_JOBS:
-            raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
-        job = Job(f"{agent[:100]}-{self.entropy(6).hex()}", agent, metadata, restart)
-        room.jobs[job.id] = job
-        self.index.staffed[room.id] = room
-        room.mark_changed("")
-        return job
-
-    def _request_agents(self, room: Room, agents: Iterable[AgentDispatchClaim]) -> None:
-        """Dispatch the agents that a token's `roomConfig` names, except those that the room already has."""
-        requested = {job.agent for job in room.jobs.values()}
-        for agent in agents:
-            name = agent.agent_name or ROOM_AGENT
-            if name not in requested and len(room.jobs) < MAX_JOBS:
-                requested.add(name)
-                self.request_agent(room, name, agent.metadata, agent.restart_policy != "JRP_NEVER")
-
-    def end_job(self, room: Room, job: str, reason: str, waited: float = 0.0) -> None:
-        """End the job of an agent and disconnect the agent. Close the room if nobody remains.
-
-        `waited` is the time for which the room has been without callers, in seconds.
-        """
-        self._dismiss_agent(room, job, reason)
-        if not has_callers(room):
-            self._dismiss_avatars(room)
-        self._close_if_empty(room, waited)
-
-    def fail_job(self, room: Room, job: Job, error: str) -> None:
-        """Mark a job as failed and remove its agent. The job keeps its state and its conversation for a retry."""
-        job.error = error
-        job.number = job.counted = room.next_number()  # all offers so far become void
-        if (agent := room.find_participant(job.id)) is not None:
-            self._disconnect(agent, "timeout", "the job has failed")
-        room.mark_changed("")
-        self._close_if_empty(room)
-
-    def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
-        if (agent := room.find_participant(job)) is not None:
-            self._disconnect(agent, "closed", reason)
-        room.jobs.pop(job, None)
-        room.mark_changed("")
-
-    def _dismiss_avatars(self, room: Room) -> None:
-        """Remove the agents without a job from a room without callers once its jobs have ended, so that the room can close."""
-        if not room.jobs:
-            for avatar in [*filter(is_agent, room.participants.values())]:
-                self._disconnect(avatar, "closed", NO_CALLERS)
-
-    def _disconnect(self, participant: Participant, reason: LeaveReason, text: str) -> None:
-        sink = participant.session.sink
-        self._remove_participant(participant.session, reason)
-        if sink is not None:
-            sink.close(CloseCode.ROOM_CLOSED, text)
 
     def close_room(self, room: Room, reason: str, by: str | None = None, cause: RemovalCause | None = None) -> int:
         """Disconnect all participants with close code 4506 and close the room. Return the number of participants.
@@ -757,7 +595,7 @@ class SessionManager:
             session.sink = None  # no PeerLeft events, which would be n² for n participants
         # The timer is replicated, so that a successor completes the closing if this node fails first.
         room.cancel_timer("end")
-        self.set_timer(room, "end", self._clock())
+        self.room_timers.set(room, "end", self._clock())
 
         def remove(session: SignalingSession) -> None:
             self._remove_participant(session, "closed", by, cause)
@@ -807,11 +645,11 @@ class SessionManager:
             room.listed_peers = plan.listed_peers
         room.report_start()
         if self.settings.max_seconds:
-            self.set_timer(room, "end", self._clock() + self.settings.max_seconds)
-        self._trim_log(room)
+            self.room_timers.set(room, "end", self._clock() + self.settings.max_seconds)
+        self.room_timers.trim_log(room)
         if not id.startswith(REGISTRY):
             for agent in self.settings.agents:
-                self.request_agent(room, agent)
+                self.jobs.request(room, agent)
         return room
 
     @property
@@ -842,66 +680,10 @@ class SessionManager:
         self.rooms[room.id] = room
         self.index.open(room)
 
-    def set_timer(self, room: Room, kind: RoomTimer, when: float) -> None:
-        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
-
-    def _on_timer(self, room: Room, kind: RoomTimer) -> None:
-        match kind:
-            case "empty" if room.participants:
-                self.close_room(room, "nobody has joined the agents of the room")
-            case "empty":
-                self._discard_room(room)
-            case "end":
-                self.close_room(room, "the room has expired")
-            case "log":
-                self._trim_log(room)
-            case "speakers":
-                self._update_speakers(room)
-            case "leases":
-                self.expire_leases(room)
-
-    def report_audio_level(self, room: Room, peer: str, level: float) -> None:
-        """Process the audio level that a participant reports while speaking, and announce changes of the active speakers."""
-        room.mark_changed("")
-        if room.speakers.report_level(peer, level, self._clock()):
-            room.announce_speakers()
-        else:
-            self.announce_audio_levels(room)
-        if "speakers" not in room.timers:
-            self._update_speakers(room)
-
-    def announce_audio_levels(self, room: Room) -> None:
-        """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""
-        if room.speakers.claim_level_update(len(room.participants), self._clock()):
-            room.announce_speakers()
-
-    def _update_speakers(self, room: Room) -> None:
-        """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
-        room.cancel_timer("speakers")
-        if room.speakers.expire(self._clock()):
-            room.announce_speakers()
-        expiry = room.speakers.next_expiry
-        if expiry is not None:
-            self.set_timer(room, "speakers", expiry)
-
     def observe(self, event: RoomChangeEvent) -> None:
         """Report a webhook event that belongs to no open room, such as a ban from all rooms."""
         if self._observer is not None:
             self._observer(event)
-
-    def expire_leases(self, room: Room) -> None:
-        """End expired leases, and schedule the next check."""
-        room.cancel_timer("leases")
-        for name in room.leases.expired(self._clock()):
-            room.end_lease(name, "expired")
-        expiry = room.leases.next_expiry
-        if expiry is not None:
-            self.set_timer(room, "leases", expiry)
-
-    def _trim_log(self, room: Room) -> None:
-        """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""
-        room.log.drop_old_entries()
-        self.set_timer(room, "log", self._clock() + self.limits.log_seconds)
 
     def _discard_room(self, room: Room, cause: RemovalCause | None = None) -> None:
         room.cancel_timers()

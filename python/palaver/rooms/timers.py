@@ -4,13 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from functools import partial
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from palaver.rooms.participant import Participant
-    from palaver.rooms.room import Room
+from typing import Final
 
 
 class Timer:
@@ -102,52 +96,3 @@ class RoomUpdateTokenBucket:
             return False
         self._full_at = max(self._full_at, now) + 1 / UPDATES_PER_SECOND
         return True
-
-
-@dataclass(eq=False, repr=False)
-class ParticipantUpdateThrottle:
-    """Rate limiter that coalesces `participant_updated` webhook events."""
-
-    timers: TimerQueue
-    clock: Callable[[], float]
-    is_open: Callable[[Room], bool]
-    """Function that returns whether a room is still open on this node."""
-
-    def report(self, room: Room, participant: Participant, by: str) -> None:
-        """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
-        participant.unreported_changes += 1
-        if by != participant.peer or room.throttle.admit(self.clock()):
-            self._observe(room, participant, by)
-        else:
-            self.schedule(room, participant)
-
-    def schedule(self, room: Room, participant: Participant) -> None:
-        """Queue a participant's unreported changes, if any, until the room's rate limit admits another webhook event."""
-        if participant.unreported_changes:
-            room.throttle.pending[participant.peer] = None
-            self._schedule_next(room)
-
-    def _schedule_next(self, room: Room) -> None:
-        throttle = room.throttle
-        if throttle.pending and not throttle.is_scheduled:
-            throttle.is_scheduled = True
-            self.timers.call_at(throttle.next_time, partial(self._report_pending, room))
-
-    def _report_pending(self, room: Room) -> None:
-        throttle, now = room.throttle, self.clock()
-        throttle.is_scheduled = False
-        if not self.is_open(room):
-            return
-        for peer in [*throttle.pending]:
-            if peer not in room.participants:
-                del throttle.pending[peer]  # the event of their departure contained the latest state
-            elif throttle.admit(now):
-                self._observe(room, room.participants[peer], peer)
-            else:
-                break
-        self._schedule_next(room)
-
-    def _observe(self, room: Room, participant: Participant, by: str) -> None:
-        room.throttle.pending.pop(participant.peer, None)
-        changes, participant.unreported_changes = participant.unreported_changes, 0
-        room.observe("participant_updated", participant, by=by, changes=changes)

@@ -189,8 +189,8 @@ class ModerationService:
         attributes = changed_attributes(target.attributes, params.attributes)
         if (name, attributes) != (target.name, target.attributes):
             if target.peer == actor.peer and not target.hidden:
-                self.sessions.check_listing(room, target)
-            elif actor.peer not in room.participants and not target.hidden and self.sessions.can_list(room):
+                self.sessions.capacity.check_listing(room, target)
+            elif actor.peer not in room.participants and not target.hidden and self.sessions.capacity.can_list(room):
                 room.list_participant(target)  # applications raise a viewer's hand through their server
             room.update_participant(target, name, attributes, actor.peer)
             self.sessions.updates.report(room, target, actor.peer)
@@ -213,7 +213,7 @@ class ModerationService:
         room.set_grants(target, decision.claims.grants, by)
         if could_publish:
             room.return_to_audience(target, self.sessions.settings.listed_peers)
-        elif target.may_publish_media and self.sessions.can_list(room, by_moderator=True):
+        elif target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
             room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
         self.send_token(session)
@@ -262,7 +262,7 @@ class ModerationService:
         if target.role == "owner" != params.role and all(participant.role != "owner" for participant in others):
             raise ProtocolError("conflict", "the last owner of a room cannot lose this role", path="$.role")
         if RANK[params.role] > target.rank:
-            self.sessions.check_listing(room, target, by_moderator=True)
+            self.sessions.capacity.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
             room.set_role(target, params.role, by=actor.peer)
             if params.role == "observer":

@@ -549,7 +549,7 @@ class ProducerManager:
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
         allowed_identities = sum(len(published.allow or ()) for published in owner.producers.values())
         self._check_limits(len(owner.producers) + 1, allowed_identities + len(params.allow or ()))
-        self.sessions.check_listing(room, owner)
+        self.sessions.capacity.check_listing(room, owner)
         self.transport(room, owner, params.transport).is_referenced = True
         producer = Producer(
             id=params.id or self.sessions.new_id("pr"),
@@ -754,7 +754,7 @@ class MediaEventHandler:
             open_room.mark_changed("")
             open_room.announce_speakers()
         else:
-            self.sessions.announce_audio_levels(open_room)
+            self.sessions.room_timers.announce_audio_levels(open_room)
         self.sessions.deliver_all()
 
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:

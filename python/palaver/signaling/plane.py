@@ -249,7 +249,7 @@ class SignalingPlane:
         def apply() -> None:
             self._settings.replace(settings)
             self.sessions.configure(settings.limits, settings.rooms, failure_detection_seconds(settings.gateway))
-            self.sessions.agent_settings = settings.agents
+            self.sessions.jobs.settings = settings.agents
             self.verifier.configure(settings.auth, keys)
             self.admission.configure()
             self.messages.fast_paths.configure()

@@ -130,7 +130,7 @@ class SavedRooms:
 
     def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
         """Await a participant whose grace period has ended during a drain, when there was no node to resume at."""
-        if reason == "timeout" and self.sessions.is_ending(room.id):
+        if reason == "timeout" and self.sessions.capacity.is_ending(room.id):
             self._await_return(room, participant)
 
     def _on_close(self, room: Room) -> None:

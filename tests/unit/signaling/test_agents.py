@@ -37,7 +37,7 @@ class Office(Stage):
         return self.plane.sessions.rooms["room"]
 
     def request(self, **options: Any) -> Job:
-        return self.plane.sessions.request_agent(self.room, "helper", **options)
+        return self.plane.sessions.jobs.request(self.room, "helper", **options)
 
     def worker(self, name: str, agent: str = "helper") -> Client:
         worker = self.connect()
@@ -235,7 +235,7 @@ def test_failure_count_of_an_agent_job_resets_after_the_agent_has_run_for_health
 def test_chat_message_that_crashes_three_agent_workers_fails_only_the_job_of_its_room(office: Office) -> None:
     office.enter("bob", room="other")
     sessions = office.plane.sessions
-    poisoned, bystander = office.request(), sessions.request_agent(sessions.rooms["other"], "helper")
+    poisoned, bystander = office.request(), sessions.jobs.request(sessions.rooms["other"], "helper")
     for number in range(3):
         worker, offers = office.worker(f"worker-{number}"), {}
         while len(offers) < 2:
@@ -333,7 +333,7 @@ def test_caller_returning_within_the_grace_period_keeps_the_same_agent(source: s
 
 def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
     room = office.plane.prepared.open("later", PreparedRoomSettings(), 5.0)
-    office.plane.sessions.request_agent(room, "helper")
+    office.plane.sessions.jobs.request(room, "helper")
     ann = office.worker("ann")
     office.run(0.1)
     agent = office.accept(ann)
@@ -347,7 +347,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
 def test_room_opened_for_an_agent_stays_open_for_a_later_participant_after_the_job_ends(office: Office) -> None:
     sessions = office.plane.sessions
     room = office.plane.prepared.open("later", PreparedRoomSettings(empty_seconds=9.0), 5.0)
-    sessions.end_job(room, sessions.request_agent(room, "helper").id, "dismissed")
+    sessions.jobs.end(room, sessions.jobs.request(room, "helper").id, "dismissed")
     caller = office.connect()
     caller.join("later", token=office.token("caller"))
     office.run(10.0)

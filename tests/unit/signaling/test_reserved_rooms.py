@@ -54,7 +54,7 @@ def test_agent_registry_room_refuses_invitations_prepared_settings_and_jobs(stag
         lambda: plane.administration.invite(REGISTRY, CreateInvitation(), OPERATOR),
         lambda: plane.prepared.prepare(PrepareRoom(id=REGISTRY)),
         lambda: plane.prepared.open(REGISTRY, PreparedRoomSettings(max_peers=1), 60),
-        lambda: plane.sessions.request_agent(room, "bot"),
+        lambda: plane.sessions.jobs.request(room, "bot"),
     ):
         with pytest.raises(ProtocolError, match="reserved"):
             change()
@@ -71,7 +71,7 @@ def test_agent_registry_room_ignores_a_lock_and_limits_stored_by_an_earlier_rele
 
 
 def test_tokens_of_agent_workers_and_jobs_are_refused_in_other_rooms(stage: Stage, alice: Client) -> None:
-    job = stage.plane.sessions.request_agent(stage.plane.sessions.rooms["room"], "bot")
+    job = stage.plane.sessions.jobs.request(stage.plane.sessions.rooms["room"], "bot")
     for token, rooms in (
         (stage.token(job.id, room="room", agent=True, job=1), [REGISTRY, "other"]),
         (stage.token("worker", room=REGISTRY, agent=True), ["agents:other", "room"]),

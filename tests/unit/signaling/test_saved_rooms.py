@@ -105,7 +105,7 @@ def test_closing_a_room_deletes_its_saved_rules(stage: Stage, has_reopened: bool
 def test_lock_survives_a_drain_that_is_longer_than_the_grace_period(stage: Stage) -> None:
     alice, bob, mona = stage.enter("alice"), stage.enter("bob"), stage.enter("mona", role="moderator")
     mona.call("lockRoom")
-    stage.plane.sessions.set_draining(True)
+    stage.plane.sessions.capacity.is_draining = True
     bob.call("leave")
     alice.lose()
     mona.lose()

@@ -86,7 +86,7 @@ class AudienceChat:
             if oldest is None or oldest.chatted_at > now - MIN_LISTED_SECONDS:
                 return
             room.unlist_participant(oldest)
-        if self._sessions.can_list(room):
+        if self._sessions.capacity.can_list(room):
             room.list_participant(sender)
             sender.is_listed_for_chat = True
             self._held.setdefault(sender, _HeldPackets())

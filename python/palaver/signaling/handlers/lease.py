@@ -44,13 +44,13 @@ class LeaseHandler:
                 )
             if len(room.leases.held) >= MAX_LEASES:
                 raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name")
-            self._sessions.check_listing(room, actor)
+            self._sessions.capacity.check_listing(room, actor)
             lease = room.lease(params.name, actor.peer, by=actor.peer)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)
         room.leases.end_at(params.name, None if params.ttl_ms is None else message.now + params.ttl_ms / 1000)
         room.mark_changed(actor.peer)
-        self._sessions.expire_leases(room)
+        self._sessions.room_timers.expire_leases(room)
         return ClaimResult(lease.number)
 
     def release(self, message: Message, params: Release) -> ChangedFlagResult:

@@ -94,9 +94,9 @@ class MediaControlHandler:
         room, participant = message.room_and_participant
         require_publishing(participant.grants, participant.role, "microphone")
         if params.level and not room.mutes.covers(participant.identity, "microphone"):
-            self.sessions.check_listing(room, participant)
+            self.sessions.capacity.check_listing(room, participant)
             room.list_participant(participant)
-            self.sessions.report_audio_level(room, participant.peer, params.level)
+            self.sessions.room_timers.report_audio_level(room, participant.peer, params.level)
             message.work = len(room.speakers.levels)
         return EMPTY
 

@@ -35,12 +35,13 @@ from palaver.protocol.methods.session import (
     RoomInfoResult,
     SessionInfo,
 )
+from palaver.rooms.capacity import NodeFullError
 from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session import SignalingSession
-from palaver.rooms.session_manager import JoinRequest, NodeFullError, SessionManager
+from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
@@ -258,7 +259,7 @@ class SessionHandler:
                 raise _locked(lock)
         check_attributes(claims.attributes)
         try:
-            self.sessions.check_capacity(claims, room)
+            self.sessions.capacity.check_place(claims, room)
         except NodeFullError:
             if self.forwarding is None or not self.forwarding.can_relocate(room):
                 raise
@@ -289,7 +290,7 @@ class SessionHandler:
         if claims.job == job.number and seat is not None and seat.session.sink is None:
             return
         if claims.job < job.number or has_agent(
-            room, job, self.sessions.now(), self.sessions.agent_settings.silent_seconds
+            room, job, self.sessions.now(), self.sessions.jobs.settings.silent_seconds
         ):
             raise ProtocolError("conflict", "another agent has the job")
 

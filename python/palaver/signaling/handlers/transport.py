@@ -323,7 +323,7 @@ class TransportHandler:
             limit = self.settings.limits.transports_per_peer
             if participant.peer_connections_opened >= limit:
                 raise ProtocolError("limit", f"a participant can have at most {limit} peer-to-peer connections")
-            self.streams.sessions.check_listing(room, participant)
+            self.streams.sessions.capacity.check_listing(room, participant)
             connection = room.negotiation.connect(transport, participant, other)
         return connection
 

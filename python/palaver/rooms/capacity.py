@@ -1,0 +1,121 @@
+"""Limits on the rooms and sessions of a node, and on the listed participants of a room."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from palaver.protocol.errors import ProtocolError
+from palaver.rooms.fault_injection import FaultInjector
+from palaver.rooms.jobs import (
+    REGISTRY,
+)
+from palaver.rooms.participant import Participant
+from palaver.rooms.rights import (
+    Claims,
+    is_moderator,
+)
+from palaver.rooms.room import Room
+from palaver.rooms.session import SignalingSession
+from palaver.settings import LimitSettings, RoomSettings
+
+FULL_RETRY_MS: Final = 2000
+"""Retry delay for a join to a room whose owner is at `limits.sessions` and cannot move the room, in milliseconds."""
+
+
+class NodeFullError(ProtocolError):
+    """Refusal because this node is at `limits.sessions` or `limits.rooms`. Another node may have space."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Capacity:
+    """Checks for whether a node and its rooms have a place for a newcomer. No check changes anything."""
+
+    rooms: dict[str, Room]
+    sessions: dict[str, SignalingSession]
+    limits: Callable[[], LimitSettings]
+    settings: Callable[[], RoomSettings]
+    faults: FaultInjector
+    has_successor: Callable[[str], bool]
+    """Function that returns whether another node can take a room over, so that joins are accepted during a drain."""
+    may_unlist: Callable[[str], bool]
+    """Function that returns False if a room's successor is of a release without audiences, and would list everybody."""
+    is_draining: bool = False
+    """Whether new participants are refused. Existing ones remain and may resume."""
+
+    def check_place(self, claims: Claims, id: str, *, publishes: bool = False) -> None:
+        """Raise ProtocolError node_draining, room_full or limit if the room or the node has no place for a token's holder."""
+        self.check_not_draining(id)
+        room = self.rooms.get(id)
+        if room is None:
+            self.check_room_limit()
+        else:
+            replaced = room.find_participant(claims.identity)
+            if replaced is not None and not replaced.is_unlisted:
+                return  # takes the place of that participant, so no limit applies
+            if not claims.grants.recorder:
+                self._check_room_size(room, replaced is None, self.joins_audience(room, claims, publishes))
+            if replaced is not None:
+                return
+        if len(self.sessions) >= self.limits().sessions:
+            rule = f"this node holds at most {self.limits().sessions} sessions"
+            if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
+                raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same")
+            raise NodeFullError("limit", rule)
+
+    def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
+        if (
+            is_additional
+            and room.max_peers is not None
+            and len(room.participants) - len(room.recorders) >= room.max_peers
+        ):
+            raise ProtocolError("room_full", f"the room holds at most {room.max_peers} participants")
+        if not is_unlisted and room.dispatcher.count_outside_audience >= self.limits().room_participants:
+            raise ProtocolError("room_full", f"the room holds at most {self.limits().room_participants} participants")
+
+    def joins_audience(self, room: Room, claims: Claims, publishes: bool) -> bool:
+        """Return whether the holder of a token would join a room as an unlisted participant."""
+        listed_peers = room.listed_peers or self.settings().listed_peers
+        grants, dispatcher = claims.grants, room.dispatcher
+        if (
+            not listed_peers
+            or publishes
+            or grants.recorder
+            or grants.agent
+            or claims.job
+            or room.id.startswith(REGISTRY)
+        ):
+            return False
+        replaced = room.find_participant(claims.identity)
+        if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
+            return False
+        has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
+        return (grants.hidden or not has_place) and self.may_unlist(room.id)
+
+    @property
+    def _unreserved_places(self) -> int:
+        """Number of places outside an audience that anybody may take. The others are kept for moderators and promotions."""
+        return self.limits().room_participants - self.limits().room_participants // 10
+
+    def can_list(self, room: Room, *, by_moderator: bool = False) -> bool:
+        limit = self.limits().room_participants if by_moderator else self._unreserved_places
+        return room.dispatcher.count_outside_audience < limit
+
+    def check_listing(self, room: Room, participant: Participant, *, by_moderator: bool = False) -> None:
+        """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
+        if participant.is_unlisted and not self.can_list(room, by_moderator=by_moderator):
+            limit = self.limits().room_participants if by_moderator else self._unreserved_places
+            raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
+
+    def is_ending(self, room: str) -> bool:
+        """Return whether this node drains and no other node could take the room over."""
+        return self.is_draining and not self.has_successor(room)
+
+    def check_not_draining(self, id: str) -> None:
+        if self.is_ending(id) or (self.faults.active and self.faults.rejects_joins):
+            raise ProtocolError("node_draining")
+
+    def check_room_limit(self) -> None:
+        if len(self.rooms) >= self.limits().rooms:
+            raise NodeFullError("limit", f"this node holds at most {self.limits().rooms} rooms")

@@ -1,0 +1,128 @@
+"""Changes of a room that depend on time: expiry, and delayed webhook events."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from palaver.rooms.participant import Participant
+from palaver.rooms.room import Room, RoomTimer
+from palaver.rooms.timers import TimerQueue
+from palaver.settings import LimitSettings
+
+
+@dataclass(eq=False, repr=False)
+class RoomTimers:
+    """Scheduler of each `RoomTimer`. Expires the active speakers, leases and events of rooms, and the rooms themselves."""
+
+    timers: TimerQueue
+    clock: Callable[[], float]
+    limits: Callable[[], LimitSettings]
+    close_room: Callable[[Room, str], object]
+    discard_room: Callable[[Room], None]
+
+    def set(self, room: Room, kind: RoomTimer, when: float) -> None:
+        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
+
+    def _on_timer(self, room: Room, kind: RoomTimer) -> None:
+        match kind:
+            case "empty" if room.participants:
+                self.close_room(room, "nobody has joined the agents of the room")
+            case "empty":
+                self.discard_room(room)
+            case "end":
+                self.close_room(room, "the room has expired")
+            case "log":
+                self.trim_log(room)
+            case "speakers":
+                self._update_speakers(room)
+            case "leases":
+                self.expire_leases(room)
+
+    def report_audio_level(self, room: Room, peer: str, level: float) -> None:
+        """Process the audio level that a participant reports while speaking, and announce changes of the active speakers."""
+        room.mark_changed("")
+        if room.speakers.report_level(peer, level, self.clock()):
+            room.announce_speakers()
+        else:
+            self.announce_audio_levels(room)
+        if "speakers" not in room.timers:
+            self._update_speakers(room)
+
+    def announce_audio_levels(self, room: Room) -> None:
+        """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""
+        if room.speakers.claim_level_update(len(room.participants), self.clock()):
+            room.announce_speakers()
+
+    def _update_speakers(self, room: Room) -> None:
+        """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
+        room.cancel_timer("speakers")
+        if room.speakers.expire(self.clock()):
+            room.announce_speakers()
+        expiry = room.speakers.next_expiry
+        if expiry is not None:
+            self.set(room, "speakers", expiry)
+
+    def expire_leases(self, room: Room) -> None:
+        """End expired leases, and schedule the next check."""
+        room.cancel_timer("leases")
+        for name in room.leases.expired(self.clock()):
+            room.end_lease(name, "expired")
+        expiry = room.leases.next_expiry
+        if expiry is not None:
+            self.set(room, "leases", expiry)
+
+    def trim_log(self, room: Room) -> None:
+        """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""
+        room.log.drop_old_entries()
+        self.set(room, "log", self.clock() + self.limits().log_seconds)
+
+
+@dataclass(eq=False, repr=False)
+class ParticipantUpdateThrottle:
+    """Rate limiter that coalesces `participant_updated` webhook events."""
+
+    timers: TimerQueue
+    clock: Callable[[], float]
+    is_open: Callable[[Room], bool]
+    """Function that returns whether a room is still open on this node."""
+
+    def report(self, room: Room, participant: Participant, by: str) -> None:
+        """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
+        participant.unreported_changes += 1
+        if by != participant.peer or room.throttle.admit(self.clock()):
+            self._observe(room, participant, by)
+        else:
+            self.schedule(room, participant)
+
+    def schedule(self, room: Room, participant: Participant) -> None:
+        """Queue a participant's unreported changes, if any, until the room's rate limit admits another webhook event."""
+        if participant.unreported_changes:
+            room.throttle.pending[participant.peer] = None
+            self._schedule_next(room)
+
+    def _schedule_next(self, room: Room) -> None:
+        throttle = room.throttle
+        if throttle.pending and not throttle.is_scheduled:
+            throttle.is_scheduled = True
+            self.timers.call_at(throttle.next_time, partial(self._report_pending, room))
+
+    def _report_pending(self, room: Room) -> None:
+        throttle, now = room.throttle, self.clock()
+        throttle.is_scheduled = False
+        if not self.is_open(room):
+            return
+        for peer in [*throttle.pending]:
+            if peer not in room.participants:
+                del throttle.pending[peer]  # the event of their departure contained the latest state
+            elif throttle.admit(now):
+                self._observe(room, room.participants[peer], peer)
+            else:
+                break
+        self._schedule_next(room)
+
+    def _observe(self, room: Room, participant: Participant, by: str) -> None:
+        room.throttle.pending.pop(participant.peer, None)
+        changes, participant.unreported_changes = participant.unreported_changes, 0
+        room.observe("participant_updated", participant, by=by, changes=changes)
