@@ -152,7 +152,7 @@ class Office(Cluster):
             node.plane.sessions,
             lambda: self.now,
             lambda: self.now + 1_700_000_000,
-            node.router.ask_owner,
+            node.router.owner_requests.send_to_owner,
             lambda: node.router.roster.disconnects_until,
         )
 

@@ -103,7 +103,7 @@ class Node:
         )
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
         self.forwarding.start(self.router, self.plane.messages)
-        self.router.set_capacity(1, 1000 if self.engine else 0)
+        self.router.roster.set_capacity(1, 1000 if self.engine else 0)
         self.clients: list[ClusterClient] = []
         self.unread: list[Callable[[], None]] | None = None
         """Client input during a suspension, handled afterwards. None while the process runs."""
@@ -380,7 +380,7 @@ class Cluster(Stage):
             near = {self.nodes[each].member.node for each in alive.intersection(side) - {name}}
             if name in self.workers:
                 machines = {_id(each): "one" if each in self.workers else each for each in self.nodes}
-                self.nodes[name].router.set_machines(machines, "one")
+                self.nodes[name].router.rooms.set_machines(machines, "one")
             self.nodes[name].router.roster.expect(near, len(alive) - 1 - len(near))
 
     def owner(self, room: str = "room") -> str:

@@ -23,8 +23,8 @@ def drain(cluster: Cluster, owner: str) -> None:
     """Hand over all rooms of a node."""
     router = cluster.nodes[owner].router
     router.roster.set_weight(0)
-    for room in [*router.open_rooms]:
-        assert router.hand_over(room)
+    for room in [*router.rooms.open_rooms]:
+        assert router.rooms.hand_over(room)
 
 
 FAULTS: Final = {

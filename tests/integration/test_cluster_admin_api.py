@@ -166,7 +166,7 @@ async def test_room_event_log_includes_events_from_before_the_room_moved_to_anot
         await wait_until(lambda copying=copying, room=room: copying.successor(room))
         if "c" not in (owner, heir := name_of[copying.successor(room)]):
             break
-    assert routers[owner].hand_over(room)
+    assert routers[owner].rooms.hand_over(room)
     await wait_until(lambda: room in nodes.running[heir].node.plane.sessions.rooms)
     await alice.call("leave")
     for asked in ("a", "b", "a"):

@@ -126,7 +126,7 @@ async def test_room_that_is_handed_to_a_stopping_node_keeps_its_lock(tmp_path: P
         stopping = asyncio.create_task(shut_down(other))
         await wait_until(lambda: delayed and other.node.draining)
         router.roster.set_weight(0)
-        router.hand_over("room")
+        router.rooms.hand_over("room")
         del router.received
         for batch in delayed:
             router.received(*batch)

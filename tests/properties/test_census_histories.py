@@ -80,7 +80,7 @@ class History(Cluster):
 
     def check_new_owner(self, node: Node, room: str, replica: Replica | None, *_: object) -> None:
         for other in self.linked_nodes(node) if node.runs and not self.is_node_missing else ():
-            if other.router.owns(room):
+            if other.router.ownership.owns(room):
                 self.violations.append(f"two owners: {room} at {node.name} and {other.name}")
             if replica is None and (other.member, room) in self.orphans:
                 self.violations.append(f"lost state: {node.name} ignores the replica of {room} at {other.name}")
@@ -108,7 +108,7 @@ class History(Cluster):
         for room in filter(ownership.census.is_unused, ROOMS):
             for other in view:
                 replica = other.router.replicas.get(room)
-                has_room = other.router.owns(room) or (replica is not None and replica.owner not in returning)
+                has_room = other.router.ownership.owns(room) or (replica is not None and replica.owner not in returning)
                 if has_room and ownership.is_first(room):
                     self.violations.append(f"missing name: {node.name} lacks {room} of {other.name}")
 
@@ -150,9 +150,11 @@ class History(Cluster):
     def move_room(self) -> None:
         """Hand a room to its successor, as in a drain, or to any node with space, as at `limits.sessions`."""
         router = self.random_node().router
-        if (rooms := sorted(router.open_rooms)) and not self.is_node_missing:
+        if (rooms := sorted(router.rooms.open_rooms)) and not self.is_node_missing:
             targets = sorted(member for member in router.roster.members if member.node in router.roster.eligible)
-            self.counts["handovers"] += router.hand_over(self.rng.choice(rooms), self.rng.choice([None, *targets]))
+            self.counts["handovers"] += router.rooms.hand_over(
+                self.rng.choice(rooms), self.rng.choice([None, *targets])
+            )
 
     def change_load(self) -> None:
         self.random_node().router.roster.set_status(is_full=self.rng.random() < 0.3)
@@ -187,7 +189,7 @@ class History(Cluster):
     def move_quiet_rooms(self) -> None:
         """Move rooms during overlapping rounds, without the requests of clients, whose claims would record the names again."""
         for room in ROOMS:
-            owners = [name for name, node in self.nodes.items() if node.router.owns(room)]
+            owners = [name for name, node in self.nodes.items() if node.router.ownership.owns(room)]
             self.visit(
                 room,
                 owners or [name for name, node in self.nodes.items() if node.router.ownership.is_first(room)],
@@ -216,7 +218,7 @@ class History(Cluster):
                 self.advance(0.01)
         self.advance(1.0)
         for node in self.nodes.values():
-            for room in filter(node.router.owns, rooms):
+            for room in filter(node.router.ownership.owns, rooms):
                 node.router.ownership.closed(room)
 
     def downgrade(self) -> None:
@@ -314,7 +316,7 @@ class History(Cluster):
             assert node.router.ownership.census.is_complete
             self.counts.update(node.router.ownership.claim_counts)
         for room in ROOMS:
-            assert sum(node.router.owns(room) for node in self.nodes.values()) <= 1
+            assert sum(node.router.ownership.owns(room) for node in self.nodes.values()) <= 1
 
 
 def _call_before(target: object, name: str, observe: Callable[..., None]) -> None:

@@ -22,7 +22,7 @@ from properties.test_census_histories import BrokenInvariant, history
 
 def history_of_large_rooms(seed: int) -> None:
     """Run a history in which a handover leaves no replica behind, as for large rooms. That replica would hide several bugs."""
-    with patch("palaver.sharing.router.is_large", return_value=True):
+    with patch("palaver.sharing.local_rooms.is_large", return_value=True):
         history(seed)
 
 
@@ -78,7 +78,7 @@ BUGS = {
     "a query counts as a reservation": Bug(1, Ownership, "handle_claim_reply", "self._is_wanted(room)", "False"),
     "a reservation outlives its view": Bug(151, Ownership, "set_members", 'claim.scope == "all"', "True"),
     "reports lack the epoch": Bug(402, RoomCensus, "handle_report", "self.epochs.raise_epoch(report.epoch)"),
-    "closings lack the epoch": Bug(422, Ownership, "closed", "self.rooms.epoch", "0"),
+    "closings lack the epoch": Bug(422, Ownership, "closed", "self.epochs.epoch", "0"),
 }
 
 

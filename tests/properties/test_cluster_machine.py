@@ -143,8 +143,8 @@ class Nodes(Plane):
         name = self.chance.choice(self.stage.side)
         router = self.stage.nodes[name].router
         router.roster.set_weight(0)
-        for room in [*router.open_rooms]:
-            if not router.hand_over(room):
+        for room in [*router.rooms.open_rooms]:
+            if not router.rooms.hand_over(room):
                 assert len(self.stage.side) == 1, "somebody else could take it"
             self.seen["handed over"] += 1
         then = self.stage.now

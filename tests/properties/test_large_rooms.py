@@ -152,7 +152,7 @@ class History:
         self.count_move(self.cluster.owner())
         router = self.cluster.nodes[self.cluster.owner()].router
         router.roster.set_weight(0)
-        assert router.hand_over("room")
+        assert router.rooms.hand_over("room")
         self.cluster.advance(0.1)
         self.resume_lost()
         router.roster.set_weight(1)

@@ -75,7 +75,7 @@ def lose_zone(world: NumberedSenders, chance: random.Random) -> None:
 
 def outgrow_owner(world: NumberedSenders, chance: random.Random) -> None:
     """Move the room as its owner does at `limits.sessions`."""
-    assert world.cluster.nodes[world.cluster.owner()].router.relocate("room")
+    assert world.cluster.nodes[world.cluster.owner()].router.rooms.relocate("room")
 
 
 FAULTS: dict[Fault, int] = {

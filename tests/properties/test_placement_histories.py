@@ -75,9 +75,9 @@ def history(seed: int) -> None:
     assert len(seats) == 6 * len(ROOMS)
     for room in ROOMS:
         assert identities(cluster, room) == {identity for seat_room, identity in seats.values() if seat_room == room}
-        assert sum(node.router.owns(room) for node in cluster.nodes.values() if node.runs) == 1
+        assert sum(node.router.ownership.owns(room) for node in cluster.nodes.values() if node.runs) == 1
         cluster.successor(room)
-    assert not any(node.router.takeovers.releases["parted"] for node in cluster.nodes.values()), "two owners"
+    assert not any(node.router.rooms.takeovers.releases["parted"] for node in cluster.nodes.values()), "two owners"
 
 
 @pytest.mark.parametrize("seed", [*seeds(40, quick=8), 3104, 3134])  # the last two hand a room to a lost machine

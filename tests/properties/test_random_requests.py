@@ -116,8 +116,8 @@ class History:
         elif how == "drain":
             router = stage.nodes[name].router
             router.roster.set_weight(0)
-            for room in [*router.open_rooms]:
-                router.hand_over(room)
+            for room in [*router.rooms.open_rooms]:
+                router.rooms.hand_over(room)
             stage.advance(0.1)
             router.roster.set_weight(1)
         else:

@@ -72,7 +72,7 @@ class Moving:
             self.cluster.start(owner)
         else:
             self.cluster.send(owner)  # it goes on telling these
-            self.cluster.nodes[owner].router.hand_over("room")
+            self.cluster.nodes[owner].router.rooms.hand_over("room")
             self.seen["handed over"] += 1
         self.cluster.advance(1.0)
 

@@ -57,7 +57,7 @@ class LinkedClusterAdminClient:
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         if not self._rooms.has_started or (
-            self._rooms.router.owns(room) and room not in self._sessions.turns.operations
+            self._rooms.router.ownership.owns(room) and room not in self._sessions.turns.operations
         ):
             return None
         future: asyncio.Future[tuple[NodeIncarnation | None, wire.ForwardedApiReply | None]] = asyncio.Future()

@@ -126,7 +126,7 @@ class RoomRouterDriver:
         if not self.has_started:
             return
         load, takes_media = self._load, self.hosted_media.engine is not None and not self._is_draining
-        self.router.replicates_to_siblings = self._replicates_to_siblings
+        self.router.rooms.replicates_to_siblings = self._replicates_to_siblings
         self.router.roster.set_status(
             weight=0 if self._is_draining else self._weight,
             media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,
@@ -137,14 +137,14 @@ class RoomRouterDriver:
 
     async def hand_over(self, seconds: float) -> bool:
         """Move the rooms of this node to others, spread over some time. Return whether any room was moved."""
-        rooms = [*self.router.open_rooms] if self.has_started else []
+        rooms = [*self.router.rooms.open_rooms] if self.has_started else []
         moved = 0
         for room in rooms:
             while self.router.replica_sender.is_transferring(room):  # `hand_over` would send the rest in one turn
                 ended: asyncio.Future[None] = asyncio.Future()
                 self.router.replica_sender.after_transfer(room, partial(resolve_future, ended, None))
                 await ended
-            moved += self.router.hand_over(room)
+            moved += self.router.rooms.hand_over(room)
             await asyncio.sleep(seconds / len(rooms))
         return moved > 0
 
@@ -157,7 +157,7 @@ class RoomRouterDriver:
             return
         self.router.roster.probe_all()
         deadline = time.monotonic() + LAST_HANDOVER_SECONDS
-        while self.router.roster.has_pending_probes or self.router.orphans.is_searching:
+        while self.router.roster.has_pending_probes or self.router.rooms.orphans.is_searching:
             if time.monotonic() >= deadline:
                 break
             await asyncio.sleep(POLL_SECONDS)
@@ -168,7 +168,7 @@ class RoomRouterDriver:
         """Rooms with a replica on another node, which continues them when this node stops."""
         if not self.has_started:
             return frozenset()
-        return frozenset(room for room in self.router.open_rooms if self.router.replica_sender.holder(room))
+        return frozenset(room for room in self.router.rooms.open_rooms if self.router.replica_sender.holder(room))
 
     async def is_elsewhere(self, room: str) -> bool:
         """Return whether another node owns the room. Waits until the owner is known."""
@@ -200,7 +200,7 @@ class RoomRouterDriver:
     def _update_members(self) -> None:
         """Pass the current members and their machines to the router."""
         members, machines = self._cluster.members(), machines_of(self._cluster)
-        self.router.set_machines(machines, machines[self._cluster.node_id])
+        self.router.rooms.set_machines(machines, machines[self._cluster.node_id])
         if not self._knows_all_members:
             return
         others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]

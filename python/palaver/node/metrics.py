@@ -245,7 +245,7 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
         "visitors": (len(router.remote_clients), "Number of clients of other nodes in rooms that this node owns."),
         "departed": (len(router.proxies), "Number of clients of this node in rooms that other nodes own."),
         "without_replica": (
-            sum(not router.replica_sender.holder(room) for room in router.open_rooms),
+            sum(not router.replica_sender.holder(room) for room in router.rooms.open_rooms),
             "Number of rooms that this node owns and that no other node could take over.",
         ),
         "carried": (len(router.hosted_media), "Number of rooms of other nodes whose media pass through this node."),
@@ -265,10 +265,13 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
     return [
         *gauges("rooms", levels),
         _labelled_counter(
-            "rooms_taken_up", "Rooms that this node has taken over from others.", router.takeovers.takeovers, "why"
+            "rooms_taken_up",
+            "Rooms that this node has taken over from others.",
+            router.rooms.takeovers.takeovers,
+            "why",
         ),
         _labelled_counter(
-            "rooms_given_up", "Rooms that this node has handed over to others.", router.takeovers.releases, "why"
+            "rooms_given_up", "Rooms that this node has handed over to others.", router.rooms.takeovers.releases, "why"
         ),
         _labelled_counter(
             "rooms_claims",

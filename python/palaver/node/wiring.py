@@ -115,7 +115,7 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
 
     def owner(self, room: str) -> tuple[str, int]:
         if (router := self._forwarding.router) is not None:
-            router.opened(room)
+            router.rooms.opened(room)
         return super().owner(room)
 
     def is_here(self, room: str) -> bool:
@@ -132,7 +132,7 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
 
     def closed(self, room: str) -> None:
         if (router := self._forwarding.router) is not None:
-            router.closed(room)
+            router.rooms.closed(room)
 
 
 class MediaRequestTasks:
@@ -287,7 +287,9 @@ class NodeComponents(NodeParts):
             plane.sessions,
             time.monotonic,
             time.time,
-            None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
+            None
+            if rooms is None
+            else lambda room, request, on_reply: rooms.router.owner_requests.send_to_owner(room, request, on_reply),
             lambda: -math.inf if rooms is None else rooms.router.roster.disconnects_until,
         )
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)

@@ -91,6 +91,17 @@ class OwnerRequestForwarder:
 
         self.ownership.find(room, on_owner, is_wanted=is_wanted)
 
+    def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
+        """Send a client's query to the owner of a room. `on_reply` receives the answer, or None after a timeout."""
+
+        def handle_reply(owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None) -> None:
+            if owner in (NO_OWNER, self.links.me):
+                on_reply(self.answer_client(question))
+            else:
+                on_reply(None if reply is None else reply.body)
+
+        self.send_to_owner(room, question, handle_reply, by_client=True)
+
     # --- messages from members ---
 
     def handle_request(self, member: NodeIncarnation, message: wire.ForwardedApiRequest) -> None:

@@ -15,7 +15,7 @@ tests/soak/rooms.py checks the rules with thousands of random histories of nodes
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -41,7 +41,7 @@ MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
 
-class OwnershipCallbacks(EpochCounter, Protocol):
+class OwnershipCallbacks(Protocol):
     """Interface through which Ownership opens, merges and gives up the rooms of this node."""
 
     def announce_space(self) -> None:
@@ -113,7 +113,9 @@ class Ownership:
     """Protocol by which nodes find or elect the owner of a room, with a cache of known owners."""
 
     links: Links
-    rooms: OwnershipCallbacks
+    rooms: OwnershipCallbacks = field(init=False)
+    """Rooms of this node, which depend on this object. The caller must assign them before any other use."""
+    epochs: EpochCounter
     replicas: ReplicaStore
     later: CallLater
     clock: Callable[[], float]
@@ -146,7 +148,7 @@ class Ownership:
         self.census = RoomCensus(
             links=self.links,
             roster=self.roster,
-            epochs=self.rooms,
+            epochs=self.epochs,
             clock=self.clock,
             used_names=lambda: [*self._owned_terms, *self.replicas, *self._claims],
             first_member=self._first_member,
@@ -158,7 +160,7 @@ class Ownership:
         """Return the number of this node's rooms, including unopened ones."""
         return len(self._owned_terms)
 
-    # --- interface for RoomRouter ---
+    # --- interface for RoomRouter and LocalRooms ---
 
     def owns(self, room: str) -> bool:
         return room in self._owned_terms
@@ -231,7 +233,7 @@ class Ownership:
         first, region = self._first_member(room), self.roster.own_status.region
         for member in self._members:
             if member in (first, successor) or self.roster.region_of(member) != region:
-                self._send(member, wire.NotOwner(room, self.rooms.epoch))
+                self._send(member, wire.NotOwner(room, self.epochs.epoch))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
@@ -364,11 +366,11 @@ class Ownership:
         for room in claim.rooms if claim.scope != "query" else ():
             self.census.record(room)
         known = {room: self._answer_claim(member, room) for room in claim.rooms}
-        self._send(member, wire.ClaimReply(known, self.rooms.epoch, claim.number, is_unused))
+        self._send(member, wire.ClaimReply(known, self.epochs.epoch, claim.number, is_unused))
 
     def handle_not_owner(self, member: NodeIncarnation, message: wire.NotOwner) -> None:
         self.forget_owner(message.room, member)
-        self.rooms.raise_epoch(message.epoch)
+        self.epochs.raise_epoch(message.epoch)
         # During a handover, neither the former nor the next owner may have the room when it reports its names.
         self.census.record(message.room)
 
@@ -400,7 +402,7 @@ class Ownership:
 
         What the member reports about a third node counts only if this node has no link with the third node.
         """
-        self.rooms.raise_epoch(reply.epoch)
+        self.epochs.raise_epoch(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
             if claim is None or reply.number not in (0, claim.number):

@@ -1,7 +1,5 @@
 """Routing of clients to the owners of their rooms, from any node.
 
-Also selects successors for replicas, and hands rooms over when this node drains.
-
     forwarding = DeferredRoomRouter()                   # for the SignalingPlane; clients wait until `start`
     router = RoomRouter(plane=plane, links=links, …)   # once the node has links
     forwarding.start(router, plane.messages)
@@ -17,17 +15,14 @@ wait until all members have answered.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, get_args
 
-from msgspec.structs import replace
-
 from palaver.links.indirect import IndirectLinks
-from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarnation
+from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatReplyContext, ProcessStallDetector
-from palaver.rooms.replica import Snapshot, take_snapshot
-from palaver.sharing import placement, wire
+from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
     HEARTBEAT_FORWARD_SECONDS,
@@ -37,26 +32,23 @@ from palaver.sharing.clients.proxies import (
     ProcessHandoff,
 )
 from palaver.sharing.clients.remote_clients import RemoteClient, RemoteClients
+from palaver.sharing.local_rooms import LocalRooms
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike
-from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequestForwarder, RequestHandler
+from palaver.sharing.owner_requests import OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
-from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
-from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+from palaver.sharing.replica.replica_sender import ReplicaSender
+from palaver.sharing.replica.replica_store import ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, STALL_SECONDS, NodeRoster
-from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, ForwardedClient, MediaNode
 
 log = logging.getLogger(__name__)
 
-REPLICATION_DELAY_SECONDS: Final = 0.25
-"""Delay before a room that was taken over after a failure is replicated, in seconds, so that its participants get their replies
-first."""
 CLIENT_MESSAGES: Final = (
     wire.MessagesFromClient,
     wire.ClientAttached,
@@ -101,17 +93,10 @@ class RoomRouter:
         one.
         """
         self._plane = plane
-        self._later = later
         self._soon = soon
         self._clock = clock
         self._read = read
         self._write = write
-        self._is_sibling = is_sibling
-        self.replicates_to_siblings = True
-        """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
-        self._remote_nodes: frozenset[str] = frozenset()
-        """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
-        gossip reports the machine of a node."""
         self._stall_detector = ProcessStallDetector(clock, STALL_SECONDS)
         self.native_may_read: Callable[[], bool] = partial(self._stall_detector.guard, self.may_read)
         """Equivalent of `may_read` that runs Python code only after a stall."""
@@ -131,7 +116,7 @@ class RoomRouter:
             client_url=client_url,
             name=name,
         )
-        self.ownership = Ownership(links, self, self.replicas, later, clock, self.roster)
+        self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster)
         self.client_links = ClientTrafficLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(
             links=links,
@@ -170,11 +155,13 @@ class RoomRouter:
             hand_off=hand_off,
         )
         self.owner_requests = OwnerRequestForwarder(
-            links, self.ownership, later, answer, self._answer_client, plane.sessions.turns
+            links,
+            self.ownership,
+            later,
+            answer,
+            lambda query: plane.room_queries.answer(query, clock()),
+            plane.sessions.turns,
         )
-        self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
-        self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
-        self.takeovers = TakeoverLog(later)
         self.bans = BanReplication(links, plane.administration, plane.rulings, clock)
         self.room_setup = RoomSetupReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
@@ -189,10 +176,25 @@ class RoomRouter:
             later=later,
             new_future=promise,
         )
+        self.rooms = self.ownership.rooms = LocalRooms(
+            plane=plane,
+            links=links,
+            roster=self.roster,
+            ownership=self.ownership,
+            replicas=self.replicas,
+            replica_sender=self.replica_sender,
+            remote_clients=self.remote_clients,
+            owner_requests=self.owner_requests,
+            media=self.media,
+            later=later,
+            soon=soon,
+            clock=clock,
+            is_sibling=is_sibling,
+        )
         self._handlers = self._message_handlers()
         if hosted_media.engine is not None:
             self.roster.set_status(pipe_addresses=hosted_media.engine.pipe_addresses)
-        self.announce_space()
+        self.rooms.announce_space()
 
     def tick(self) -> None:
         self.check_stall()
@@ -200,7 +202,7 @@ class RoomRouter:
         self.proxies.update_slow_clients()
         self.ownership.release_unopened()
         self.ownership.census.tick()
-        self.announce_space()
+        self.rooms.announce_space()
         self.replica_sender.send_changes()
         self.bans.tick()
         self.room_setup.tick()
@@ -216,6 +218,13 @@ class RoomRouter:
             self.remote_clients.close_fast_paths()
             self._buffered = self._buffered or []
 
+    def _membership_changed(
+        self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
+    ) -> None:
+        self.rooms.set_members(members, weights, is_settled)
+        if is_settled and self._buffered is not None:
+            self._soon(self._resume_after_stall)
+
     def _is_in_sync(self) -> bool:
         return self.bans.is_in_sync and self.room_setup.is_in_sync
 
@@ -230,26 +239,10 @@ class RoomRouter:
         self._read()
         self._resume_writing()
 
-    def set_capacity(self, weight: int, media: int) -> None:
-        """Set this node's share of rooms and the free capacity of its media engine; see `wire.NodeStatus`."""
-        self.roster.set_capacity(weight, media)
-
     def replace_engine(self, engine: MediaNode) -> None:
         """Use another media engine. The owners of all rooms handle the previous engine as a lost media node."""
         self.roster.announce_new_engine(engine.pipe_addresses)
         self.media.replace_own_engine(engine)
-
-    def set_machines(self, machines: Mapping[str, str], own: str) -> None:
-        """Record on which machine each node runs, by node id. `own` is this node's machine."""
-        self.media.placement.machines = machines
-        self._remote_nodes = frozenset(node for node, machine in machines.items() if machine != own)
-
-    def ask_owner(self, room: str, request: bytes, on_reply: OwnerReplyCallback) -> None:
-        """Send an admin request to the owner of a room; see `OwnerRequestForwarder.send_to_owner`."""
-        self.owner_requests.send_to_owner(room, request, on_reply)
-
-    def owns(self, room: str) -> bool:
-        return self.ownership.owns(room)
 
     @property
     def has_recent_loss(self) -> bool:
@@ -291,213 +284,6 @@ class RoomRouter:
             self.remote_clients.flush()
         return may_write
 
-    # --- interface for the room directory ---
-
-    def opened(self, room: str) -> None:
-        self.hosted_media.close_room(room)
-        self.ownership.opened(room)
-        self.replica_sender.opened(room)
-
-    def closed(self, room: str) -> None:
-        self.ownership.closed(room, self.replica_sender.successor(room))
-        self.replica_sender.drop_replicas(room)
-
-    # --- interface for Ownership ---
-
-    @property
-    def epoch(self) -> int:
-        return self._plane.sessions.epoch
-
-    def raise_epoch(self, epoch: int) -> None:
-        self._plane.sessions.raise_epoch(epoch)
-
-    def announce_space(self) -> None:
-        # Each room that this node has won has a place reserved for the client that asked for it.
-        sessions, reserved = self._plane.sessions, self.ownership.unopened_count
-        has_room = len(sessions.rooms) + reserved < sessions.limits.rooms
-        spare = sessions.limits.sessions - len(sessions.sessions) - reserved
-        self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
-
-    def open_replica(self, replica: Replica) -> None:
-        snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
-        room = snapshot.room.id
-        if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
-            snapshot = replace(snapshot, undelivered_events={})
-        self._plane.continue_room(
-            snapshot,
-            replica.clock_offset,
-            fell_silent=replica.is_owner_unreachable,
-            participants=replica.participant_records(),
-            on_open=partial(self.hosted_media.release, room),
-        )
-        self.ownership.opened(room)
-        self._plane.sessions.turns.after_operation(room, partial(self._replicate_restored, room, reason))
-        self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
-
-    def _replicate_restored(self, room: str, reason: TakeoverReason) -> None:
-        if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
-            self.replica_sender.opened(room)
-            self._soon(self.replica_sender.send_changes)
-        else:
-            self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
-
-    def merge_replica(self, replica: Replica) -> None:
-        self._merge(replica.snapshot(), replica.clock_offset)
-
-    def _takeover_reason(self, owner: NodeIncarnation) -> TakeoverReason:
-        if owner == self.links.me:
-            return "cut"
-        return "drain" if owner in self.roster.members else "lost"
-
-    def is_vacant(self, room: str) -> bool:
-        local_room = self._plane.sessions.rooms.get(room)  # None: the room is about to be opened.
-        return local_room is not None and all(
-            participant.session.sink is None for participant in local_room.participants.values()
-        )
-
-    def surrender(self, room: str, owner: NodeIncarnation) -> None:
-        local_room = self._plane.sessions.find_room(room)
-        if local_room is None:  # the room was being closed
-            return
-        self._plane.sessions.deliver_all()
-        self.partition_merger.send(owner, take_snapshot(local_room))
-        self._release_room(owner, room, "parted")
-        self.replica_sender.drop_replicas(room)
-
-    def replicate_again(self, room: str) -> None:
-        local_room = self._plane.sessions.rooms.get(room)
-        if local_room is not None:
-            self.replica_sender.send_complete(local_room)
-            self._plane.streams.take_control(local_room)  # the other owner may have controlled the room's media
-
-    def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
-        replica = self.replicas.pop(room, None)
-        if replica is not None:
-            self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
-
-    def _merge(self, snapshot: Snapshot, clock_offset: float) -> None:
-        """Merge state from the other side of a partition into a room of this node."""
-        room, sessions = snapshot.room.id, self._plane.sessions
-        if sessions.find_room(room) is not None:
-            self._plane.merge_rooms(snapshot, clock_offset)
-        else:  # The room has no other owner any more.
-            release = partial(self.hosted_media.release, room)
-            self._plane.continue_room(snapshot, clock_offset, on_open=release)
-            self.ownership.opened(room)
-            sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
-
-    @property
-    def open_rooms(self) -> Iterable[str]:
-        """Rooms that this node owns and has opened or is restoring."""
-        sessions = self._plane.sessions
-        return sessions.rooms | sessions.turns.operations
-
-    def hand_over(self, room: str, target: NodeIncarnation | None = None, reason: ReleaseReason = "drain") -> bool:
-        """Transfer a room to `target`, by default its successor, and redirect its participants. Return False if there is none.
-
-        Clients connected to other nodes notice nothing, because these nodes forward them to the new owner.
-        """
-        local_room = self._plane.sessions.find_room(room)
-        if local_room is None or not self.owns(room):
-            return False
-        self.replica_sender.begin(local_room, target)
-        self.replica_sender.finish_transfer(room)
-        successor = self.replica_sender.successor(room)
-        if successor is None:
-            return False
-        self._plane.sessions.deliver_all()
-        self.replica_sender.send_changes()
-        term = self.ownership.term(room)
-        self.ownership.hand_over(room, successor)
-        if not self.replica_sender.is_accepted(room):
-            self.surrender(room, successor)
-            return True
-        self.replica_sender.stop(room)
-        if not is_large(local_room):  # the snapshot of a large room would block this node
-            drop_replica = self.orphans.keep_for_handover(local_room, successor, term)
-            self.replica_sender.confirmations.request(successor, [(room, drop_replica)])
-        self.remote_clients.redirect(local_room)
-        self._release_room(successor, room, reason)
-        return True
-
-    def find_space(self, room: str) -> NodeIncarnation | None:
-        """Return a member that has places for all participants of a room and one more, or None. The room need not be open."""
-        local_room, successor = self._plane.sessions.rooms.get(room), self.replica_sender.holder(room)
-        others = self._eligible_members()
-        if local_room is not None and is_large(local_room):  # a complete replica for another node would block this one
-            others = {node: status for node, status in others.items() if successor and node == successor.node}
-        needed = 1 if local_room is None else len(local_room.participants) + 1
-        candidates = placement.relocation_candidates(others, self.roster.own_status.region, needed)
-        node = placement.choose(room, candidates, "" if successor is None else successor.node)
-        return next((member for member in self.roster.members if member.node == node), None)
-
-    def relocate(self, room: str) -> bool:
-        """Give up a room for whose next participant this node has no place. Return False if no other node has enough places."""
-        target = self.find_space(room)
-        if target is None:
-            return False
-        self.announce_space()
-        if room in self._plane.sessions.rooms:
-            return self.hand_over(room, target, "full")
-        self.ownership.closed(room)
-        return True
-
-    def _eligible_members(self) -> placement.Statuses:
-        return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
-
-    def _successor_candidates(self) -> placement.Candidates:
-        others, own = self._eligible_members(), self.roster.own_status
-        siblings = {member.node for member in self.roster.members if self._is_sibling(member)}
-        if not self.replicates_to_siblings:
-            others = {node: status for node, status in others.items() if node not in siblings}
-        return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
-
-    def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
-        participants = len(self._plane.sessions.rooms[room].participants)
-        self.takeovers.record_release(room, participants, owner, reason)
-        self.media.release_room(room)
-        self._plane.sessions.hand_over(room)
-
-    def _membership_changed(
-        self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
-    ) -> None:
-        refuses = self._plane.sessions.settings.partition == "refuse"
-        self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
-        if self.ownership.is_cut_off:
-            for room in [*self.open_rooms]:
-                self._suspend(room)
-        else:
-            self.orphans.set_members(members)
-        if is_settled and self._buffered is not None:
-            self._soon(self._resume_after_stall)
-
-    def _suspend(self, room: str) -> None:
-        """Close a room on the smaller side of a partition and keep its state as a replica. The other side may continue it."""
-        sessions = self._plane.sessions
-        local_room = sessions.find_room(room)
-        if local_room is None:  # the room was being closed
-            return
-        sessions.deliver_all()
-        region = self.roster.own_status.region
-        self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room), region)
-        self.ownership.release(room)
-        self.replica_sender.drop_replicas(room)
-        self._release_room(self.links.me, room, "cut")
-
-    # --- interface for signaling ---
-
-    def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
-        """Send a client's query to the owner of a room. `on_reply` receives the answer, or None after a timeout."""
-
-        def handle_reply(owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None) -> None:
-            if owner in (NO_OWNER, self.links.me):
-                on_reply(self._answer_client(question))
-            else:
-                on_reply(None if reply is None else reply.body)
-
-        self.owner_requests.send_to_owner(room, question, handle_reply, by_client=True)
-
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Move the URLs of nodes outside a client's region to the end."""
         if not self.roster.spans_regions:
@@ -505,9 +291,6 @@ class RoomRouter:
         home = client.home if isinstance(client, RemoteClient) else self.links.me
         distant = {url.replace("{host}", client.host) for url in self.roster.distant_urls(home)}
         return sorted(urls, key=distant.__contains__)
-
-    def _answer_client(self, question: bytes) -> bytes:
-        return self._plane.room_queries.answer(question, self._clock())
 
     # --- interface for the links ---
 
@@ -518,7 +301,7 @@ class RoomRouter:
         self.roster.linked(member)
         self.bans.linked(member)
         self.room_setup.linked(member)
-        self.orphans.member_returned(member)
+        self.rooms.orphans.member_returned(member)
 
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()
@@ -536,7 +319,7 @@ class RoomRouter:
         self.room_setup.unlinked(member)
         self.proxies.link_lost(member)
         self.owner_requests.link_lost(member)
-        self.partition_merger.link_lost(member)
+        self.rooms.partition_merger.link_lost(member)
         del self.client_links[member]
         self._resume_writing()
 
@@ -593,8 +376,8 @@ class RoomRouter:
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
-            wire.MergeOffer: self.partition_merger.receive,
-            wire.MergeDone: self.partition_merger.confirmed,
+            wire.MergeOffer: self.rooms.partition_merger.receive,
+            wire.MergeDone: self.rooms.partition_merger.confirmed,
             wire.ReplicaBatch: self.replicas.apply_batch,
             wire.ReplicaSlice: self.replicas.add_slice,
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
@@ -618,7 +401,7 @@ class RoomRouter:
         }
 
     def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:
-        if not self.owns(message.room):
+        if not self.ownership.owns(message.room):
             # The sender's cached owner is outdated. A new client is still attached, and forwarded from here.
             self._reply(member, wire.NotOwner(message.room))
             if message.last_seq is not None:  # the participant has moved with the room
@@ -684,7 +467,7 @@ class DeferredRoomRouter:
         if self.router is None:
             on_reply(None)
         else:
-            self.router.ask(room, question, on_reply)
+            self.router.owner_requests.ask(room, question, on_reply)
 
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
         if self.router is None:
@@ -706,10 +489,10 @@ class DeferredRoomRouter:
         return self.router is not None and self.router.ownership.claim_locally(room)
 
     def can_relocate(self, room: str) -> bool:
-        return self.router is not None and self.router.find_space(room) is not None
+        return self.router is not None and self.router.rooms.find_space(room) is not None
 
     def relocate(self, room: str) -> bool:
-        return self.router is not None and self.router.relocate(room)
+        return self.router is not None and self.router.rooms.relocate(room)
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         return urls if self.router is None else self.router.sort_by_distance(client, urls)

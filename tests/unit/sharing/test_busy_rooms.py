@@ -240,7 +240,7 @@ def test_admin_request_waits_until_the_new_owner_has_restored_the_room(crowd: Cr
     crowd.start_takeover()
     replies: list[bytes] = []
     crowd.successor.answer = lambda request, reply: reply(200, b"%d" % count_sessions(crowd.successor))
-    crowd.third.router.ask_owner("room", b"count", lambda owner, reply: replies.append(reply.body))
+    crowd.third.router.owner_requests.send_to_owner("room", b"count", lambda owner, reply: replies.append(reply.body))
     crowd.cluster.advance(0.2)
     assert replies == [b"%d" % SIZE]
 
@@ -258,7 +258,7 @@ def test_ban_issued_while_a_new_owner_restores_a_room_removes_the_participant(cr
 def test_node_that_drains_while_restoring_a_room_hands_the_whole_room_over(crowd: Crowd) -> None:
     crowd.start_takeover()
     router = crowd.successor.router
-    assert [router.hand_over(room) for room in [*router.open_rooms]] == [True]
+    assert [router.rooms.hand_over(room) for room in [*router.rooms.open_rooms]] == [True]
     crowd.cluster.advance(0.5)
     assert crowd.cluster.owner() == crowd.third.name
     assert count_sessions(crowd.third) == SIZE

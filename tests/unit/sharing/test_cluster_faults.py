@@ -152,7 +152,7 @@ def test_acknowledged_leave_request_stays_in_effect_after_the_rooms_owner_node_i
 
 def test_room_handover_delivers_no_event_to_clients_before_it_is_replicated() -> None:
     cluster, people, last = with_a_full_link()
-    assert people["owner"].node.router.hand_over("room")
+    assert people["owner"].node.router.rooms.hand_over("room")
     cluster.advance(0.1)
     assert offers(people["third"]) == [*range(1, last)]
     cluster.network.resume(people["successor"].node.member)

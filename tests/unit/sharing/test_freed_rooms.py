@@ -26,7 +26,7 @@ def test_large_room_is_freed_without_the_garbage_collector_after_a_handover(
         cluster.advance(0.5)
         cluster.step_seconds, cluster.turn_seconds = 2 * turns.SHARE_SECONDS, 0.001
         first_owner = cluster.owner()
-        cluster.nodes[first_owner].router.hand_over("room")
+        cluster.nodes[first_owner].router.rooms.hand_over("room")
         cluster.advance(1.0)
         assert cluster.owner() != first_owner
         if ending == "close":

@@ -15,7 +15,7 @@ def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
     router = cluster.nodes[cluster.owner()].router
     cluster.kill(cluster.successor(), with_machine=True)
     router.roster.set_weight(0)
-    assert router.hand_over("room")
+    assert router.rooms.hand_over("room")
     cluster.advance(3)
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
     assert (room.lock is not None, [*room.peer_of]) == (True, ["mona"])

@@ -376,7 +376,7 @@ def test_halves_of_a_partitioned_room_handed_over_to_the_same_node_are_merged_th
         cluster.nodes[name].router.roster.set_weight(0)
     cluster.advance(0.1)
     for side in sorted(sides, reverse=first == "there"):
-        assert cluster.nodes[sides[side][0]].router.hand_over("room")
+        assert cluster.nodes[sides[side][0]].router.rooms.hand_over("room")
     cluster.advance(1.0)
     parted.come_back()
     assert cluster.owner() == between

@@ -125,7 +125,7 @@ def test_room_replicas_do_not_move_to_new_nodes_whose_location_is_no_better() ->
 def test_room_replicas_do_not_move_to_a_linked_node_whose_machine_gossip_has_not_reported_yet() -> None:
     cluster, rooms = Cluster("a", "b", locations={"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}), room_names(8)
     for node in cluster.nodes.values():
-        node.router.set_machines({each.member.node: "one" for each in cluster.nodes.values()}, "one")
+        node.router.rooms.set_machines({each.member.node: "one" for each in cluster.nodes.values()}, "one")
     join_at_once(cluster, "a", rooms)
     cluster.start("c")
     cluster.advance(1.0)
@@ -166,7 +166,7 @@ def test_rooms_stay_in_their_region_when_their_owner_node_fails_or_drains(
     if drains:
         router = cluster.nodes["a"].router
         router.roster.set_weight(0)
-        assert all(map(router.hand_over, [*router.open_rooms]))
+        assert all(map(router.rooms.hand_over, [*router.rooms.open_rooms]))
     else:
         cluster.kill("a")
     cluster.advance(1.0)

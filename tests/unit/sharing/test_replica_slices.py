@@ -39,7 +39,7 @@ class LargeRoom:
 
     def __init__(self, *names: str) -> None:
         self.cluster = cluster = Cluster("home", *names)
-        cluster.nodes["home"].router.set_capacity(0, 0)
+        cluster.nodes["home"].router.roster.set_capacity(0, 0)
         cluster.pump()
         self.people = [cluster.enter_at("home", f"person {number}") for number in range(PEOPLE)]
         self.owner, self.successor = cluster.owner(), cluster.successor()
@@ -51,7 +51,7 @@ class LargeRoom:
 
     def replace_successor(self) -> str:
         """Let the successor drain, and return the target of the transfer that begins."""
-        self.cluster.nodes[self.successor].router.set_capacity(0, 0)
+        self.cluster.nodes[self.successor].router.roster.set_capacity(0, 0)
         self._advance_into_transfer()
         (target,) = self.cluster.others("home", self.owner, self.successor)
         return target
@@ -156,7 +156,7 @@ def test_replica_transfer_survives_the_loss_of_the_old_or_the_new_successor(room
 
 def test_cancelled_room_replica_transfer_leaves_no_partial_replica_behind(room: LargeRoom) -> None:
     room.replace_successor()
-    room.cluster.nodes[room.successor].router.set_capacity(1, 0)
+    room.cluster.nodes[room.successor].router.roster.set_capacity(1, 0)
     room.cluster.pump()
     assert (room.staged_participants(), copies(room.cluster)) == (0, {"room": [room.successor]})
 
@@ -164,7 +164,7 @@ def test_cancelled_room_replica_transfer_leaves_no_partial_replica_behind(room: 
 def test_room_handed_over_during_a_replica_transfer_keeps_all_participants(room: LargeRoom) -> None:
     room.lose_successor()
     client, request = room.request_join("newcomer")
-    assert room.cluster.nodes[room.owner].router.hand_over("room")
+    assert room.cluster.nodes[room.owner].router.rooms.hand_over("room")
     room.cluster.advance(1.0)
     assert len(client.result(request)["peers"]) == PEOPLE
     assert len(room.cluster.nodes[room.cluster.owner()].plane.sessions.rooms["room"].participants) == PEOPLE + 1

@@ -16,8 +16,8 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms import replica
 from palaver.sharing import wire
+from palaver.sharing.local_rooms import REPLICATION_DELAY_SECONDS
 from palaver.sharing.replica.replica_store import ReplicaStore
-from palaver.sharing.router import REPLICATION_DELAY_SECONDS
 
 ROOMS = [f"room {number}" for number in range(12)]
 BETTER_SUCCESSORS = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("eu", "2"), "d": ("eu", "2")}
@@ -192,7 +192,7 @@ def test_first_join_of_a_room_is_answered_only_after_the_replica_node_confirms_i
     cluster = Cluster("a", "b")
     cluster.nodes["a"].router.ownership.find("room", lambda owner: None)
     cluster.pump()
-    owner = next(name for name, node in cluster.nodes.items() if node.router.owns("room"))
+    owner = next(name for name, node in cluster.nodes.items() if node.router.ownership.owns("room"))
     first, (other,) = cluster.connect_at(owner), cluster.others(owner)
     cluster.stop(other)
     asked = first.request("join", room="room", token=cluster.token("first"))

@@ -185,7 +185,7 @@ def test_batch_joining_rooms_of_two_owners_is_not_forwarded_in_a_loop() -> None:
         owner.request("join", room=room, token=cluster.token("owner", role="owner"))
         owner.request("lockRoom")
         cluster.advance(0.3)
-        at |= {name: room for name, node in cluster.nodes.items() if node.router.owns(room)}
+        at |= {name: room for name, node in cluster.nodes.items() if node.router.ownership.owns(room)}
     bob = cluster.connect_at("a", bearer=cluster.token("bob"))
     asked = [{"jsonrpc": "2.0", "id": name, "method": "join", "params": {"room": at[name]}} for name in "ba"]
     bob.receive(msgspec.json.encode(asked))

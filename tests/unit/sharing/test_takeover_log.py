@@ -20,7 +20,7 @@ def test_takeover_of_many_rooms_logs_one_line_per_new_owner(caplog: pytest.LogCa
     caplog.set_level(logging.INFO, takeovers.__name__)
     cluster.kill("b")
     cluster.advance(5.0)
-    left = [cluster.nodes["a"].router.takeovers, cluster.nodes["c"].router.takeovers]
+    left = [cluster.nodes["a"].router.rooms.takeovers, cluster.nodes["c"].router.rooms.takeovers]
     assert sum(each.takeovers["lost"] for each in left) == len(rooms)
     lines = [vars(each) for each in caplog.records]
     assert len(lines) == sum(each.takeovers["lost"] > 0 for each in left)
@@ -42,7 +42,7 @@ def test_room_released_in_a_partition_merge_is_counted_and_logged(caplog: pytest
     cluster.network.heal(a.member, b.member)
     cluster.advance(5.0)
     owner, loser = (a, b) if cluster.owner() == "a" else (b, a)
-    assert [each.router.takeovers.releases["parted"] for each in (owner, loser)] == [0, 1]
+    assert [each.router.rooms.takeovers.releases["parted"] for each in (owner, loser)] == [0, 1]
     (line,) = map(vars, caplog.records)
     assert (line["member"], line["names"], line["people"]) == (owner.member.node, ["room"], 1)
 
@@ -53,11 +53,11 @@ def test_room_handover_during_a_drain_is_logged_at_both_nodes(caplog: pytest.Log
     cluster.advance(0.1)
     first = cluster.nodes[cluster.owner()]
     caplog.set_level(logging.INFO, takeovers.__name__)
-    assert first.router.hand_over("room")
+    assert first.router.rooms.hand_over("room")
     cluster.advance(2.0)
     second = cluster.nodes[cluster.owner()]
     assert second is not first
-    assert first.router.takeovers.releases["drain"] == second.router.takeovers.takeovers["drain"] == 1
+    assert first.router.rooms.takeovers.releases["drain"] == second.router.rooms.takeovers.takeovers["drain"] == 1
     told = {each.getMessage(): vars(each)["member"] for each in caplog.records}
     assert told == {
         takeovers.RELEASE_MESSAGES["drain"]: second.member.node,

@@ -29,7 +29,7 @@ def test_delivered_webhook_events_are_dropped_by_the_room_owner_and_its_replica(
 def test_draining_node_keeps_its_queued_webhook_events_after_a_room_handover() -> None:
     cluster, owner, other, mo = two()
     mo.call("lockRoom")
-    assert cluster.nodes[owner].router.hand_over("room")
+    assert cluster.nodes[owner].router.rooms.hand_over("room")
     cluster.advance(1.0)
     assert cluster.waiting(other) == []
     assert len(cluster.waiting(owner)) == 4

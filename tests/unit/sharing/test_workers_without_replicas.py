@@ -11,7 +11,7 @@ class Workers(Cluster):
 
     def start(self, name: str) -> Node:
         node = super().start(name)
-        node.router.replicates_to_siblings = False
+        node.router.rooms.replicates_to_siblings = False
         return node
 
     def holders(self) -> list[str]:

@@ -1,0 +1,250 @@
+"""Rooms that this node owns: their takeover, their successors, and their handover when the node drains or is full."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
+from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.sharing import placement
+from palaver.sharing.clients.remote_clients import RemoteClients
+from palaver.sharing.media.media_nodes import MediaNodes
+from palaver.sharing.owner_requests import OwnerRequestForwarder
+from palaver.sharing.ownership import Ownership
+from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
+from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+from palaver.sharing.roster import NodeRoster
+from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
+from palaver.signaling.plane import SignalingPlane
+
+REPLICATION_DELAY_SECONDS: Final = 0.25
+"""Delay before a room that was taken over after a failure is replicated, in seconds, so that its participants get their replies
+first."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class LocalRooms:
+    """Executor of changes of ownership: opens rooms from replicas, merges them, and gives them up."""
+
+    plane: SignalingPlane
+    links: Links
+    roster: NodeRoster
+    ownership: Ownership
+    replicas: ReplicaStore
+    replica_sender: ReplicaSender
+    remote_clients: RemoteClients
+    owner_requests: OwnerRequestForwarder
+    media: MediaNodes
+    later: CallLater
+    soon: CallSoon
+    clock: Callable[[], float]
+    is_sibling: Callable[[NodeIncarnation], bool]
+
+    def __post_init__(self) -> None:
+        self.orphans = OrphanedReplicas(
+            self.links.me, self.replicas, self.owner_requests, self.later, self.return_suspended
+        )
+        self.partition_merger = PartitionMerger(self.links, self.ownership, self._merge, self.clock)
+        self.takeovers = TakeoverLog(self.later)
+        self.replicates_to_siblings = True
+        """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
+        self._remote_nodes: frozenset[str] = frozenset()
+        """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
+        gossip reports the machine of a node."""
+
+    # --- interface for the room directory ---
+
+    def opened(self, room: str) -> None:
+        self.media.hosted_media.close_room(room)
+        self.ownership.opened(room)
+        self.replica_sender.opened(room)
+
+    def closed(self, room: str) -> None:
+        self.ownership.closed(room, self.replica_sender.successor(room))
+        self.replica_sender.drop_replicas(room)
+
+    # --- interface for Ownership ---
+
+    def announce_space(self) -> None:
+        # Each room that this node has won has a place reserved for the client that asked for it.
+        sessions, reserved = self.plane.sessions, self.ownership.unopened_count
+        has_room = len(sessions.rooms) + reserved < sessions.limits.rooms
+        spare = sessions.limits.sessions - len(sessions.sessions) - reserved
+        self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
+
+    def open_replica(self, replica: Replica) -> None:
+        snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
+        room = snapshot.room.id
+        if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
+            snapshot = replace(snapshot, undelivered_events={})
+        self.plane.continue_room(
+            snapshot,
+            replica.clock_offset,
+            fell_silent=replica.is_owner_unreachable,
+            participants=replica.participant_records(),
+            on_open=partial(self.media.hosted_media.release, room),
+        )
+        self.ownership.opened(room)
+        self.plane.sessions.turns.after_operation(room, partial(self._replicate_restored, room, reason))
+        self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
+
+    def _replicate_restored(self, room: str, reason: TakeoverReason) -> None:
+        if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
+            self.replica_sender.opened(room)
+            self.soon(self.replica_sender.send_changes)
+        else:
+            self.later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
+
+    def merge_replica(self, replica: Replica) -> None:
+        self._merge(replica.snapshot(), replica.clock_offset)
+
+    def _takeover_reason(self, owner: NodeIncarnation) -> TakeoverReason:
+        if owner == self.links.me:
+            return "cut"
+        return "drain" if owner in self.roster.members else "lost"
+
+    def is_vacant(self, room: str) -> bool:
+        local_room = self.plane.sessions.rooms.get(room)  # None: the room is about to be opened.
+        return local_room is not None and all(
+            participant.session.sink is None for participant in local_room.participants.values()
+        )
+
+    def surrender(self, room: str, owner: NodeIncarnation) -> None:
+        local_room = self.plane.sessions.find_room(room)
+        if local_room is None:  # the room was being closed
+            return
+        self.plane.sessions.deliver_all()
+        self.partition_merger.send(owner, take_snapshot(local_room))
+        self._release_room(owner, room, "parted")
+        self.replica_sender.drop_replicas(room)
+
+    def replicate_again(self, room: str) -> None:
+        local_room = self.plane.sessions.rooms.get(room)
+        if local_room is not None:
+            self.replica_sender.send_complete(local_room)
+            self.plane.streams.take_control(local_room)  # the other owner may have controlled the room's media
+
+    def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
+        replica = self.replicas.pop(room, None)
+        if replica is not None:
+            self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
+
+    def _merge(self, snapshot: Snapshot, clock_offset: float) -> None:
+        """Merge state from the other side of a partition into a room of this node."""
+        room, sessions = snapshot.room.id, self.plane.sessions
+        if sessions.find_room(room) is not None:
+            self.plane.merge_rooms(snapshot, clock_offset)
+        else:  # The room has no other owner any more.
+            release = partial(self.media.hosted_media.release, room)
+            self.plane.continue_room(snapshot, clock_offset, on_open=release)
+            self.ownership.opened(room)
+            sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
+
+    # --- handover ---
+
+    @property
+    def open_rooms(self) -> Iterable[str]:
+        """Rooms that this node owns and has opened or is restoring."""
+        sessions = self.plane.sessions
+        return sessions.rooms | sessions.turns.operations
+
+    def hand_over(self, room: str, target: NodeIncarnation | None = None, reason: ReleaseReason = "drain") -> bool:
+        """Transfer a room to `target`, by default its successor, and redirect its participants. Return False if there is none.
+
+        Clients connected to other nodes notice nothing, because these nodes forward them to the new owner.
+        """
+        local_room = self.plane.sessions.find_room(room)
+        if local_room is None or not self.ownership.owns(room):
+            return False
+        self.replica_sender.begin(local_room, target)
+        self.replica_sender.finish_transfer(room)
+        successor = self.replica_sender.successor(room)
+        if successor is None:
+            return False
+        self.plane.sessions.deliver_all()
+        self.replica_sender.send_changes()
+        term = self.ownership.term(room)
+        self.ownership.hand_over(room, successor)
+        if not self.replica_sender.is_accepted(room):
+            self.surrender(room, successor)
+            return True
+        self.replica_sender.stop(room)
+        if not is_large(local_room):  # the snapshot of a large room would block this node
+            drop_replica = self.orphans.keep_for_handover(local_room, successor, term)
+            self.replica_sender.confirmations.request(successor, [(room, drop_replica)])
+        self.remote_clients.redirect(local_room)
+        self._release_room(successor, room, reason)
+        return True
+
+    def find_space(self, room: str) -> NodeIncarnation | None:
+        """Return a member that has places for all participants of a room and one more, or None. The room need not be open."""
+        local_room, successor = self.plane.sessions.rooms.get(room), self.replica_sender.holder(room)
+        others = self._eligible_members()
+        if local_room is not None and is_large(local_room):  # a complete replica for another node would block this one
+            others = {node: status for node, status in others.items() if successor and node == successor.node}
+        needed = 1 if local_room is None else len(local_room.participants) + 1
+        candidates = placement.relocation_candidates(others, self.roster.own_status.region, needed)
+        node = placement.choose(room, candidates, "" if successor is None else successor.node)
+        return next((member for member in self.roster.members if member.node == node), None)
+
+    def relocate(self, room: str) -> bool:
+        """Give up a room for whose next participant this node has no place. Return False if no other node has enough places."""
+        target = self.find_space(room)
+        if target is None:
+            return False
+        self.announce_space()
+        if room in self.plane.sessions.rooms:
+            return self.hand_over(room, target, "full")
+        self.ownership.closed(room)
+        return True
+
+    def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
+        participants = len(self.plane.sessions.rooms[room].participants)
+        self.takeovers.record_release(room, participants, owner, reason)
+        self.media.release_room(room)
+        self.plane.sessions.hand_over(room)
+
+    # --- membership ---
+
+    def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
+        refuses = self.plane.sessions.settings.partition == "refuse"
+        self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
+        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
+        if self.ownership.is_cut_off:
+            for room in [*self.open_rooms]:
+                self._suspend(room)
+        else:
+            self.orphans.set_members(members)
+
+    def set_machines(self, machines: Mapping[str, str], own: str) -> None:
+        """Record on which machine each node runs, by node id. `own` is this node's machine."""
+        self.media.placement.machines = machines
+        self._remote_nodes = frozenset(node for node, machine in machines.items() if machine != own)
+
+    def _eligible_members(self) -> placement.Statuses:
+        return {node: status for node, status in self.roster.eligible.items() if node != self.links.me.node}
+
+    def _successor_candidates(self) -> placement.Candidates:
+        others, own = self._eligible_members(), self.roster.own_status
+        siblings = {member.node for member in self.roster.members if self.is_sibling(member)}
+        if not self.replicates_to_siblings:
+            others = {node: status for node, status in others.items() if node not in siblings}
+        return placement.successor_candidates(others, own, others.keys() - self._remote_nodes, siblings)
+
+    def _suspend(self, room: str) -> None:
+        """Close a room on the smaller side of a partition and keep its state as a replica. The other side may continue it."""
+        sessions = self.plane.sessions
+        local_room = sessions.find_room(room)
+        if local_room is None:  # the room was being closed
+            return
+        sessions.deliver_all()
+        region = self.roster.own_status.region
+        self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room), region)
+        self.ownership.release(room)
+        self.replica_sender.drop_replicas(room)
+        self._release_room(self.links.me, room, "cut")
