@@ -8,19 +8,9 @@ from typing import Final
 
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.jobs import (
-    MAX_JOBS,
-    ROOM_AGENT,
-    Job,
-    check_not_reserved,
-    has_callers,
-    is_agent,
-    is_caller,
-)
+from palaver.rooms.jobs import MAX_JOBS, ROOM_AGENT, Job, check_not_reserved, has_callers, is_agent, is_caller
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import (
-    AgentDispatchClaim,
-)
+from palaver.rooms.rights import AgentDispatchClaim
 from palaver.rooms.room import LeaveReason, Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import AgentSettings

@@ -8,14 +8,9 @@ from typing import Final
 
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import (
-    REGISTRY,
-)
+from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import (
-    Claims,
-    is_moderator,
-)
+from palaver.rooms.rights import Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LimitSettings, RoomSettings

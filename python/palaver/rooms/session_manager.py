@@ -22,18 +22,10 @@ from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.capacity import Capacity
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import (
-    REGISTRY,
-    keep_messages,
-)
+from palaver.rooms.jobs import REGISTRY, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import (
-    ClaimOverrides,
-    Claims,
-    RoleDemotions,
-    RoomConfigClaim,
-)
+from palaver.rooms.rights import ClaimOverrides, Claims, RoleDemotions, RoomConfigClaim
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
