@@ -30,6 +30,7 @@ QUICK = (
     "tests/integration/test_migration_guides.py",
     "tests/integration/test_js_package.py::test_nodejs_example_joins_a_call",
     "tests/integration/test_node_protocol.py::test_example_message_exchange_in_the_protocol_docs_matches_a_real_node",
+    "tests/integration/test_node_protocol.py::test_abridged_exchange_in_the_client_guide_matches_a_real_node",
     "tests/integration/test_token_docs.py",
     # The README's commands, among them a call with native media through two nodes, one of which is killed.
     "tests/integration/test_readme_commands.py",

@@ -166,3 +166,22 @@ async def test_nodejs_example_joins_a_call(tmp_path: Path) -> None:
             await wait_for_line("bob: Hello, Ada", ada)
             ada.send_signal(signal.SIGINT)
             assert await ada.wait() == 0
+
+
+@needs_websocket
+async def test_documented_requests_send_a_message_ask_a_peer_and_report_a_refusal(tmp_path: Path) -> None:
+    (example,) = code_blocks("docs/browser-client.md", "js", "Messages and requests")
+    program = f"""
+        import {{ Palaver }} from "palaver-rtc";
+        const client = new Palaver(process.argv[2]);
+        await client.join({{ room: "garden", token: process.argv[3] }});
+        {example}"""
+    link_client(tmp_path)
+    async with (
+        running_node() as node,
+        run_example(program, node.url, node.token("ada"), folder=tmp_path, language="js") as ada,
+    ):
+        await wait_for_line("forbidden", ada)
+        async with run_example(program, node.url, node.token("bob"), folder=tmp_path, language="js") as bob:
+            await wait_for_line("bob: Hello", ada)
+            await wait_for_line("ada 80", bob)

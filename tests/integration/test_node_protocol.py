@@ -6,17 +6,26 @@ import contextlib
 import json
 import re
 from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import aiohttp
 import msgspec
+import pytest
 
+from harness.manual import ROOT
 from harness.node import RunningNode, running_node
+from harness.offers import media, offer
 from harness.raw_client import connected_client
 from harness.waiting import TIMEOUT_SECONDS
 
 SDP = "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=audio 9 UDP/TLS/RTP/SAVPF 111\r\n"
+GUIDE = (ROOT / "docs/writing-a-client.md").read_text("utf-8")
+EXCHANGES = {
+    section.partition("\n")[0]: "".join(blocks).splitlines()
+    for section in GUIDE.split("\n## ")
+    if (blocks := re.findall(r"^```text\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
+}
+"""Lines of the guide's abridged examples, by heading."""
 
 
 class Client:
@@ -91,8 +100,7 @@ def learn(shown: Any, real: Any, words: dict[str, Any]) -> None:
 
 
 async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text("utf-8")
-    call, back = re.findall(r"^```\n(→.*?)^```", page, re.DOTALL | re.MULTILINE)
+    call, back = re.findall(r"^```\n(→.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
     async with running_node() as node, clients(node, "alice", "bob", "alice again") as (alice, bob, again):
         words = {"eyJ…": node.token("alice"), "v=0…": SDP}
 
@@ -108,14 +116,55 @@ async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node
             if shown.get("method") == "peerJoined":
                 await bob.call("join", room="demo", token=node.token("bob"))
             if shown.get("method") == "transportAnswer":
-                offer = await bob.event("transportOffer")
-                await bob.call("sdpAnswer", transport="call", to=offer["from"], sdp=SDP, generation=1)
+                received = await bob.event("transportOffer")
+                await bob.call("sdpAnswer", transport="call", to=received["from"], sdp=SDP, generation=1)
             learn(shown, await alice.receive(), words)
         await alice.socket.close()
         await again.socket.send_str(send(back.removeprefix("→ ")))
         reply = (await again.receive())["result"]
         assert (reply["resumed"], reply["missed"]) == (True, [])
         assert reply["session"]["ticket"] != words["t_5168"]
+
+
+def assert_contains(real: Any, shown: Any, placeholders: dict[str, str]) -> None:
+    """Assert that a message has the shown fields and values. A string with a final `…` is bound at its first use."""
+    if isinstance(shown, dict):
+        assert shown.keys() <= real.keys(), real
+        for key, value in shown.items():
+            assert_contains(real[key], value, placeholders)
+    elif isinstance(shown, list):
+        for real_item, shown_item in zip(real, shown, strict=True):
+            assert_contains(real_item, shown_item, placeholders)
+    elif isinstance(shown, str) and shown.endswith("…"):
+        assert isinstance(real, str) and real == placeholders.setdefault(shown, real)
+    else:
+        assert (type(real), real) == (type(shown), shown)
+
+
+@pytest.mark.parametrize("heading", EXCHANGES)
+async def test_abridged_exchange_in_the_client_guide_matches_a_real_node(heading: str) -> None:
+    names = ("alice", "bob", "carol")
+    async with running_node(media={"embedded": True}) as node, clients(node, *names) as connected:
+        people = dict(zip(names, connected, strict=True))
+        placeholders = {f"{way} offer…": offer(media("opus", f"a={way}")) for way in ("sendonly", "recvonly")}
+        placeholders["token of carol…"] = node.token("carol")
+        for name, role in (("alice", "moderator"), ("bob", "participant")):
+            joined = await people[name].call("join", room="demo", token=node.token(name, role=role), call="node")
+            placeholders[f"p_{name}…"] = joined["you"]["peer"]
+        await people["alice"].event("peerJoined")
+        replies = {}
+        for line in EXCHANGES[heading]:
+            name, arrow, label, text = line.split(maxsplit=3)
+            if arrow == "→":
+                text = re.sub(r'[^"]+…', lambda match: json.dumps(placeholders[match[0]])[1:-1], text)
+                replies[name] = await people[name].call(label, **json.loads(text))
+            elif label in ("result", "error"):
+                reply = replies.pop(name)
+                assert ("retry" in reply) == (label == "error"), (line, reply)
+                assert_contains(reply, json.loads(text), placeholders)
+            else:
+                assert_contains(await people[name].event(label), json.loads(text), placeholders)
+        assert replies == {}
 
 
 async def test_a_room_opened_again_has_a_higher_epoch_also_after_a_restart() -> None:
