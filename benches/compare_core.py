@@ -54,10 +54,10 @@ LINES = (
     Comparison("merge of an unchanged record", "merge unchanged/palaver", "merge unchanged/chitchat"),
     Comparison("ingest of an unchanged record", "ingest unchanged/palaver",
          "ingest unchanged/memberlist", times=20),
-    Comparison("merge of a changed record", "merge newer and queue/palaver", "merge newer and queue/foca", 150, 50),
-    Comparison("merge of a changed record", "merge newer and queue/palaver",
+    Comparison("merge of a changed unsigned record", "merge newer and queue/palaver", "merge newer and queue/foca", 150, 50),
+    Comparison("merge of a changed unsigned record", "merge newer and queue/palaver",
          "merge newer and queue/chitchat"),
-    Comparison("ingest of a changed record", "ingest newer and queue/palaver",
+    Comparison("ingest of a changed unsigned record", "ingest newer and queue/palaver",
          "ingest newer and queue/memberlist", times=50),
     Comparison("ingest of a signed heartbeat", "bench/ingest/8 signed beats", share=8),
     Comparison("table only: datagram of 8 in → full datagram out, nothing new", "bench/datagram of 8/in and out, nothing new",
@@ -75,7 +75,7 @@ LINES = (
          PY + "naive_table_merges_a_dict", times=50, share=1e4, rival_share=1e4),
     Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40,
          is_published=False),
-    Comparison("deduplication from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
+    Comparison("lookup in `MessageCache` from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
          share=1e3, rival_share=1e3),
     Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60,
          is_published=False),
@@ -111,7 +111,7 @@ LINES = (
 )  # fmt: skip
 GROWTH = (
     ("unchanged merge", "bench/merge/unchanged_{}"),
-    ("deduplication", "bench/dedup/look up_{}"),
+    ("lookup of a message id in Rust", "bench/dedup/look up_{}"),
     ("selecting 3 targets", "bench/pick 3/of_{}"),
     ("filling a packet", "bench/fill a packet/of_{}"),
 )
@@ -120,8 +120,8 @@ IDLE_BYTES_BAR = 450
 ENGINE_SIZES = (100, 1_000, 4_500, 10_000)
 ENGINE = (
     ("ns to answer an encrypted datagram", "datagram in and out, 8 known records, with the cipher"),
-    ("idle CPU, µs a second", "idle cpu of a node"),
-    ("idle bytes sent a second, with headers", "idle bytes sent, headers included"),
+    ("CPU of idle gossip, µs a second", "idle cpu of a node"),
+    ("bytes of idle gossip sent a second, with headers", "idle bytes sent, headers included"),
     ("bytes of memory per member", "memory of a member"),
 )
 """Cost of one node's engine by cluster size. Idle clusters are simulated up to 1,000 nodes."""

@@ -31,7 +31,7 @@ from pairs import FULL, LOAD_CORE, MIN_QUIET_PAIRS, Effort, MeasuredServer, Outc
 from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
-from scaling import AUDIENCE_SIZE_SECONDS, NEW_ROOM, ROUNDS, compare_room_sizes, compare_workers
+from scaling import AUDIENCE_SIZE_SECONDS, ROUNDS, compare_room_sizes, compare_workers
 
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
@@ -195,7 +195,7 @@ def measure_workers(amount: WorkAmount) -> Iterator[Row]:
         flag = f"--set=gateway.worker_replicas={str(has_replicas).lower()}"
         for name, pairs in compare_workers(workers, amount.burst_seconds, amount.worker_effort, flag, new_rooms=True):
             what = f"{name} at {workers} workers, {'with' if has_replicas else 'without'} replicas"
-            yield cost_row(what, "one process", Outcome(pairs), *bars["join" if name == NEW_ROOM else name])
+            yield cost_row(what, "one process", Outcome(pairs), *bars["relay" if name == "relay" else "join"])
 
 
 def measure_large_room(amount: WorkAmount) -> Iterator[Row]:

@@ -79,7 +79,7 @@ def _storm_p99(figures: LoadTestResults) -> float | None:
 
 
 ALONE = (
-    PalaverFigure("CPU per join", None, "µs", _cost, "joins", {"clients": 32}),
+    PalaverFigure("CPU per join, without TLS, unpaired", None, "µs", _cost, "joins", {"clients": 32}),
     PalaverFigure("memory per session after traffic", (20, 15), "KiB", _per_session, "idle", {"sessions": 4000}),
     PalaverFigure("300 simultaneous joins of one room, p99", (500, 250), "ms", _storm_p99, "storm", {}),
     PalaverFigure(

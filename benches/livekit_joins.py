@@ -97,7 +97,7 @@ async def compare(node: NodeProcess, has_media: bool, numbers: count[int], amoun
         livekit.append(await measure(node, join_livekit, has_media, numbers, amount.joins))
     ratios = [theirs / own for theirs, own in zip(livekit, ours, strict=True)]
     return Row(
-        "join with a first offer" if has_media else "join without media",
+        "sequential join with a first offer" if has_media else "sequential join without media",
         f"{median(livekit):.2f} ms",
         f"{median(ours):.2f} ms",
         format_ratio(median(ratios), (min(ratios), max(ratios))),

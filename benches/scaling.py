@@ -20,6 +20,7 @@ from palaver.settings import LimitSettings
 CLIENTS_PER_PROCESS = 64
 """Number of joining clients, or of relaying pairs, that saturates one process."""
 NEW_ROOM = "join of a new room"
+REOPENED_ROOM = "join of a reopened room"
 JOINS_PER_BURST = 1_000
 VISITORS = 16
 """Number of clients that repeatedly join and leave a large room."""
@@ -32,7 +33,7 @@ ROUNDS = replace(TIMING, drain=10.0)
 def workloads(processes: int) -> Mapping[str, Scenario]:
     """Return the scenarios that saturate a node with this many workers, by name."""
     clients = CLIENTS_PER_PROCESS * processes
-    return {"join": Scenario([JoinsStage(clients=clients)]), "relay": Scenario([RelayStage(pairs=clients)])}
+    return {REOPENED_ROOM: Scenario([JoinsStage(clients=clients)]), "relay": Scenario([RelayStage(pairs=clients)])}
 
 
 def compare_workers(

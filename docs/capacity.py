@@ -27,7 +27,7 @@ def row(people: int) -> tuple[float, ...]:
     """Return the number of processes, joins per second, maximum joins per second, cores, and memory in GiB."""
     processes = ceil(people / AT_ONE_PROCESS)
     measured, share = ("1,000 people at one node", people / 1000)
-    join = figure("internals/benchmarks.md", "CPU per join", 1) / 1e6
+    join = figure("internals/benchmarks.md", "CPU per join, with TLS", 1) / 1e6
     if processes > 1:
         measured, share = ("15,000 people at a cluster", people / AT_ONE_PROCESS)
         join *= figure("internals/benchmarks.md", "replicated join", 3)

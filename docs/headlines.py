@@ -42,20 +42,24 @@ COMPARED: Final = (
     PACKET,
     Headline("memory per media receiver", "media", "memory per receiver"),
     BROADCAST,
-    Headline("time to merge an unsigned gossip record, 10,000 members", "core", "merge of a changed record"),
+    Headline("time to merge an unsigned gossip record, 10,000 members", "core", "merge of a changed unsigned record"),
 )
 """Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
 IN_README: Final = (
-    TLS_RELAY,
-    RELAY,
-    Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
+    Headline(
+        "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
+    ),
     Headline(
         "CPU to set up a video call of four", "calls", "CPU for a call of 4: Palaver's protocol", has_baseline=False
     ),
-    Headline("15,000 people in calls, without media", "people", "15,000 people at one node"),
+    Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
+    TLS_RELAY,
+    RELAY,
+    Headline("15,000 people in calls of four, without media or TLS", "people", "15,000 people at one node"),
     PACKET,
     Headline("pause of 1,000 sessions whose node is killed, p99", "rooms", "home killed: pause of requests, p99"),
     BROADCAST,
+    Headline("CPU to deliver a broadcast of 64 KiB", "broadcasts", "CPU per delivery of 64 KiB"),
     Headline("time to ingest a signed gossip heartbeat", "core", "ingest of a signed heartbeat"),
 )
 """Figures of the README. Where the page has several cases, this is the one that a deployed node has, or else the worse one."""
@@ -95,15 +99,18 @@ def table() -> str:
 
 
 def readme_table() -> str:
-    """Return the table of the README, with all baselines of a figure in one cell."""
-    lines = ["|  | Palaver | baselines | processor |", "|---|---|---|---|"]
+    """Return the table of the README, with the rivals of each figure divided into faster and slower ones."""
+    lines = ["|  | Palaver | faster than Palaver | slower than Palaver | processor |", "|---|---|---|---|---|"]
     for headline in IN_README:
         anchor, text = section_of(headline)
         if rows := list(measurements(headline)):
             link = f"[{headline.title}](docs/internals/benchmarks.md#{anchor})"
-            baselines = "; ".join(row.baseline for row in rows if row.ratio)
+            rivals = [row for row in rows if row.ratio and not row.baseline.startswith("Palaver")]
+            faster = "; ".join(row.baseline for row in rivals if float(row.ratio) >= 1)
+            slower = "; ".join(row.baseline for row in rivals if float(row.ratio) < 1)
+            figure = (rivals or rows)[0].figure  # only a figure that was measured beside a rival compares with it
             processor = re.sub(r"\(R\)|\(TM\)| Processor| @.*| \(family.*", "", text.split(", ")[3])
-            lines.append(f"| {link} | {rows[0].figure} | {baselines} | {processor} |")
+            lines.append(f"| {link} | {figure} | {faster} | {slower} | {processor} |")
     return "\n".join(lines)
 
 

@@ -30,7 +30,7 @@ FIGURES = (
     "join",
     "join",
     "merge",
-    "deduplication",
+    "insertion",
     "selection",
     "Ed25519",
     "signature",
