@@ -50,7 +50,10 @@ IN_README: Final = (
         "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
     ),
     Headline(
-        "CPU to set up a video call of four", "calls", "CPU for a call of 4: Palaver's protocol", has_baseline=False
+        "CPU to set up a video call of four, without TLS",
+        "calls",
+        "CPU for a call of 4: Palaver's protocol",
+        has_baseline=False,
     ),
     Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
     TLS_RELAY,
