@@ -14,8 +14,14 @@ RUST_LOG := target/rust-tests.log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
 .PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-small-calls bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
+HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
+
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
+	@echo "Daily work:"
+	@for target in $(DAILY_TARGETS); do grep -h "^$$target:.*##" $(MAKEFILE_LIST); done | $(HELP_COLUMNS)
+	@printf '\nOther targets:\n'
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | grep -v $(DAILY_TARGETS:%=-e ^%:) | sort -t : -k 1,1 | $(HELP_COLUMNS)
 
 run: $(VENV)/.node ## install what a node needs, and start a development node
 	@$(BIN)/palaver dev $(ARGS)
