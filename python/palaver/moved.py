@@ -325,6 +325,7 @@ signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSE
     Refusals=ClientErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS
     changed=changed_attributes check=check_attributes require=require_grant size=attributes_size
 signaling.bans: signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore age=creation_key
+    SWEEP_SECONDS=palaver.signaling.replicated_store.SWEEP_SECONDS
     as_one=merge_records
 signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_ERRORS
 signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES

@@ -12,7 +12,7 @@ from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
 from palaver.sharing.records import RecordDigests
-from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 NOW = 1_700_000_000.0
 

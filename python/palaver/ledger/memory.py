@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.invitations import VersionedEntry
+from palaver.signaling.replicated_store import VersionedEntry
 
 
 class MemoryBanStorage:

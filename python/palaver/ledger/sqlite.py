@@ -22,7 +22,7 @@ import msgspec
 
 from palaver.errors import StartError
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.invitations import VersionedEntry
+from palaver.signaling.replicated_store import VersionedEntry
 from palaver.storage.database import LOCKED_SECONDS, open_database
 from palaver.storage.file_owner import explain_file_error
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from hashlib import blake2b
-from typing import Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Final, Generic, NamedTuple
 
 import msgspec
 
@@ -18,22 +18,19 @@ from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.signaling.administration import ModerationService
 from palaver.signaling.bans import BanRecord, BanStore
-from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.replicated_store import (
+    R,
+    ReplicatedEntryStore,
+    ReplicatedRecord,
+    ReplicatedStore,
+    VersionedEntry,
+)
 
 log = logging.getLogger(__name__)
 
 BUCKETS: Final = 1024
 """Number of hash buckets for record digests. With 100,000 records, two nodes exchange about a hundred digests to find one
 difference."""
-
-
-class ReplicatedRecord(Protocol):
-    @property
-    def stamp(self) -> tuple[object, ...]:
-        """Identifier of this version of the record, equal on all nodes. Anti-entropy compares records by its hash."""
-
-
-R = TypeVar("R", bound=ReplicatedRecord)
 
 
 def digest_of(record: ReplicatedRecord) -> int:
@@ -100,20 +97,21 @@ class AntiEntropyMessageTypes(NamedTuple):
 class RecordSync(Generic[R]):
     """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
-    `clock` returns monotonic seconds. `sweep` removes expired records. Subclasses must call `_digests.toggle` for every record
-    that is added or removed.
+    `clock` returns monotonic seconds. `sweep` removes expired records.
     """
 
     def __init__(
         self,
         links: Links,
-        records: Iterable[R],
+        store: ReplicatedStore[R],
         messages: AntiEntropyMessageTypes,
         sweep: Callable[[], object],
         clock: Callable[[], float],
     ) -> None:
         self._links = links
-        self._digests = RecordDigests(records)
+        self._digests = RecordDigests(store.records())
+        store.on_record_changed, store.on_local_change = self._digests.toggle, self.broadcast
+        store.has_others = lambda: bool(self._members)
         self._sweep = sweep
         self._messages = messages
         self._clock = clock
@@ -239,8 +237,7 @@ class BanReplication(RecordSync[BanRecord]):
             request=wire.BanRecordsRequest,
             records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
         )
-        super().__init__(links, bans.records(), messages, lambda: bans.sweep(administration.wall()), clock)
-        bans.connect_replication(self._digests.toggle, self.broadcast, lambda: bool(self._members))
+        super().__init__(links, bans, messages, lambda: bans.sweep(administration.wall()), clock)
 
     def unlinked(self, member: NodeIncarnation) -> None:
         super().unlinked(member)
@@ -287,8 +284,7 @@ class RoomSetupReplication(RecordSync[VersionedEntry]):
     def __init__(self, links: Links, store: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._store = store
         messages = AntiEntropyMessageTypes(wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords)
-        super().__init__(links, store.records(), messages, store.sweep, clock)
-        store.connect_replication(self._digests.toggle, self.broadcast)
+        super().__init__(links, store, messages, store.sweep, clock)
 
     def handle_message(
         self,

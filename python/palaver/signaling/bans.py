@@ -18,6 +18,7 @@ from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import BanStorage
+from palaver.signaling.replicated_store import ReplicatedStore
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
@@ -49,6 +50,10 @@ class BanRecord(Struct, frozen=True):
     lifted: bool = False
     """Whether the ban was lifted before its expiry. The record stays as a tombstone, so that replication cannot restore the
     ban."""
+
+    @property
+    def key(self) -> str:
+        return self.id
 
     @property
     def subject(self) -> Subject:
@@ -114,11 +119,7 @@ def merge_records(records: Sequence[BanRecord], now: float) -> BanRecord | None:
     return live[0] if live else None
 
 
-SWEEP_SECONDS: Final = 60.0
-"""Minimum interval between two cleanups of expired bans, in seconds."""
-
-
-class BanStore:
+class BanStore(ReplicatedStore[BanRecord]):
     """Bans and token revocations in force. A change takes effect only after it is on disk, so acknowledged bans are durable.
 
     There is one record per target. Another ban can only extend that record, and the id stays. Nodes or workers that were
@@ -126,13 +127,13 @@ class BanStore:
     """
 
     def __init__(self, ledger: BanStorage, settings: LiveSettings) -> None:
+        super().__init__()
         self._ledger = ledger
         # Custom ledgers may not support tombstones.
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
         self._load_lifted: Callable[[], Iterable[BanRecord]] = getattr(ledger, "lifted", lambda: ())
         self._settings = settings
         self._active: dict[str, BanRecord] = {}
-        self._lifted: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
         """Records in force by the `viewer_prefix` of their identity, which is all that a viewer's identity contains of it."""
         self._count_by_room: Counter[str] = Counter()
@@ -143,35 +144,13 @@ class BanStore:
         """Expiry time and id of each record that expires, including lifted bans."""
         self._oldest_lifted: SortedKeys[tuple[float, str]] = SortedKeys()
         """Creation time and id of each lifted ban, oldest first."""
-        self._unwritten: set[str] = set()
-        """Ids of replicated records from other nodes that could not be written to disk yet."""
-        self._next_sweep = 0.0
-        self.connect_replication()
-        for record in chain(ledger.load(), self._load_lifted()):
-            self._put(record)
-
-    def connect_replication(
-        self,
-        on_record_changed: Callable[[BanRecord], None] = lambda record: None,
-        on_local_change: Callable[[list[BanRecord]], None] = lambda records: None,
-        has_others: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """Register the callbacks of replication.
-
-        `on_record_changed` is called for each record that is added or removed, `on_local_change` with the bans made or lifted on
-        this node, once durable. `has_others` returns whether other nodes are linked, which apply a ban only after `add` returns.
-        """
-        self._on_record_changed, self._on_local_change, self.has_others = on_record_changed, on_local_change, has_others
+        self._apply(chain(ledger.load(), self._load_lifted()))
 
     def __len__(self) -> int:
         return len(self._active)
 
-    def records(self) -> Iterable[BanRecord]:
-        """Return all bans and revocations, including the tombstones of lifted bans."""
-        return chain(self._active.values(), self._lifted.values())
-
     def get(self, id: str) -> BanRecord | None:
-        return self._active.get(id) or self._lifted.get(id)
+        return self._records.get(id)
 
     def add(self, records: Iterable[BanRecord]) -> list[BanRecord]:
         """Store bans and revocations, and return the records now in force, which may be older ones that were extended.
@@ -191,15 +170,7 @@ class BanStore:
         to_write = list(changed.values())
         self._check_limits([record for record in to_write if record.id not in self._active])
         if to_write:
-            try:
-                self._ledger.record(to_write)
-            except OSError as error:
-                raise ProtocolError(
-                    "unavailable", f"the ban or revocation cannot be stored: {error.strerror or error}"
-                ) from error
-            for record in to_write:
-                self._put(record)
-            self._on_local_change(to_write)
+            self._commit(to_write, "the ban or revocation cannot be stored")
         return [in_force[record.subject] for record in requested]
 
     def lift(self, id: str) -> None:
@@ -211,15 +182,7 @@ class BanStore:
         if ban is None:
             return
         lifted = [replace(record, lifted=True) for record in self._same_target(ban)]
-        try:
-            self._lift(lifted)
-        except OSError as error:
-            raise ProtocolError(
-                "unavailable", f"the ban or revocation cannot be lifted: {error.strerror or error}"
-            ) from error
-        for record in lifted:
-            self._put(record)
-        self._on_local_change(lifted)
+        self._commit(lifted, "the ban or revocation cannot be lifted")
 
     # --- changes by other workers and nodes ---
 
@@ -230,42 +193,19 @@ class BanStore:
             stored = {record.id: record for record in chain(self._ledger.load(), self._load_lifted())}
             deleted = [record.id for record in self.records() if record.id not in stored]
             changes = {**dict.fromkeys(deleted), **stored}
-        changed = []
-        for id, record in changes.items():
-            existing = self.get(id)
-            if record is None and existing is not None:
-                self._drop(existing)
-            elif record is not None and record != existing:
-                self._put(record)
-                changed.append(record)
-        return self._merged_in_force(changed)
+        self._remove(id for id, record in changes.items() if record is None)
+        changed = [record for id, record in changes.items() if record is not None and record != self.get(id)]
+        return self._merged_in_force(self._apply(changed))
 
     def apply_replicated(self, records: Iterable[BanRecord], now: float) -> list[BanRecord]:
         """Apply bans and revocations from other nodes, in any order, and return the new and extended ones.
 
         They take effect even if they cannot be written to disk; `sweep` retries the write.
         """
-        applied = []
-        for record in records:
-            existing = self.get(record.id)
-            if not record.has_expired(now) and (existing is None or existing.version < record.version):
-                self._put(record)
-                applied.append(record)
-        self._unwritten.update(record.id for record in applied)
-        self._write_pending()
-        return self._merged_in_force(applied)
+        return self._merged_in_force(self._merge(record for record in records if not record.has_expired(now)))
 
     def _merged_in_force(self, records: list[BanRecord]) -> list[BanRecord]:
         return [merged for record in records if not record.lifted and (merged := self.find(record)) is not None]
-
-    def _write_pending(self) -> None:
-        records = [record for id in self._unwritten if (record := self.get(id)) is not None]
-        with contextlib.suppress(OSError):  # `sweep` tries again
-            if in_force := [record for record in records if not record.lifted]:
-                self._ledger.record(in_force)
-            if lifted := [record for record in records if record.lifted]:
-                self._lift(lifted)
-            self._unwritten.clear()
 
     # --- queries ---
 
@@ -323,14 +263,16 @@ class BanStore:
 
     # --- records ---
 
-    def _put(self, record: BanRecord) -> None:
-        if (existing := self.get(record.id)) is not None:
-            self._drop(existing)
-        self._on_record_changed(record)
+    def _write(self, records: list[BanRecord]) -> None:
+        if in_force := [record for record in records if not record.lifted]:
+            self._ledger.record(in_force)
+        if lifted := [record for record in records if record.lifted]:
+            self._lift(lifted)
+
+    def _index(self, record: BanRecord) -> None:
         if record.until is not None:
             self._by_expiry.add((record.until, record.id))
         if record.lifted:
-            self._lifted[record.id] = record
             self._oldest_lifted.add(creation_key(record))
             return
         self._active[record.id] = record
@@ -339,11 +281,10 @@ class BanStore:
         self._by_identity.setdefault(viewer_prefix(record.identity), {}).setdefault(record.subject, []).append(record)
         self._count_by_room[record.room] += 1
 
-    def _drop(self, record: BanRecord) -> None:
-        self._on_record_changed(record)
+    def _unindex(self, record: BanRecord) -> None:
         if record.until is not None:
             self._by_expiry.remove((record.until, record.id))
-        if self._lifted.pop(record.id, None) is not None:
+        if record.lifted:
             self._oldest_lifted.remove(creation_key(record))
             return
         del self._active[record.id]
@@ -373,23 +314,15 @@ class BanStore:
         Tombstones of lifted bans beyond `limits.rulings` are deleted, too, oldest first.
         """
         limit = self._settings.limits.rulings
-        if now < self._next_sweep and len(self._active) < limit:
+        if not self._begin_sweep(now, is_urgent=len(self._active) >= limit):
             return
-        self._next_sweep = now + SWEEP_SECONDS
-        self._write_pending()
-        expired = self._records_at(takewhile(lambda end: end[0] <= now, self._by_expiry))
-        for record in expired:
-            self._drop(record)
-        excess = self._records_at(islice(self._oldest_lifted, max(0, len(self._lifted) - limit)))
-        for record in excess:
-            self._drop(record)
+        expired = self._remove(id for _, id in takewhile(lambda end: end[0] <= now, self._by_expiry))
+        tombstones = len(self._records) - len(self._active)
+        excess = self._remove(id for _, id in islice(self._oldest_lifted, max(0, tombstones - limit)))
         with contextlib.suppress(OSError):  # Expired records have no effect even if they stay on disk.
             if expired:
                 self._ledger.purge(now)
             self._erase(excess)
-
-    def _records_at(self, keys: Iterable[tuple[float, str]]) -> list[BanRecord]:
-        return [record for _, id in keys if (record := self.get(id)) is not None]
 
     def _erase(self, records: Iterable[BanRecord]) -> None:
         for record in records:

@@ -32,7 +32,7 @@ from palaver.signaling.handlers.recording import RecordingHandler
 from palaver.signaling.handlers.room_admin import RoomAdminHandler
 from palaver.signaling.handlers.session import SessionHandler
 from palaver.signaling.handlers.transport import TransportHandler
-from palaver.signaling.invitations import Invitations, ReplicatedEntryStore
+from palaver.signaling.invitations import Invitations
 from palaver.signaling.keys import load_keys
 from palaver.signaling.media import (
     MediaEventHandler,
@@ -54,6 +54,7 @@ from palaver.signaling.ports import (
     Tracer,
 )
 from palaver.signaling.prepared_rooms import PreparedRooms
+from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
     from palaver.rooms.room import Room
     from palaver.signaling.bans import BanRecord
-    from palaver.signaling.invitations import VersionedEntry
+    from palaver.signaling.replicated_store import VersionedEntry
 
 Direction = Literal["send", "recv"]
 TransportState = Literal["new", "connecting", "connected", "failed", "closed"]

@@ -27,8 +27,8 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal
 from palaver.signaling.admission import changed_attributes, check_attributes
-from palaver.signaling.invitations import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.media import StreamRouter
+from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 
 ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"

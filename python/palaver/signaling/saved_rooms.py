@@ -25,8 +25,8 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
 from palaver.rooms.room import LeaveReason, PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session_manager import SessionManager
-from palaver.signaling.invitations import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.prepared_rooms import PreparedRooms
+from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 
 log = logging.getLogger(__name__)
 

@@ -14,7 +14,8 @@ from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.invitations import ALPHABET, ENCODER_SUFFIX, KEEP_ENDED_SECONDS, MAX_PER_ROOM, REJOIN_SECONDS
+from palaver.signaling.invitations import ALPHABET, ENCODER_SUFFIX, MAX_PER_ROOM, REJOIN_SECONDS
+from palaver.signaling.replicated_store import KEEP_ENDED_SECONDS
 
 
 def guest(stage: Stage, invitation: dict[str, Any], own: str, **params: Any) -> Client:

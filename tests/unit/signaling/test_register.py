@@ -15,7 +15,7 @@ from palaver.errors import StartError
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
-from palaver.signaling.invitations import (
+from palaver.signaling.replicated_store import (
     KEEP_ENDED_SECONDS,
     MAX_EXCESS_ENTRIES,
     SWEEP_SECONDS,

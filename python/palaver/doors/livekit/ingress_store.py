@@ -17,8 +17,8 @@ from palaver.doors.livekit.track import SOURCES
 from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.server import make_token
-from palaver.signaling.invitations import VersionedEntry
 from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.replicated_store import VersionedEntry
 from palaver.signaling.tokens import signing_key
 
 ENTRY_KIND: Final = "ingress"
