@@ -164,7 +164,7 @@ async def test_the_custom_layout_example_shows_names_and_mute_state(
     await anna.get_by_role("button", name="Unmute").click()
     await expect(theirs.get_by_text("muted")).to_be_hidden()
     first = [each.read_text() for each in (calls.folder / "page/react/assets").iterdir()]
-    run("npm", "install", "--silent", f"git+file://{repository(tmp_path)}", cwd=calls.folder / "app")
+    run("npm", "install", "--allow-git=root", f"git+file://{repository(tmp_path)}", cwd=calls.folder / "app")
     build(calls, code)
     assert [each.read_text() for each in (calls.folder / "page/react/assets").iterdir()] == first
 

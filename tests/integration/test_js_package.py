@@ -101,11 +101,12 @@ def test_npm_and_python_package_manifests_have_the_same_name_and_version() -> No
 @needs_npm
 @pytest.mark.parametrize("way", ["folder", "git"])
 def test_npm_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
+    """dist/ is in git because npm 12 does not run the `prepare` script of a linked folder by default."""
     source = str(CLIENT) if way == "folder" else f"git+file://{repository(tmp_path)}"
     project = tmp_path / "project"
     project.mkdir()
     (project / "package.json").write_text('{"type": "module"}')
-    run("npm", "install", "--silent", "--offline", source, cwd=project)
+    run("npm", "install", "--silent", "--offline", "--ignore-scripts", "--allow-git=root", source, cwd=project)
     assert run("node", "--input-type=module", "--eval", IMPORTS, cwd=project).split() == ["function"] * 4
     assert run("node", "--input-type=commonjs", "--eval", REQUIRES, cwd=project).split() == ["function"] * 2
 
