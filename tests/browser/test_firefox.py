@@ -53,7 +53,7 @@ async def test_ports_that_the_configuration_treats_as_blocked_by_browsers_match_
     assert await browser.call(page, REFUSED, json.dumps(blocked), json.dumps([*urls.values()])) == [True, False]
 
 
-@pytest.mark.parametrize("engine", ["native", "aiortc"])
+@pytest.mark.parametrize("engine", ["native", pytest.param("aiortc", marks=pytest.mark.release)])
 async def test_two_people_with_firefox_see_each_other(browser: Firefox, engine: str) -> None:
     # It sends nothing from another address of the machine to 127.0.0.1, and a node with the native engine waits to be asked.
     async with running_node(demo=True, media={"engine": engine, "port": 0, "addresses": ()}) as node:

@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from harness.browser import KEPT
 from harness.firefox import firefox, needs_firefox
 from harness.livekit.client import HERE
@@ -118,6 +120,7 @@ async def test_chromium_plays_all_tracks_after_each_kind_of_renegotiation(meetin
 
 
 @needs_firefox
+@pytest.mark.release
 async def test_firefox_plays_all_tracks_after_each_kind_of_renegotiation(meeting: Meeting, tmp_path: Path) -> None:
     node = await meeting.node(**NODE)
     browser = await meeting.enter_context(firefox(tmp_path))

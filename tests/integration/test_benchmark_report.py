@@ -60,6 +60,7 @@ def test_benchmark_report_has_every_headline_figure_in_its_table_and_its_chart(t
     assert width > 600 and height > 50 * len(FIGURES), "each row has room for its label"
 
 
+@pytest.mark.release
 def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "broadcasts.py", "--quick"], text=True)
     for size in ("100 B", "1 KiB", "64 KiB"):

@@ -75,7 +75,7 @@ async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_w
                 assert reply["error"]["data"]["reason"] == "banned"
 
 
-@pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=needs_nats)])
+@pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
 async def test_stalled_owner_keeps_its_room_within_a_raised_link_timeout(tmp_path: Path, transport: str) -> None:
     with ExitStack() as stack:
         over_nats = transport == "nats"
