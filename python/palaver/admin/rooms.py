@@ -41,7 +41,7 @@ from palaver.admin.schemas import (
 from palaver.admin.views import first_page, participant_view, prepared_view, room_view, session_view, unopened_view
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
-from palaver.protocol.methods.conversation import UpdatePeerResult, UpdateRoom
+from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
@@ -185,9 +185,8 @@ class RoomsApi:
         if not is_person(call.caller):
             return self._administration.prepared.change(call.path["room"], call.body)
         # Changes by moderators last until the room closes. The prepared settings are the operator's.
-        room, body = self._find_room(call), call.body
-        update = UpdateRoom(body.attributes, body.max_peers, body.if_version, body.listed_peers, body.chat)
-        return self._administration.update_room(room, update, moderator_of(call.caller, room))
+        room = self._find_room(call)
+        return self._administration.update_room(room, call.body, moderator_of(call.caller, room))
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:
         room = self._find_room(call)

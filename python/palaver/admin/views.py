@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Literal, TypeVar
 
-from msgspec.structs import astuple
+from msgspec.structs import asdict, astuple
 
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.schemas import (
@@ -27,7 +27,7 @@ from palaver.admin.schemas import (
 )
 from palaver.rooms.jobs import REGISTRY, Job
 from palaver.rooms.participant import Participant
-from palaver.rooms.room import Room, RoomLock
+from palaver.rooms.room import Room, RoomLock, RoomOptions
 from palaver.rooms.session import SignalingSession
 from palaver.signaling.bans import BanRecord
 from palaver.signaling.prepared_rooms import PreparedRoom
@@ -72,14 +72,12 @@ def prepared_view(room: PreparedRoom) -> PreparedRoomView:
         room.id,
         room.version,
         plan.attributes,
-        plan.max_peers,
-        _lock_view(plan.lock),
-        plan.call,
-        plan.opens_at,
-        plan.ends_at,
-        plan.empty_seconds,
-        plan.listed_peers,
-        plan.chat,
+        lock=_lock_view(plan.lock),
+        call=plan.call,
+        opens_at=plan.opens_at,
+        ends_at=plan.ends_at,
+        empty_s=plan.empty_seconds,
+        **asdict(RoomOptions.read(plan)),
     )
 
 
@@ -95,9 +93,7 @@ def unopened_view(room: PreparedRoom) -> RoomView:
         producers=0,
         lock=prepared.lock,
         attributes=prepared.attributes,
-        max_peers=prepared.max_peers,
-        listed_peers=prepared.listed_peers,
-        chat=prepared.chat,
+        **asdict(RoomOptions.read(prepared)),
         call=prepared.call,
         prepared=prepared,
     )
@@ -117,9 +113,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         producers=len(room.media.producers),
         lock=_lock_view(room.lock),
         attributes=room.attributes,
-        max_peers=room.max_peers,
-        listed_peers=room.listed_peers,
-        chat=room.shown_chat_mode,
+        **asdict(room.options),
         audience=room.dispatcher.audience_size,
         media_node=room.media.media_node,
         media_nodes=_media_node_views(room),

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from msgspec import UNSET, Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
@@ -275,6 +275,35 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
     return replace(stricter, admit=one.admit & other.admit)
 
 
+class RoomOptions(Struct, frozen=True):
+    """Options of a room that moderators can change. None means the default.
+
+    Requests, views, `PreparedRoomSettings` and `Room` have each option as an attribute of the same name.
+    """
+
+    max_peers: int | None = None
+    listed_peers: int | None = None
+    chat: ChatMode | None = None
+
+    @classmethod
+    def read(cls, source: object) -> RoomOptions:
+        return cls().apply(source)
+
+    def apply(self, request: object) -> RoomOptions:
+        """Return a copy with the changes of a request, in which None keeps an option and 0 resets the option."""
+        values = {name: getattr(request, name) for name in self.__struct_fields__}
+        return replace(self, **{name: value or None for name, value in values.items() if value is not None})
+
+    def changes_since(self, before: RoomOptions) -> dict[str, Any]:
+        """Return the fields of a request that turns `before` into these options."""
+        changed = {name: value for name, value in asdict(self).items() if value != getattr(before, name)}
+        return {name: value or getattr(RESET_OPTIONS, name) for name, value in changed.items()}
+
+
+RESET_OPTIONS: Final = RoomOptions(max_peers=0, listed_peers=0, chat="participants")
+"""Values with which a request restores the default of each option."""
+
+
 class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
     """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
 
@@ -451,13 +480,26 @@ class Room:
             bool(self.recorders) or UNSET,
             self.listed_peers or UNSET,
             self.dispatcher.audience_size or UNSET,
-            self.shown_chat_mode or UNSET,
+            self.chat or UNSET,
         )
 
     @property
-    def shown_chat_mode(self) -> ChatMode | None:
+    def chat(self) -> ChatMode | None:
         """Chat mode of the room, or None for the default, which results omit."""
         return None if self.chat_rules.mode == "participants" else self.chat_rules.mode
+
+    @chat.setter
+    def chat(self, mode: ChatMode | None) -> None:
+        self.chat_rules.mode = mode or "participants"
+
+    @property
+    def options(self) -> RoomOptions:
+        return RoomOptions.read(self)
+
+    @options.setter
+    def options(self, options: RoomOptions) -> None:
+        for name, value in asdict(options).items():
+            setattr(self, name, value)
 
     def role_in_chat(self, participant: Participant) -> Role:
         """Return the role whose right to send messages a participant has. The participant's grants still apply."""
@@ -563,11 +605,20 @@ class Room:
         if participant.is_listed:
             self.version += 1
 
-    def update_settings(
-        self, attributes: dict[str, str], max_peers: int | None, listed_peers: int | None, by: str
-    ) -> None:
-        self.attributes, self.max_peers, self.listed_peers = attributes, max_peers, listed_peers
+    def update_settings(self, attributes: dict[str, str], options: RoomOptions, by: str, now: float) -> bool:
+        """Set attributes and options, and return whether any has changed. `now` is in seconds since the Unix epoch."""
+        before, self.options = self.options, options
+        if (attributes, self.options) == (self.attributes, before):
+            return False
+        if self.chat != before.chat:
+            self.chat_rules.mode_changed_at = now
+        self.attributes = attributes
         self.announce_settings(by)
+        return True
+
+    def start_with(self, plan: PreparedRoomSettings) -> None:
+        """Give a room that is opening the attributes and options of a plan."""
+        self.plan, self.attributes, self.options = plan, plan.attributes, RoomOptions.read(plan)
 
     def announce_settings(self, by: str) -> None:
         self.version += 1
@@ -644,7 +695,7 @@ class Room:
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
-        if self.attributes or self.max_peers is not None or self.listed_peers is not None or self.shown_chat_mode:
+        if self.attributes or self.options != RoomOptions():
             self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)

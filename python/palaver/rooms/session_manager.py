@@ -633,8 +633,7 @@ class SessionManager:
         room.call = call
         self._apply_plan(room)
         if plan is not None and room.plan is None:
-            room.plan, room.attributes, room.max_peers = plan, plan.attributes, plan.max_peers
-            room.listed_peers = plan.listed_peers
+            room.start_with(plan)
         room.report_start()
         if self.settings.max_seconds:
             self.room_timers.set(room, "end", self._clock() + self.settings.max_seconds)

@@ -168,14 +168,8 @@ class ModerationService:
         _check_may_change(room, actor)
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
-        max_peers = room.max_peers if params.max_peers is None else params.max_peers or None
-        listed_peers = room.listed_peers if params.listed_peers is None else params.listed_peers or None
-        if params.chat is not None and params.chat != room.chat_rules.mode:
-            room.chat_rules.mode, room.chat_rules.mode_changed_at = params.chat, self.wall()
-        elif (attributes, max_peers, listed_peers) == (room.attributes, room.max_peers, room.listed_peers):
-            return RoomVersionResult(room.version, False)
-        room.update_settings(attributes, max_peers, listed_peers, actor.peer)
-        return RoomVersionResult(room.version, True)
+        has_changed = room.update_settings(attributes, room.options.apply(params), actor.peer, self.wall())
+        return RoomVersionResult(room.version, has_changed)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
         """Change the name and attributes of a participant. Raise ProtocolError forbidden, too_large or limit."""

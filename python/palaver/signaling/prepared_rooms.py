@@ -15,14 +15,14 @@ from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
-from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
+from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal
@@ -83,14 +83,12 @@ class PreparedRooms:
         lock = None if request.lock is None else new_lock(request.lock, None)
         plan = PreparedRoomSettings(
             request.attributes,
-            request.max_peers or None,
-            lock,
-            request.call,
-            request.opens_at,
-            request.ends_at,
-            request.empty_s,
-            request.listed_peers or None,
-            chat=request.chat,
+            lock=lock,
+            call=request.call,
+            opens_at=request.opens_at,
+            ends_at=request.ends_at,
+            empty_seconds=request.empty_s,
+            **asdict(RoomOptions.read(request)),
         )
         return self._put(request.id, plan)
 
@@ -101,15 +99,12 @@ class PreparedRooms:
         have, invalid_params, too_large or unavailable.
         """
         room, prepared = self.sessions.find_room(id), self.get(id)
-        update = UpdateRoom(
-            request.attributes, request.max_peers, request.if_version, request.listed_peers, request.chat
-        )
         if prepared is None:
             room = self.administration.find_room(id)
             prepared_only = request.lock, request.call, request.opens_at, request.ends_at, request.empty_s
             if any(value is not UNSET for value in prepared_only):
                 raise ProtocolError("wrong_state", "this room is not prepared: use POST /v1/rooms to prepare it")
-            return self.administration.update_room(room, update, OPERATOR)
+            return self.administration.update_room(room, request, OPERATOR)
         version = prepared.version if room is None else room.version
         if request.if_version not in (None, version):
             raise ProtocolError("conflict", "the room has changed meanwhile", version=version)
@@ -119,9 +114,8 @@ class PreparedRooms:
             prepared = self._put(id, plan)
         if room is None:
             return RoomVersionResult(prepared.version, has_changed)
-        update.if_version = None
         # Moderators may have changed the open room.
-        self.administration.update_room(room, update, OPERATOR)
+        self.administration.update_room(room, replace(request, if_version=None), OPERATOR)
         if request.lock is not UNSET:
             self.administration.set_lock(room, plan.lock, OPERATOR)
         return RoomVersionResult(room.version, has_changed or room.version != version)
@@ -145,7 +139,7 @@ class PreparedRooms:
     def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float, actor: Principal = OPERATOR) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
-        If the room is already open, prepared or saved, only the attributes and sizes of `plan` apply. Raise
+        If the room is already open, prepared or saved, only the attributes and options of `plan` apply. Raise
         ProtocolError forbidden, room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
@@ -157,7 +151,7 @@ class PreparedRooms:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
             if room.plan is plan:
                 return room
-        update = UpdateRoom({**plan.attributes}, plan.max_peers, listed_peers=plan.listed_peers)
+        update = UpdateRoom({**plan.attributes}, **asdict(RoomOptions.read(plan)))
         self.administration.update_room(room, update, actor)
         return room
 
@@ -197,10 +191,8 @@ class PreparedRooms:
         """
         prepared = self._prepared_for(room)
         if prepared is not None:
-            room.plan = plan = prepared.plan
-            room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
-            room.listed_peers = plan.listed_peers
-            room.chat_rules.mode = plan.chat or "participants"
+            room.start_with(plan := prepared.plan)
+            room.lock = plan.lock
             room.call = self.streams.kind_of_call(plan.call or room.call)
             self._schedule_end(room)
 
@@ -219,13 +211,9 @@ class PreparedRooms:
                 for name in names
                 if before.attributes.get(name) != plan.attributes.get(name)
             }
-            max_peers = None if plan.max_peers == before.max_peers else plan.max_peers or 0
-            listed_peers = None if plan.listed_peers == before.listed_peers else plan.listed_peers or 0
-            chat = None if plan.chat == before.chat else plan.chat or "participants"
+            options = RoomOptions.read(plan).changes_since(RoomOptions.read(before))
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self.administration.update_room(
-                    room, UpdateRoom(changes, max_peers, None, listed_peers, chat), OPERATOR
-                )
+                self.administration.update_room(room, UpdateRoom(changes, **options), OPERATOR)
             if plan.lock != before.lock:
                 self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
@@ -271,11 +259,9 @@ def _prepared(entry: VersionedEntry) -> PreparedRoom:
 def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> PreparedRoomSettings:
     lock = request.lock
     requested = {
-        "max_peers": UNSET if request.max_peers is None else request.max_peers or None,
-        "listed_peers": UNSET if request.listed_peers is None else request.listed_peers or None,
+        **asdict(RoomOptions.read(plan).apply(request)),
         "lock": lock if lock is UNSET or lock is None else new_lock(lock, plan.lock),
         "call": request.call,
-        "chat": request.chat or UNSET,
         "opens_at": request.opens_at,
         "ends_at": request.ends_at,
         "empty_seconds": request.empty_s,

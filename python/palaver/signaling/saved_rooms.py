@@ -23,7 +23,7 @@ from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
-from palaver.rooms.room import LeaveReason, PreparedRoomSettings, Room, RoomLock, is_node_recorder
+from palaver.rooms.room import LeaveReason, PreparedRoomSettings, Room, RoomLock, RoomOptions, is_node_recorder
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
@@ -41,8 +41,6 @@ class SavedRoom(Struct):
     """Stored attributes of a `Room`, under the same names. A new field needs a default."""
 
     attributes: dict[str, str]
-    max_peers: int | None
-    listed_peers: int | None
     lock: RoomLock | None
     mutes: ModeratorMutes
     role_revocations: RoleDemotions
@@ -50,16 +48,17 @@ class SavedRoom(Struct):
     plan: PreparedRoomSettings | None
     returning: dict[str, float]
     chat_rules: ChatRules
+    options: RoomOptions  # restored after `chat_rules`, whose mode a changed plan overrides
 
     def apply_plan(self, plan: PreparedRoomSettings) -> None:
         """Apply the prepared settings that the operator has changed since the room was saved."""
         before, self.plan = self.plan or PreparedRoomSettings(), plan
-        for name in ("attributes", "max_peers", "listed_peers", "lock"):
+        for name in ("attributes", "lock"):
             if getattr(plan, name) != getattr(before, name):
                 setattr(self, name, getattr(plan, name))
         self.call = plan.call or self.call
-        if plan.chat != before.chat:
-            self.chat_rules.mode = plan.chat or "participants"
+        changes = RoomOptions.read(plan).changes_since(RoomOptions.read(before))
+        self.options = self.options.apply(RoomOptions(**changes))
 
 
 @dataclass(eq=False, repr=False)
@@ -151,9 +150,7 @@ def _has_rules(room: Room) -> bool:
     if room.id.startswith(REGISTRY):
         return False
     is_moderated = room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions()
-    return is_moderated or any(
-        (room.lock, room.attributes, room.max_peers, room.listed_peers, room.shown_chat_mode, room.plan)
-    )
+    return is_moderated or any((room.lock, room.attributes, room.options != RoomOptions(), room.plan))
 
 
 def _entry(room: Room, until: float) -> VersionedEntry:
