@@ -705,6 +705,7 @@ class Room:
         """Wrap changes to `mutes`. At the end of the `with` block, they are reported to webhooks and peer-to-peer partners."""
         before = None if self._observer is None else self.mutes.copy()
         self._listed_info = None
+        self.mark_changed(by)  # A mute must be replicated even if it affects no producer yet.
         with self.negotiation.muting(by):
             yield
         if before is None:

@@ -196,6 +196,7 @@ class RoomMedia:
         return SfuTransportId(self.node_name(participant), self._room.id, participant.peer, transport)
 
     def announce_transport_state(self, peer: str, transport: WebRtcTransport) -> None:
+        self._room.mark_changed(peer)
         self._room.notify(events.TransportState(transport.id, transport.state), to=peer)
 
     def announce_failed_transports(self, participant: Participant) -> None:

@@ -701,7 +701,6 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
     """
     affected = 0
     pause = partial(room.media.set_paused, by=actor.peer)
-    room.mark_changed(actor.peer)  # The mute must be replicated even if it affects no producer yet.
     with room.muting(by=actor.peer):
         for scope in _resolve_targets(room, actor, target, muting=True, is_lasting=is_lasting):
             owner = scope.owner
@@ -726,7 +725,6 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
 def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
     """Unmute participants for a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden."""
     affected = requests_sent = 0
-    room.mark_changed(actor.peer)
     with room.muting(by=actor.peer):
         for scope in _resolve_targets(room, actor, target, muting=False):
             owner = scope.owner

@@ -735,7 +735,6 @@ class MediaEventHandler:
             room.media.lose_data_channels(handle.peer, handle.transport)
         if state == "failed" and room.speakers.remove(handle.peer):
             room.announce_speakers()
-        room.mark_changed(handle.peer)
         room.media.announce_transport_state(handle.peer, transport)
         self.sessions.deliver_all()
 

@@ -305,5 +305,4 @@ def _request_rejoin(room: Room, peer: str) -> None:
         log.info("a LiveKit client must join again, because it has missed data", extra={"room": room.id, "peer": peer})
         transport.state, transport.loss = "failed", "connection"
         room.media.lose_data_channels(peer, transport.id)
-        room.mark_changed(peer)
         room.media.announce_transport_state(peer, transport)
