@@ -231,14 +231,14 @@ class Admin:
         return self.call("DELETE", f"{_room_path(room)}/invitations/{quote(invitation, safe='')}")
 
     def prepare(self, room: str, **options: Any) -> dict[str, Any]:
-        """Prepare a room. Options: `attributes`, `maxPeers`, `listedPeers`, `lock`, `call`, `opensAt`, `endsAt`, `emptyS`.
+        """Prepare a room. Options: `attributes`, `maxPeers`, `listedPeers`, `chat`, `lock`, `call`, `opensAt`, `endsAt`, `emptyS`.
 
         The room persists over restarts. `update` changes it, `close` ends it.
         """
         return self.call("POST", "rooms", {"id": room, **options})
 
     def update(self, room: str, **changes: Any) -> dict[str, Any]:
-        """Change a room's `attributes`, `maxPeers` and `listedPeers`, or any option of `prepare` if the room was prepared."""
+        """Change a room's `attributes`, `maxPeers`, `listedPeers` and `chat`, or any option of a prepared room."""
         return self.call("PATCH", _room_path(room), changes)
 
     def close(self, room: str) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 
 from palaver.protocol.events import Event, ProducerClosed
 from palaver.protocol.methods.consumer import CreateConsumerResult
-from palaver.protocol.methods.producer import CreateProducerResult, ProducerInfo, ProducerPauseFlags
+from palaver.protocol.methods.producer import CreateProducerResult, ProducerInfo, ProducerPauseFlags, description_of
 from palaver.protocol.methods.session import PeerInfo
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import (
@@ -264,7 +264,7 @@ class Producer(Struct, eq=False):
     def info(self) -> ProducerInfo:
         return ProducerInfo(
             self.id, self.peer, self.kind, self.source, self.paused, self.label, self.mid, layer_sizes(self.encodings),
-            self.encrypted, self.codec, self.backup_codec, self.metadata,
+            **description_of(self),
         )  # fmt: skip
 
     @property

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.methods.producer import description_of
 from palaver.protocol.types import Encoding, Source, layer_sizes
 from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
 from palaver.rooms.participant import (
@@ -422,5 +423,5 @@ def _added(producer: Producer) -> events.ProducerAdded:
     sizes = layer_sizes(producer.encodings)
     return events.ProducerAdded(
         producer.id, producer.peer, producer.kind, producer.source, producer.paused, producer.label, sizes,
-        producer.encrypted, producer.codec, producer.backup_codec, producer.metadata,
+        **description_of(producer),
     )  # fmt: skip

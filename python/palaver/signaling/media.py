@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeVar
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import ConsumerLayers, PeerQuality
-from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo
+from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo, description_of
 from palaver.protocol.methods.session import JoinOffer
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
@@ -563,10 +563,7 @@ class ProducerManager:
             encodings=list(params.encodings),
             allow=frozenset(params.allow) if params.allow is not None else None,
             paused_by_self=params.paused,
-            encrypted=params.encrypted,
-            codec=params.codec,
-            backup_codec=params.backup_codec,
-            metadata=params.metadata,
+            **description_of(params),
         )
         room.media.add_producer(owner, producer)
         if len(owner.producers) == 1:
@@ -604,11 +601,8 @@ class ProducerManager:
                 label=producer.label,
                 mid=producer.mid,
                 allow=None if producer.allow is None else sorted(producer.allow),
-                encrypted=producer.encrypted,
-                codec=producer.codec,
-                backup_codec=producer.backup_codec,
                 backup_mid=producer.backup_mid,
-                metadata=producer.metadata,
+                **description_of(producer),
             )
             for producer in owner.producers.values()
         ]

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from palaver.protocol.methods.producer import ProducerInfo
+from palaver.protocol.methods.producer import ProducerInfo, description_of
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix
 from palaver.protocol.types import LIVEKIT_METADATA, Kind
@@ -207,8 +207,5 @@ def _track(track: ProducerInfo) -> WebhookTrack:
         track.label,
         track.paused,
         track.sizes,
-        track.encrypted,
-        track.codec,
-        track.backup_codec,
-        track.metadata,
+        **description_of(track),
     )

@@ -19,7 +19,7 @@ from palaver.doors.livekit.ids import participant_sid, room_sid, track_sid
 from palaver.doors.livekit.room_service import describe_participant, describe_room
 from palaver.doors.livekit.room_view import disconnect_reason
 from palaver.doors.livekit.track import Track
-from palaver.protocol.methods.producer import ProducerInfo
+from palaver.protocol.methods.producer import ProducerInfo, description_of
 from palaver.protocol.types import LIVEKIT_INGRESS, LIVEKIT_KIND, LIVEKIT_METADATA
 from palaver.protocol.webhooks import (
     LIVEKIT_EVENTS,
@@ -132,10 +132,7 @@ def _track(track: WebhookTrack) -> dict[str, Any]:
         paused=track.muted,
         label=track.name,
         sizes=track.sizes,
-        encrypted=track.encrypted,
-        codec=track.codec,
-        backup_codec=track.backup_codec,
-        metadata=track.metadata,
+        **description_of(track),
     )
     return MessageToDict(Track.of(producer).info) | {"type": track.type}  # Protobuf omits AUDIO, its default
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any, TypedDict
 
 from msgspec import UNSET, Meta, UnsetType
 
@@ -35,6 +35,24 @@ class CreateProducer(Params):
     codec: CodecName = ""
     backup_codec: CodecName = ""
     metadata: Text = ""
+
+
+class TrackDescription(TypedDict):
+    """Fields that a publisher declares about a track. Every struct that describes a track has them by these names."""
+
+    encrypted: bool
+    codec: str
+    backup_codec: str
+    metadata: str
+
+
+def description_of(track: Any) -> TrackDescription:
+    return {
+        "encrypted": track.encrypted,
+        "codec": track.codec,
+        "backup_codec": track.backup_codec,
+        "metadata": track.metadata,
+    }
 
 
 class ProducerInfo(Result):
