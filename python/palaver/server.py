@@ -231,7 +231,7 @@ class Admin:
         return self.call("DELETE", f"{_room_path(room)}/invitations/{quote(invitation, safe='')}")
 
     def prepare(self, room: str, **options: Any) -> dict[str, Any]:
-        """Prepare a room. Options: `attributes`, `maxPeers`, `listedPeers`, `chat`, `lock`, `call`, `opensAt`, `endsAt`, `emptyS`.
+        """Prepare a room with `attributes`, `maxPeers`, `listedPeers`, `chat`, `lock`, `call`, `opensAt`, `endsAt`, `emptyS`.
 
         The room persists over restarts. `update` changes it, `close` ends it.
         """

@@ -73,8 +73,7 @@ class AgentsApi:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
         if not job.error:
             raise ProtocolError("conflict", "the job has not failed")
-        job.error, job.failures = "", 0.0
-        room.mark_changed("")
+        room.update_job(job, error="", failures=0.0)
         return job_view(room, job)
 
     def dismiss_agent(self, call: OperationCall) -> ChangedFlagResult:

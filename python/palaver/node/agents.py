@@ -305,11 +305,10 @@ class AgentDispatcher:
         if dispatch.served_since is None:
             dispatch.served_since = dispatch.accepted_at = now
         if job.counted == job.number:  # the agent has returned before another one took over
-            job.counted, job.failures = 0, max(0.0, job.failures - dispatch.charged)
-            room.mark_changed("")
+            room.update_job(job, counted=0, failures=max(0.0, job.failures - dispatch.charged))
         if (job.failures or dispatch.stalls) and now >= dispatch.healthy_since + self._settings.agents.healthy_seconds:
-            job.failures, dispatch.stalls = 0.0, 0
-            room.mark_changed("")
+            room.update_job(job, failures=0.0)
+            dispatch.stalls = 0
 
     def _note_absence(self, room: Room, job: Job, dispatch: JobDispatchState, now: float) -> None:
         agent = find_agent(room, job)
@@ -378,8 +377,7 @@ class AgentDispatcher:
     def _count_failure(self, room: Room, job: Job, dispatch: JobDispatchState, error: str, weight: float) -> None:
         """Count a failed attempt, and either schedule the next offer or give the job up."""
         settings = self._settings.agents
-        job.failures += weight
-        room.mark_changed("")
+        room.update_job(job, failures=job.failures + weight)
         dispatch.charged, dispatch.void_number, dispatch.status = weight, room.next_number(), None
         fields = {"room": room.id, "job": job.id, "attempts": job.attempts, "error": error}
         if job.restart and job.failures < settings.max_attempts:

@@ -524,6 +524,12 @@ class Room:
             self.dirty_records.participants[peer] = None
             self.log.stir()
 
+    def update_job(self, job: Job, **changes: object) -> None:
+        """Set and replicate fields of one of the room's jobs. Raise AttributeError for an unknown field."""
+        for name, value in changes.items():
+            setattr(job, name, value)
+        self.mark_changed("")
+
     def cache_reply(self, participant: Participant, reply: SendMessageResult) -> None:
         """Cache and replicate the reply to a `sendMessage`, so that a repeated request does not send the message twice."""
         participant.reply_cache.add(reply.id, reply)
@@ -652,7 +658,14 @@ class Room:
         if participant.is_listed:
             self.notify(events.PeerUpdated(peer, peer, participant.name, participant.attributes, traits), but=peer)
 
+    def knock(self, identity: str, name: str, now: float) -> None:
+        """Tell the moderators that somebody waits for admission, unless they were told recently."""
+        if self.knocks.should_announce(identity, now):
+            self.mark_changed("")
+            self.dispatcher.notify_moderators(events.PeerKnocking(identity, name))
+
     def announce_speakers(self) -> None:
+        self.mark_changed("")
         self.notify(self.speakers.announce())
 
     def peers_for(self, newcomer: Participant) -> list[PeerInfo]:
@@ -783,6 +796,10 @@ class Room:
         self.mark_changed(peer)
         self.notify(events.LeaseTaken(name, peer, lease.number), but=by)
         return lease
+
+    def set_lease_expiry(self, name: str, when: float | None) -> None:
+        self.leases.end_at(name, when)
+        self.mark_changed(self.leases.held[name].peer)
 
     def end_lease(self, name: str, reason: events.LeaseEnd, by: str | None = None) -> None:
         lease = self.leases.held.pop(name)

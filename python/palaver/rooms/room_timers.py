@@ -53,7 +53,7 @@ class RoomTimers:
     def announce_audio_levels(self, room: Room) -> None:
         """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""
         if room.speakers.claim_level_update(len(room.participants), self.clock()):
-            room.announce_speakers()
+            room.notify(room.speakers.announce())  # levels change too often to be replicated
 
     def _update_speakers(self, room: Room) -> None:
         """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""

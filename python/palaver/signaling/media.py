@@ -257,7 +257,6 @@ class StreamRouter:
             if notify:
                 room.media.announce_transport_state(participant.peer, transport)
         if was_speaking:
-            room.mark_changed("")
             room.announce_speakers()
 
     def pipe_failed(self, room: Room, pipe: int) -> None:
@@ -744,7 +743,6 @@ class MediaEventHandler:
         present = [peer for peer in peers if peer in participants and node in ("", participants[peer].media_at)]
         elsewhere = {peer for peer in open_room.speakers.detected if node not in ("", participants[peer].media_at)}
         if open_room.speakers.set_detected(present, dict(zip(peers, levels, strict=False)), elsewhere):
-            open_room.mark_changed("")
             open_room.announce_speakers()
         else:
             self.sessions.room_timers.announce_audio_levels(open_room)

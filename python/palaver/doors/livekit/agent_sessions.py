@@ -135,8 +135,7 @@ def list_chat(job: Job) -> list[ChatMessage]:
 def _follow_speech(room: Room, job: Job, packet: DataPacket) -> None:
     """Update `job.speech` from a packet of the job's agent. The SDK reports a chat message only after its last word."""
     if job.speech is not None and job.speech.number != job.number:
-        job.chat, job.speech = list_chat(job), None
-        room.mark_changed("")
+        room.update_job(job, chat=list_chat(job), speech=None)
     header, chunk = packet.stream_header, packet.stream_chunk
     if header.topic == TRANSCRIPT_TOPIC and packet.participant_identity in ("", job.id):
         job.speech = None if header.compression else Speech(job.number, zlib.crc32(header.stream_id.encode()))
@@ -168,11 +167,9 @@ def _store(room: Room, job: Job, report: bytes) -> None:
     # A turn that ends without a message is one that the agent keeps out of its chat.
     has_spoken = event.agent_state_changed.old_state == AS_SPEAKING or (text and message.role == ASSISTANT)
     if has_spoken and job.speech is not None:
-        job.speech = None
-        room.mark_changed("")
+        room.update_job(job, speech=None)
     if text and message.role in ROLES:
-        job.chat = _limit_length([*job.chat, ChatMessage(ROLES[message.role], text[-MAX_CHAT:])])
-        room.mark_changed("")
+        room.update_job(job, chat=_limit_length([*job.chat, ChatMessage(ROLES[message.role], text[-MAX_CHAT:])]))
 
 
 def _limit_length(chat: list[ChatMessage]) -> list[ChatMessage]:

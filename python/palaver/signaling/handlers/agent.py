@@ -31,8 +31,7 @@ class AgentHandler:
             if job is None:
                 raise ProtocolError("wrong_state", "only an agent with a job has a state", path="$.state")
             if params.state != job.state:
-                job.state = params.state
-                room.mark_changed("")
+                room.update_job(job, state=params.state)
         if params.release:
             if job is None:
                 raise ProtocolError("wrong_state", "only an agent with a job can release it", path="$.release")

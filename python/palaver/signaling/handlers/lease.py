@@ -48,8 +48,7 @@ class LeaseHandler:
             lease = room.lease(params.name, actor.peer, by=actor.peer)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)
-        room.leases.end_at(params.name, None if params.ttl_ms is None else message.now + params.ttl_ms / 1000)
-        room.mark_changed(actor.peer)
+        room.set_lease_expiry(params.name, None if params.ttl_ms is None else message.now + params.ttl_ms / 1000)
         self._sessions.room_timers.expire_leases(room)
         return ClaimResult(lease.number)
 

@@ -11,7 +11,6 @@ from typing import Any, Final, Protocol
 from msgspec import Raw
 from msgspec.structs import replace
 
-from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest
@@ -327,8 +326,7 @@ class SessionHandler:
             room.set_traits(previous, params.traits)
             result = self._join_result(message)
         result.messages = list_missed_messages(room, job, previous)
-        job.number, job.attempts = claims.job, job.attempts + (claims.job != job.number)
-        room.mark_changed("")
+        room.update_job(job, number=claims.job, attempts=job.attempts + (claims.job != job.number))
         return result
 
     def _check_join(self, message: Message, request: JoinRequest, params: Join, *, is_final: bool = True) -> None:
@@ -356,10 +354,8 @@ class SessionHandler:
             return
         if lock.mode == "knock":
             self._authenticate_while_waiting(message, request.token_claims)
-            if room is not None and room.knocks.should_announce(claims.identity, message.now):
-                name = claims.name if request.name is None else request.name
-                room.mark_changed("")
-                room.dispatcher.notify_moderators(events.PeerKnocking(claims.identity, name))
+            if room is not None:
+                room.knock(claims.identity, claims.name if request.name is None else request.name, message.now)
         raise _locked(lock)
 
     def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
