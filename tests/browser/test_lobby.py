@@ -83,6 +83,7 @@ async def test_a_guest_in_the_waiting_room_joins_when_a_moderator_admits_them_or
     await maud.page.locator("#knocks").get_by_role("button", name="Let in").last.click()
     await expect(notice).to_contain_text("Ben <i>O</i> would like to come in.")
     await notice.locator("..").get_by_role("button", name="Let in").click()
+    await maud.page.mouse.move(0, 0)  # the notice of Ben's join would stay while it has the pointer
     await ben.wait_until_connected(2)
     await expect(notice).to_have_count(0)
     await expect(maud.page.locator("#waiting")).to_be_hidden()

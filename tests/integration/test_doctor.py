@@ -21,6 +21,7 @@ from harness.nats import nats_server, needs_nats
 from harness.settings import KEY_ID
 from palaver.cluster import Authority
 from palaver.core import KeyManager
+from palaver.net.listening import LOW_PORT_ADVICE
 
 
 def test_doctor_reports_nothing_for_a_correct_setup(scene: DoctorSetup) -> None:
@@ -285,7 +286,7 @@ def test_doctor_reports_insufficient_system_resources(scene: DoctorSetup) -> Non
     scene.set("gateway.port=443")
     told = doctor_process(scene, "unshare", "--net", "--mount", "sh", "-ec", POOR_MACHINE, "sh")
     assert [each.partition(": ")[2] for each in told.errors] == [
-        "not permitted; choose a gateway.port above 1023, or grant CAP_NET_BIND_SERVICE",
+        f"not permitted; choose a gateway.port above 1023, or {LOW_PORT_ADVICE}",
         "the state directory cannot be used: No space left on device; "
         "set node.state_dir to a writable directory, or use --state-dir",
     ]
