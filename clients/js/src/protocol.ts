@@ -154,7 +154,7 @@ export interface ChangeRoom {
   ifVersion?: number | null | undefined;
   /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
   lock?: LockRoom | null | undefined;
   call?: "node" | "p2p" | null | undefined;
@@ -177,7 +177,7 @@ export interface ChangeRoomSettings {
   ifVersion?: number | null | undefined;
   /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
   lock?: LockRoom | null | undefined;
   call?: "node" | "p2p" | null | undefined;
@@ -1195,7 +1195,7 @@ export interface PrepareRoom {
   emptyS?: number | null | undefined;
   /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 
@@ -1211,7 +1211,7 @@ export interface PreparedRoomView {
   endsAt?: number | null | undefined;
   emptyS?: number | null | undefined;
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 
@@ -1227,7 +1227,7 @@ export interface PreparedView {
   endsAt?: number | null | undefined;
   emptyS?: number | null | undefined;
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 
@@ -1478,7 +1478,7 @@ export interface RoomHead {
   listedPeers?: number | undefined;
   /** Number of unlisted participants, if any. It changes without a new version. */
   audience?: number | undefined;
-  /** Who may send messages. Omitted: `participants`. */
+  /** Group that may chat. Omitted: `participants`. */
   chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 
@@ -1525,7 +1525,7 @@ export interface RoomProperties {
   listedPeers?: number | undefined;
   /** Number of unlisted participants, if any. It changes without a new version. */
   audience?: number | undefined;
-  /** Who may send messages. Omitted: `participants`. */
+  /** Group that may chat. Omitted: `participants`. */
   chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 
@@ -1586,7 +1586,7 @@ export interface RoomView {
   agents?: JobView[] | undefined;
   /** Size of the list. Omitted: the node's setting. */
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
   /** Number of unlisted participants, who are among `participants`. */
   audience?: number | undefined;
@@ -1785,7 +1785,7 @@ export interface UpdateRoom {
   ifVersion?: number | null | undefined;
   /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
   listedPeers?: number | null | undefined;
-  /** Who may send messages. `participants`, the default, excludes observers. */
+  /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 
@@ -1944,7 +1944,7 @@ export interface WebhookRoom {
   metadata?: string | undefined;
   /** Number of listed participants, if the room sets it. Only in `room_updated`. */
   listedPeers?: number | undefined;
-  /** Who may send messages, unless `participants`. Only in `room_updated`. */
+  /** Group that may chat, unless `participants`. Only in `room_updated`. */
   chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 

@@ -137,7 +137,7 @@ class Room:
         self.audience: int = room.get("audience", 0)
         """Number of participants who are counted and not listed in `peers`. May include this client."""
         self.chat: str = room.get("chat", "participants")
-        """Who may send messages: everybody, participants (all except observers) or moderators."""
+        """Group that may chat: everybody, participants (all except observers) or moderators."""
         self.call: str = room.get("call", "node")
         """Kind of call: through the media node (node) or peer-to-peer (p2p)."""
         self.recorded: bool = room.get("recorded", False)

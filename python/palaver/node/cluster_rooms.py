@@ -151,7 +151,7 @@ class RoomRouterDriver:
     async def finish_handovers(self) -> None:
         """Wait for rooms that members have sent before they learned of this node's drain, and pass them on if possible.
 
-        Nodes that stop together, as workers do, would otherwise hand rooms to a process that no longer reads its links.
+        Nodes that stop together, as workers do, would otherwise hand rooms to a process that has stopped reading its links.
         """
         if not self.has_started:
             return

@@ -76,7 +76,7 @@ CallKind = Literal["node", "p2p"]
 ChatMode = Literal["everybody", "participants", "moderators"]
 """Senders of messages in a room: all roles, all except observers, or only moderators and agents."""
 ChatSetting = Annotated[
-    ChatMode | None, Meta(description="Who may send messages. `participants`, the default, excludes observers.")
+    ChatMode | None, Meta(description="Group that may chat. `participants`, the default, excludes observers.")
 ]
 Role = Literal["owner", "moderator", "presenter", "participant", "observer"]
 

@@ -83,7 +83,7 @@ class WebhookRoom(Result):
         int | UnsetType, Meta(description="Number of listed participants, if the room sets it. Only in `room_updated`.")
     ] = UNSET
     chat: Annotated[
-        ChatMode | UnsetType, Meta(description="Who may send messages, unless `participants`. Only in `room_updated`.")
+        ChatMode | UnsetType, Meta(description="Group that may chat, unless `participants`. Only in `room_updated`.")
     ] = UNSET
 
 

@@ -133,7 +133,7 @@ export interface ChangeRoom {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
@@ -155,7 +155,7 @@ export interface ChangeRoomSettings {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
     lock?: LockRoom | null | undefined;
     call?: "node" | "p2p" | null | undefined;
@@ -1066,7 +1066,7 @@ export interface PrepareRoom {
     emptyS?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
@@ -1081,7 +1081,7 @@ export interface PreparedRoomView {
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 /** @deprecated Use `PreparedRoomView`. */
@@ -1096,7 +1096,7 @@ export interface PreparedView {
     endsAt?: number | null | undefined;
     emptyS?: number | null | undefined;
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 export interface ProducerAdded {
@@ -1316,7 +1316,7 @@ export interface RoomHead {
     listedPeers?: number | undefined;
     /** Number of unlisted participants, if any. It changes without a new version. */
     audience?: number | undefined;
-    /** Who may send messages. Omitted: `participants`. */
+    /** Group that may chat. Omitted: `participants`. */
     chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 export interface RoomInfo {
@@ -1359,7 +1359,7 @@ export interface RoomProperties {
     listedPeers?: number | undefined;
     /** Number of unlisted participants, if any. It changes without a new version. */
     audience?: number | undefined;
-    /** Who may send messages. Omitted: `participants`. */
+    /** Group that may chat. Omitted: `participants`. */
     chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 export interface RoomUnlocked {
@@ -1416,7 +1416,7 @@ export interface RoomView {
     agents?: JobView[] | undefined;
     /** Size of the list. Omitted: the node's setting. */
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
     /** Number of unlisted participants, who are among `participants`. */
     audience?: number | undefined;
@@ -1589,7 +1589,7 @@ export interface UpdateRoom {
     ifVersion?: number | null | undefined;
     /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
     listedPeers?: number | null | undefined;
-    /** Who may send messages. `participants`, the default, excludes observers. */
+    /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 export interface ValidateToken {
@@ -1735,7 +1735,7 @@ export interface WebhookRoom {
     metadata?: string | undefined;
     /** Number of listed participants, if the room sets it. Only in `room_updated`. */
     listedPeers?: number | undefined;
-    /** Who may send messages, unless `participants`. Only in `room_updated`. */
+    /** Group that may chat, unless `participants`. Only in `room_updated`. */
     chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 /** @deprecated Use `WebhookBanOrRevocation`. */

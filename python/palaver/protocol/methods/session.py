@@ -141,7 +141,7 @@ class RoomProperties(Result, omit_defaults=False):
     audience: Annotated[
         int | UnsetType, Meta(description="Number of unlisted participants, if any. It changes without a new version.")
     ] = UNSET
-    chat: Annotated[ChatMode | UnsetType, Meta(description="Who may send messages. Omitted: `participants`.")] = UNSET
+    chat: Annotated[ChatMode | UnsetType, Meta(description="Group that may chat. Omitted: `participants`.")] = UNSET
 
 
 class JoinSdpAnswer(Result):
