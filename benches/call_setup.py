@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -26,6 +27,7 @@ from typing import Final, NamedTuple, TypeVar
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
+from gateway_tls import issue_certificate
 from loaded_node import ADMIN_API, print_progress
 from page import Check, Section, check_bars, check_condition, describe_origin, format_ratio, options, report
 
@@ -77,6 +79,8 @@ class CallRow(NamedTuple):
 class MeasuredNode(NamedTuple):
     process: NodeProcess
     version: str
+    authority: str
+    """Certificate of the issuer of the node's certificate, in PEM."""
 
     def caller(self, protocol: str) -> CallerFactory:
         """Return the scripted client of a protocol. Palaver's client behaves like that of the node's release."""
@@ -87,12 +91,14 @@ class MeasuredNode(NamedTuple):
 
 @contextmanager
 def measured_node(python: str = sys.executable) -> Iterator[MeasuredNode]:
-    """Run a node with its default limits, after one call by each protocol has loaded its code."""
+    """Run a node with TLS and its default limits, after one call by each protocol has loaded its code."""
     asked = [python, "-c", "from palaver.version import VERSION; print(VERSION)"]
     version = subprocess.check_output(asked, text=True).strip()
-    flags = (*NATIVE, *ADMIN_API, "--set", "doors.livekit=true")
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        node = MeasuredNode(stack.enter_context(serving_process(Path(folder), "", *flags, python=python)), version)
+        certificate = issue_certificate(stack)
+        flags = (*NATIVE, *ADMIN_API, *certificate.flags, "--set", "doors.livekit=true")
+        process = stack.enter_context(serving_process(Path(folder), "", *flags, python=python))
+        node = MeasuredNode(process, version, certificate.authority.decode())
         for protocol in PROTOCOLS:
             fill(node, protocol, 2)
         yield node
@@ -112,7 +118,8 @@ def fill(node: MeasuredNode, protocol: str, size: int, on_full: Callable[[], Non
     """Fill a new call, and return its cost without the departures. Raise CallFailed unless everybody receives all tracks."""
 
     async def run() -> Cost:
-        async with scripted_call(node.process.url, f"call-{next(_rooms)}") as call:
+        tls = ssl.create_default_context(cadata=node.authority)
+        async with scripted_call(node.process.url, f"call-{next(_rooms)}", tls) as call:
             loop_before, media_before = thread_seconds(node.process)
             await call.fill(node.caller(protocol), size)
             loop, media = thread_seconds(node.process)
@@ -122,11 +129,11 @@ def fill(node: MeasuredNode, protocol: str, size: int, on_full: Callable[[], Non
     return asyncio.run(run())
 
 
-def probe(url: str, token: str, parent: Connection) -> None:
+def probe(url: str, authority: str, token: str, parent: Connection) -> None:
     """Send small requests in a room until the parent sends a message, and reply with the longest round trip in seconds."""
 
     async def run() -> float:
-        async with connected_client(url) as client:
+        async with connected_client(url, ssl=ssl.create_default_context(cadata=authority)) as client:
             await client.call("join", room="other", token=token)
             parent.send(None)
             longest = 0.0
@@ -144,7 +151,7 @@ def longest_wait(node: MeasuredNode, protocol: str, size: int) -> float:
     """Return the longest round trip in another room while a call fills, in seconds. Raise CallFailed."""
     # In this process, the requests would also wait for the scripted clients.
     ours, theirs = multiprocessing.Pipe()
-    arguments = (node.process.url, node.process.token("probe"), theirs)
+    arguments = (node.process.url, node.authority, node.process.token("probe"), theirs)
     process = multiprocessing.get_context("spawn").Process(target=probe, args=arguments)
     process.start()
     theirs.close()

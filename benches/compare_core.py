@@ -21,7 +21,8 @@ from program import Skipped, install
 
 HERE = Path(__file__).parent
 PEERS = HERE / "peers"
-SIZES = (100, 1_000, 10_000, 100_000, 1_000_000)
+SIZES = (100, 1_000, 100_000, 1_000_000)
+"""Sizes in the table of growth. The comparisons with other libraries have the figures for 10,000."""
 QUICK_CARGO = ("--profile", "dev", "--workspace", "--features", "pyo3/extension-module")
 """Options of `cargo bench` that reuse the debug build of the tests."""
 QUICK_CRITERION = ("--warm-up-time=0.001", "--measurement-time=0.001", "--nresamples=1001")

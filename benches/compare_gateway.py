@@ -14,7 +14,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
@@ -38,7 +38,8 @@ from pairs import (
     NoMessages,
     Outcome,
     Pair,
-    measure,
+    ServerFailed,
+    measure_rounds,
 )
 from pairs import QUICK as QUICK_EFFORT
 from program import Skipped, reason_of
@@ -50,8 +51,8 @@ from palaver.bench.scenario import load_preset, with_options
 from palaver.bench.server_process import ServerProcess
 
 ALONE, TLS = "alone", "tls"
-PLAIN, EARLIER = "Palaver without TLS", "Palaver of the other checkout"
-"""Names of the baselines that are nodes."""
+PLAIN, SECURE, EARLIER = "Palaver without TLS", "Palaver with TLS", "Palaver of the other checkout"
+"""Names of the servers that are nodes."""
 SHORT = Effort(starts=3, pairs=5, warm_up=1)
 """Effort of `--only tls`."""
 
@@ -96,6 +97,10 @@ class Comparison(NamedTuple):
     """Whether palaver terminates TLS, with a full handshake for every connection."""
 
     @property
+    def node(self) -> str:
+        return SECURE if self.tls else PLAIN
+
+    @property
     def name(self) -> str:
         return f"{self.work.preset}{' with TLS' * self.tls} beside {self.rival}"
 
@@ -120,6 +125,8 @@ IDLE_ROW = ROWS[0]
 """Row whose maximum rates determine the message rate of the measurement among idle sessions."""
 
 Outcomes = dict[Comparison, Outcome]
+Connector = Callable[[Workload], MeasuredServer]
+"""Function that connects the clients of a workload to a running server."""
 
 
 def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort, earlier: Path | None = None) -> Outcomes:
@@ -142,35 +149,55 @@ def measure_life(
     """
     found: dict[Comparison, list[Pair]] = {}
     with ExitStack() as stack:
-        nodes = {tls: LoadedNode(stack, tls=tls) for tls in {False, *(row.tls for row in rows)}}
-        baselines: dict[str, Callable[[Workload], MeasuredServer]] = {PLAIN: partial(node_side, nodes[False], effort)}
+        servers: dict[str, Connector] = {
+            name: partial(node_side, LoadedNode(stack, tls=name == SECURE), effort)
+            for name in {PLAIN, *(row.node for row in rows)}
+        }
         if earlier is not None:
-            baselines[EARLIER] = partial(node_side, LoadedNode(stack, program=earlier.with_name("palaver")), effort)
+            servers[EARLIER] = partial(node_side, LoadedNode(stack, program=earlier.with_name("palaver")), effort)
         for name in dict.fromkeys(row.rival for row in rows if row.rival in RIVALS):
             try:
-                baselines[name] = start_rival(RIVALS[name], stack)
+                servers[name] = start_rival(RIVALS[name], stack)
             except OSError as error:
                 skipped[name] = f"does not start: {reason_of(error)}"
-        for row in rows:
-            if row.rival not in baselines:
-                continue
-            # Each row has new rooms. A relay costs more while the log of its room grows, which must be the same for two nodes.
-            with closing(node_side(nodes[row.tls], effort, row.work)) as ours:
+        for work in dict.fromkeys(row.work for row in rows):
+            while wanted := [
+                row for row in rows if row.work == work and skipped.keys().isdisjoint((row.node, row.rival))
+            ]:
                 try:
-                    with closing(baselines[row.rival](row.work)) as theirs:
-                        found[row] = measure(ours, theirs, partial(print_pair, row), effort)
+                    for row, pair in measure_workload(work, wanted, servers, effort):
+                        print_pair(row, pair)
+                        found.setdefault(row, []).append(pair)
                 except NoMessages as error:  # may succeed after the next start
-                    print_progress(f"{row.name}: {error}")
-                except OSError as error:
-                    skipped[row.rival] = f"does not work: {reason_of(error)}"
+                    print_progress(f"{work.preset}: {error}")
+                except ServerFailed as error:
+                    skipped[error.server] = f"does not work: {reason_of(error)}"
+                    continue
+                break
     return found
+
+
+def measure_workload(
+    work: Workload, rows: list[Comparison], servers: Mapping[str, Connector], effort: Effort
+) -> Iterator[tuple[Comparison, Pair]]:
+    """Yield the pairs of all rows of one workload. The rows share their bursts, so each server has the same figure in all."""
+    with ExitStack() as stack:
+        connected = {}
+        for name in dict.fromkeys(name for row in rows for name in (row.rival, row.node)):
+            try:
+                connected[name] = stack.enter_context(closing(servers[name](work)))
+            except OSError as error:
+                raise ServerFailed(name, error) from error
+        for bursts in measure_rounds(connected, effort):
+            for row in rows:
+                yield row, Pair(bursts[row.node], bursts[row.rival])
 
 
 def node_side(node: LoadedNode, effort: Effort, work: Workload) -> MeasuredServer:
     return side(work.plan(node, effort.join_tokens), node.pid)
 
 
-def start_rival(rival: Rival, stack: ExitStack) -> Callable[[Workload], MeasuredServer]:
+def start_rival(rival: Rival, stack: ExitStack) -> Connector:
     """Start a server, and return the function that connects the clients of a workload. Raise OSError if the start fails."""
     certificate = issue_certificate(stack) if rival.is_secure else None
     server, port = serve(rival, stack, *([certificate.file] if certificate else []))

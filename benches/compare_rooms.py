@@ -1,4 +1,4 @@
-"""Benchmarks of rooms that span nodes: the effect of a killed node on clients, and the cost of a second node.
+"""Benchmarks of rooms that span nodes: the effect of a failed node on clients, and the cost of a second node.
 
     make bench-rooms                     # some minutes; prints the table
     make bench-rooms ARGS="--write"      # and puts it into docs/internals/benchmarks.md
@@ -33,6 +33,7 @@ from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
 from scaling import AUDIENCE_SIZE_SECONDS, ROUNDS, compare_room_sizes, compare_workers
 
+from harness.operator import metrics
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
 from palaver.bench.server_process import ServerProcess
@@ -62,27 +63,46 @@ class WorkAmount(NamedTuple):
 QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0, QUICK_EFFORT)
 
 
-# --- a node is killed ---
+# --- a node fails ---
+
+
+class Failure(NamedTuple):
+    """Failure of the last of three nodes. `owner` and `homes` index the nodes with the rooms and with the clients."""
+
+    what: str
+    owner: int
+    homes: tuple[int, ...]
+    cause: signal.Signals
+    bars: tuple[float, float]
+
+
+FAILURES: Final = (
+    Failure("owner killed", 2, (0, 1), signal.SIGKILL, (1.0, 0.25)),
+    Failure("owner frozen", 2, (0, 1), signal.SIGSTOP, (3.0, 2.0)),
+    Failure("home killed", 0, (2,), signal.SIGKILL, (2.0, 1.0)),
+    Failure("owner and home killed", 2, (2,), signal.SIGKILL, (2.0, 1.0)),
+)
 
 
 class Outage(NamedTuple):
     pauses: list[float]
-    """Time from the kill to the reply to each client's next request, in seconds."""
+    """Time from the failure to the reply to each client's next request, in seconds."""
     lost: int
     duplicated: int
 
 
-async def measure_outage(
-    nodes: LoadedCluster, name: str, owner: int, homes: list[int], killed: int, clients: int
-) -> Outage:
-    """Kill a node, and measure the effect on clients that are connected to `homes`, in rooms that `owner` owns."""
-    rooms = list(islice(nodes.rooms_of(owner, name), clients // ROOM_SIZE))
+async def measure_outage(nodes: LoadedCluster, failure: Failure, clients: int) -> Outage:
+    """Let a node fail, and measure the effect on the clients."""
+    rooms, homes = list(islice(nodes.rooms_of(failure.owner, "room"), clients // ROOM_SIZE)), failure.homes
     token = nodes.all[0].token
     seats = []
     for number in range(clients):
         room, home = rooms[number // ROOM_SIZE], nodes.all[homes[number % len(homes)]]
-        seats.append(RoomClient([home.url], room, token(f"{name}-{number}", room, "participant")))
+        seats.append(RoomClient([home.url], room, token(f"client-{number}", room, "participant"), home.client_tls))
+    await nodes.wait_until_linked()
     await connect_all(seats)
+    if (owned := metrics(nodes.all[failure.owner].where["http"])["palaver_rooms_decided"]) < len(rooms):
+        raise RuntimeError(f"the intended owner has only {owned:g} of {len(rooms)} rooms")
     speakers = seats[::ROOM_SIZE]
 
     async def speak(word: int) -> None:
@@ -92,7 +112,7 @@ async def measure_outage(
         await speak(word)
     speaking = asyncio.create_task(speak(EVENTS_PER_ROOM - 2))
     await asyncio.sleep(0)
-    os.kill(nodes.all[killed].pid, signal.SIGKILL)
+    os.kill(nodes.all[-1].pid, failure.cause)
     began = time.monotonic()
     pauses = [at - began for at in await asyncio.gather(*(each.ask() for each in seats))]
     await speaking
@@ -106,20 +126,20 @@ async def measure_outage(
 
 
 def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
-    for what, owner, homes, victim, bar, goal in (
-        ("owner killed", 2, [0, 1], 2, 1.0, 0.25),
-        ("home killed", 0, [2], 2, 2.0, 1.0),
-    ):
+    wrong = events = 0
+    for failure in FAILURES:
         with ExitStack() as stack:
-            nodes = LoadedCluster(stack, 3)
-            found = run(measure_outage(nodes, f"k{owner}", owner, homes, victim, amount.seats))
+            nodes = LoadedCluster(stack, 3, tls=True)
+            stack.callback(os.kill, nodes.all[-1].pid, signal.SIGKILL)  # a frozen process does not react to SIGTERM
+            found = run(measure_outage(nodes, failure, amount.seats))
+        # After a silent failure, clients get a snapshot instead of the missed events.
+        if failure.cause == signal.SIGKILL:
+            wrong += found.lost + found.duplicated
+            events += (amount.seats - amount.seats // ROOM_SIZE) * EVENTS_PER_ROOM
         pauses = sorted(found.pauses)
-        p99 = pauses[len(pauses) * 99 // 100]
-        yield row_with_verdict(
-            f"{what}: pause of requests, p99", p99, ".2f", bar, goal, f" s (median {median(pauses):.2f} s)"
-        )
-        wrong, listeners = found.lost + found.duplicated, amount.seats - amount.seats // ROOM_SIZE
-        yield row_with_verdict("… events lost or duplicated", wrong, "d", 0, 0, f" of {listeners * EVENTS_PER_ROOM:,}")
+        p99, more = pauses[len(pauses) * 99 // 100], f" s (median {median(pauses):.2f} s)"
+        yield row_with_verdict(f"{failure.what}: pause of requests, p99", p99, ".2f", *failure.bars, more)
+    yield row_with_verdict("events lost or duplicated by the kills", wrong, "d", 0, 0, f" of {events:,}")
 
 
 # --- what a second node costs ---
@@ -166,15 +186,16 @@ def compare_costs(works: Iterable[Workload], amount: WorkAmount) -> Iterator[Row
                 LoadTestRun(alone.plan(work.scenario, timing, amount.effort.join_tokens), ServerProcess(alone.pid)),
                 alone.pid,
             )
-            found = Outcome(measure(two, one, lambda pair: None, amount.effort))
+            found = Outcome(measure(two, one, amount.effort))
             two.close()
             one.close()
             yield cost_row(work.what, "one node", found, work.bar, work.goal)
 
 
 def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float) -> Row:
+    """Return a row without the time of its baseline, because compare_gateway publishes the costs of a single process."""
     ratio, check = format_ratio(outcome.ratio, outcome.spread), check_bars(outcome.ratio, (bar, goal))
-    return Row(what, f"{outcome.ours:,.0f} µs", f"{baseline}: {outcome.theirs:,.0f} µs", ratio, check)
+    return Row(what, f"{outcome.ours:,.0f} µs", baseline, ratio, check)
 
 
 # --- workers and large rooms ---

@@ -1,4 +1,4 @@
-"""Benchmarks of the gateway alone: joins, memory, many joins at once, clients that never read, and latency among idle clients."""
+"""Benchmarks of the gateway alone: memory, many joins at once, clients that never read, and latency among idle clients."""
 
 from __future__ import annotations
 
@@ -45,7 +45,6 @@ class WorkAmount(NamedTuple):
 
 QUICK = WorkAmount(storms=1, idle_sessions=200, idle_rounds=1, is_quick=True)
 QUICK_CHANGES: dict[str, dict[str, float]] = {
-    "joins": {"warm_up": 0.2, "seconds": 1},
     "idle": {"warm_up": 0.2, "seconds": 1, "sessions": 100},
     "storm": {"sessions": 30},
     "slow-reader": {"warm_up": 0.2, "seconds": 1},
@@ -65,10 +64,6 @@ class PalaverFigure(NamedTuple):
     changes: dict[str, float]
 
 
-def _cost(figures: LoadTestResults) -> float | None:
-    return None if figures.server is None else figures.server.cpu_micros_per_message
-
-
 def _per_session(figures: LoadTestResults) -> float | None:
     grown = None if figures.server is None else figures.server.memory_per_session
     return None if grown is None else grown / 1024
@@ -79,7 +74,6 @@ def _storm_p99(figures: LoadTestResults) -> float | None:
 
 
 ALONE = (
-    PalaverFigure("CPU per join, without TLS, unpaired", None, "µs", _cost, "joins", {"clients": 32}),
     PalaverFigure("memory per session after traffic", (20, 15), "KiB", _per_session, "idle", {"sessions": 4000}),
     PalaverFigure("300 simultaneous joins of one room, p99", (500, 250), "ms", _storm_p99, "storm", {}),
     PalaverFigure(
@@ -108,7 +102,7 @@ def measure_alone(amount: WorkAmount) -> Iterator[Row]:
 
 
 TLS_MEMORY: dict[str, tuple[dict[str, float], tuple[float, float] | None]] = {
-    "memory per idle session, with TLS": ({"messages": 0}, None),
+    "memory per session among 1,000 idle ones, with TLS": ({"messages": 0}, None),
     "memory per session after an offer of 89 KB, with TLS": ({"messages": 1, "bytes": 89_000}, (30, 24)),
 }
 """Options of the preset `idle`, and the bar and goal in KiB, by the label of the row."""
@@ -216,5 +210,5 @@ def _among_idle(rate: float, amount: WorkAmount) -> list[Row]:
     check = check_bars(own / other, IDLE_LATENCY_BARS)
     return [
         Row(what, f"{own:.2f} ms", f"{relay.name}: {other:.2f} ms", format_ratio(own / other), check),
-        Row("memory per idle session", f"{our_memory or 0:.1f} KiB", f"{relay.name}: {their_memory or 0:.1f} KiB"),
+        Row("… memory per session", f"{our_memory or 0:.1f} KiB", f"{relay.name}: {their_memory or 0:.1f} KiB"),
     ]

@@ -53,9 +53,9 @@ class LoadedNode:
         self._trust = None
         self.client_tls: ssl.SSLContext | None = None
         if tls:
-            file, self._trust, authority = issue_certificate(stack)
-            self.client_tls = ssl.create_default_context(cadata=authority.decode())
-            flags = ("--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}", *flags)
+            certificate = issue_certificate(stack)
+            self._trust, flags = certificate.trust, (*certificate.flags, *flags)
+            self.client_tls = ssl.create_default_context(cadata=certificate.authority.decode())
         state = stack.enter_context(TemporaryDirectory(prefix="palaver-"))
         own = ("--port", "0", "--json", "--state-dir", state, "--set", "log.level=info")
         command = (program, "serve", "--config", CONFIG, *own, *ADMIN_API, *flags)

@@ -1,9 +1,9 @@
-"""Comparison of two servers in alternating bursts: the cost of a message for each, and the certainty of the ratio.
+"""Comparison of servers in alternating bursts: the cost of a message for each, and the certainty of the ratio.
 
 Both servers keep running with all clients connected. A pair is a burst of some tenths of a second on each server, back to back,
 in alternating order. The ratio is calculated for each pair, so a condition of the machine that lasts longer than a second
 (clock rate, other virtual machines, caches) affects both figures. A pair is ignored if other processes used more than
-`MAX_FOREIGN_SHARE` of a core.
+`MAX_FOREIGN_SHARE` of a core. More than two servers take turns in rounds, and any two bursts of a round form a pair.
 
 Some conditions last as long as a process, such as its memory layout and the result of a just-in-time compiler. So all servers
 are restarted several times (Kalibera and Jones, "Rigorous benchmarking in reasonable time", 2013, § 4).
@@ -17,7 +17,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple, Protocol
@@ -72,6 +72,10 @@ class Burst(NamedTuple):
     received_bytes: float = 0.0
     """Number of bytes that all clients received for each message."""
 
+    @property
+    def quiet(self) -> bool:
+        return self.foreign <= MAX_FOREIGN_SHARE
+
 
 class Pair(NamedTuple):
     ours: Burst
@@ -84,7 +88,7 @@ class Pair(NamedTuple):
 
     @property
     def quiet(self) -> bool:
-        return max(self.ours.foreign, self.theirs.foreign) <= MAX_FOREIGN_SHARE
+        return self.ours.quiet and self.theirs.quiet
 
 
 class Outcome(NamedTuple):
@@ -114,11 +118,17 @@ class Outcome(NamedTuple):
 
     @property
     def ours(self) -> float:
-        return median(pair.ours.cost for pair in self.counted)
+        return median_cost([pair.ours for pair in self.pairs])
 
     @property
     def theirs(self) -> float:
-        return median(pair.theirs.cost for pair in self.counted)
+        return median_cost([pair.theirs for pair in self.pairs])
+
+
+def median_cost(bursts: Sequence[Burst]) -> float:
+    """Return the median cost of one server's quiet bursts, or of all its bursts if too few were quiet."""
+    quiet = [burst for burst in bursts if burst.quiet]
+    return median(burst.cost for burst in (quiet if len(quiet) >= MIN_QUIET_PAIRS else bursts))
 
 
 def quartiles(values: Sequence[float]) -> tuple[float, float]:
@@ -188,24 +198,39 @@ class MeasuredServer:
         self._runner.finish()
 
 
-def measure(ours: BurstSource, theirs: BurstSource, told: Callable[[Pair], None], effort: Effort = FULL) -> list[Pair]:
-    """Measure pairs after one start of the servers until enough of them were quiet. Raise NoMessages if no message arrived."""
-    pairs: list[Pair] = []
+class ServerFailed(OSError):
+    """Error during a burst, with the name of the server."""
+
+    def __init__(self, server: str, error: OSError) -> None:
+        super().__init__(str(error))
+        self.server = server
+
+
+def measure_rounds(servers: Mapping[str, BurstSource], effort: Effort) -> Iterator[dict[str, Burst]]:
+    """Yield rounds with one burst of each server, by name, until enough of them were quiet.
+
+    Raise NoMessages if no round was complete, or ServerFailed.
+    """
+    complete = quiet = 0
     for turn in range(-effort.warm_up, effort.pairs + EXTRA_PAIRS):
+        bursts = {}
         try:
-            if turn % 2 == 0:
-                first = ours.burst()[0]
-                pair = Pair(first, theirs.burst()[0])
-            else:
-                second = theirs.burst()[0]
-                pair = Pair(ours.burst()[0], second)
+            for name in list(servers)[:: -1 if turn % 2 else 1]:
+                bursts[name] = servers[name].burst()[0]
         except NoMessages:
             continue
+        except OSError as error:
+            raise ServerFailed(name, error) from error
         if turn >= 0:
-            pairs.append(pair)
-            told(pair)
-        if sum(pair.quiet or not effort.needs_quiet for pair in pairs) >= effort.pairs:
+            yield bursts
+            complete += 1
+            quiet += not effort.needs_quiet or all(burst.quiet for burst in bursts.values())
+        if quiet >= effort.pairs:
             break
-    if not pairs:
+    if not complete:
         raise NoMessages("nothing arrived in any round: others had all the processors")
-    return pairs
+
+
+def measure(ours: BurstSource, theirs: BurstSource, effort: Effort = FULL) -> list[Pair]:
+    """Return the rounds of two servers as pairs."""
+    return [Pair(**bursts) for bursts in measure_rounds({"ours": ours, "theirs": theirs}, effort)]

@@ -3,7 +3,8 @@
     make bench-people                    # some minutes; prints the table
     make bench-people ARGS="--write"     # and writes docs/internals/benchmarks.md and docs/load-testing.md
 
-The workloads are presets of `palaver bench`. Real processes communicate over loopback: nodes share core 0, clients are on core 1.
+The workloads are presets of `palaver bench`, with TLS. Real processes communicate over loopback: nodes share core 0,
+clients are on core 1.
 """
 
 from __future__ import annotations
@@ -31,11 +32,11 @@ Clients connect to all nodes equally, so three in four are not connected to thei
 
 
 def measure_one_node(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
-    return LoadedNode(stack).measure(name, scenario)[0]
+    return LoadedNode(stack, tls=True).measure(name, scenario)[0]
 
 
 def measure_cluster(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
-    nodes = LoadedCluster(stack, CLUSTER_SIZE)
+    nodes = LoadedCluster(stack, CLUSTER_SIZE, tls=True)
     door, pids = RedirectServer(stack, nodes), [node.pid for node in nodes.all]
     timing = PhaseDurations(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
     plan = door.plan(scenario, timing, lambda client, owner: client % CLUSTER_SIZE)

@@ -1,13 +1,14 @@
 """Light clients for benchmarks of rooms: a thousand fit into one process, so the nodes remain the bottleneck.
 
-Like palaver's SDKs, these clients keep their ticket, resume at the next known node after a lost connection, and repeat requests
-that had no reply.
+Like palaver's SDKs, these clients keep their ticket, resume at their previous node or else at the next known one, and repeat
+requests that had no reply. Unlike the SDKs, they try one node at a time, and do not notice that their own node is frozen.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+import ssl
 import time
 from collections import Counter
 from collections.abc import Iterable
@@ -21,8 +22,6 @@ from palaver.client.websocket import WebSocket
 
 MAX_JOINING = 64
 """Maximum number of clients that join at the same time before a measurement."""
-MAX_NODE_ADDRESSES = 8
-"""Maximum number of node addresses that a client remembers."""
 
 
 class Refused(Exception):
@@ -37,11 +36,12 @@ class Refused(Exception):
 class RoomClient:
     """Client in one room. `nodes` are the gateway URLs that the client tries in turn."""
 
-    def __init__(self, nodes: Iterable[str], room: str, token: str) -> None:
+    def __init__(self, nodes: Iterable[str], room: str, token: str, tls: ssl.SSLContext | None = None) -> None:
         self.room = room
         self.heard: Counter[str] = Counter()
         """Number of times that each announcement of other clients has arrived, by its ID."""
-        self._nodes = list(nodes)
+        self.nodes = list(nodes)
+        self._tls = tls
         self._params: dict[str, Any] = {"room": room, "token": token}
         self._is_in = False
         self._ended = False
@@ -56,9 +56,9 @@ class RoomClient:
         """Open a socket to the first node that accepts one."""
         while self._socket is None:
             try:
-                self._socket = await WebSocket.connect(self._nodes[0], self)
+                self._socket = await WebSocket.connect(self.nodes[0], self, tls=self._tls)
             except ConnectionLost:
-                self._nodes.append(self._nodes.pop(0))
+                self.nodes.append(self.nodes.pop(0))
 
     async def join(self) -> None:
         """Join the room, or resume the session with its ticket. Raise Refused or ConnectionLost."""
@@ -69,7 +69,7 @@ class RoomClient:
 
     def _joined(self, reply: dict[str, Any]) -> None:
         """Store the session before anything else runs, because events may follow directly after the reply."""
-        self._nodes = [*reply.get("nodes", ()), *self._nodes][:MAX_NODE_ADDRESSES]
+        self.nodes = [*dict.fromkeys([self.nodes[0], *reply.get("nodes", ())])]
         session, room = reply["session"], reply["room"]
         self._params["resume"] = {"ticket": session["ticket"], "epoch": room["epoch"], "lastSeq": reply["seq"]}
         missed = reply.get("missed")
@@ -165,7 +165,7 @@ class RoomClient:
 
 
 async def connect_all(seats: Iterable[RoomClient]) -> None:
-    """Connect all clients and let them join, `AT_ONCE` at a time."""
+    """Connect all clients and let them join, `MAX_JOINING` at a time."""
     gate = asyncio.Semaphore(MAX_JOINING)
 
     async def sit(seat: RoomClient) -> None:

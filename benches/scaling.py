@@ -53,7 +53,7 @@ def compare_workers(
                 NewRoomJoins(node, CLIENTS_PER_PROCESS * workers, joins),
                 NewRoomJoins(single, CLIENTS_PER_PROCESS, joins),
             )
-            yield NEW_ROOM, measure(*sources, lambda pair: None, effort)
+            yield NEW_ROOM, measure(*sources, effort)
         for name, scenario in workloads(workers).items():
             with (
                 closing(_connect(node, scenario, timing, effort)) as ours,
@@ -62,7 +62,7 @@ def compare_workers(
                 if name == "relay" and effort.warm_up:
                     _fill_logs(ours, CLIENTS_PER_PROCESS * workers, timing)
                     _fill_logs(baseline, CLIENTS_PER_PROCESS, timing)
-                pairs = measure(ours, baseline, lambda pair: None, effort)
+                pairs = measure(ours, baseline, effort)
             yield name, pairs
 
 
@@ -87,7 +87,7 @@ def compare_room_sizes(large: int, small: int, effort: Effort, seconds: float = 
             node = LoadedNode(stack, log=PEERS / f"palaver-room-{size}.log")
             scenario = Scenario([JoinsStage(clients=VISITORS, room_size=VISITORS, audience=size)])
             servers.append(stack.enter_context(closing(_connect(node, scenario, timing, effort))))
-        return measure(servers[0], servers[1], lambda pair: None, effort)
+        return measure(servers[0], servers[1], effort)
 
 
 def _connect(node: LoadedNode, scenario: Scenario, timing: PhaseDurations, effort: Effort) -> MeasuredServer:

@@ -50,7 +50,7 @@ IN_README: Final = (
         "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
     ),
     Headline(
-        "CPU to set up a video call of four, without TLS",
+        "CPU to set up a video call of four, with TLS",
         "calls",
         "CPU for a call of 4: Palaver's protocol",
         has_baseline=False,
@@ -58,9 +58,16 @@ IN_README: Final = (
     Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
     TLS_RELAY,
     RELAY,
-    Headline("15,000 people in calls of four, without media or TLS", "people", "15,000 people at one node"),
+    Headline("15,000 people in calls of four, with TLS, without media", "people", "15,000 people at one node"),
     PACKET,
-    Headline("pause of 1,000 sessions whose node is killed, p99", "rooms", "home killed: pause of requests, p99"),
+    Headline(
+        "pause of 1,000 sessions with TLS whose node is killed, p99",
+        "rooms",
+        "owner and home killed: pause of requests, p99",
+    ),
+    Headline(
+        "pause of 1,000 sessions whose rooms are on a frozen node, p99", "rooms", "owner frozen: pause of requests, p99"
+    ),
     BROADCAST,
     Headline("CPU to deliver a broadcast of 64 KiB", "broadcasts", "CPU per delivery of 64 KiB"),
     Headline("time to ingest a signed gossip heartbeat", "core", "ingest of a signed heartbeat"),

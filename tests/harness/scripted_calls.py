@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import gzip
+import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -89,11 +90,14 @@ class ScriptedCall:
 
 
 @asynccontextmanager
-async def scripted_call(gateway: str, room: str) -> AsyncIterator[ScriptedCall]:
+async def scripted_call(gateway: str, room: str, tls: ssl.SSLContext | None = None) -> AsyncIterator[ScriptedCall]:
     """Yield an empty call at the node with this WebSocket URL. Everybody leaves after the block. Raise CallFailed."""
     url = gateway.removesuffix("/v1").replace("ws", "http", 1)
     try:
-        async with ClientSession(connector=TCPConnector(limit=0)) as http, asyncio.TaskGroup() as group:
+        async with (
+            ClientSession(connector=TCPConnector(limit=0, ssl=tls or True)) as http,
+            asyncio.TaskGroup() as group,
+        ):
             call = ScriptedCall(url, room, http, group)
             yield call
             for task in call.tasks:
