@@ -128,7 +128,7 @@ class SqliteDatabase:
         self.database.close()
 
 
-class SqliteBanStorage:
+class SqliteBanStorage(SqliteDatabase):
     """SQLite store of bans and token revocations, which a node's worker processes share. Call `close` at the end."""
 
     def __init__(self, path: Path) -> None:
@@ -137,16 +137,15 @@ class SqliteBanStorage:
         Raises StartError if it is unusable, damaged, or locked by another process. If several processes share a new
         file, the first one must finish this call before the others start.
         """
-        self._file = SqliteDatabase(path)
-        self._database = self._file.database
+        super().__init__(path)
         self._last_read = self._data_version = 0
-        with self._file.reading():
+        with self.reading():
             self._create_tables()
-            self.entries = SqliteRoomSetupStore(self._file)
+            self.entries = SqliteRoomSetupStore(self)
             """Store of prepared rooms and invitations, in the same file."""
 
     def _create_tables(self) -> None:
-        database = self._database
+        database = self.database
         database.execute("CREATE TABLE IF NOT EXISTS rulings (id TEXT PRIMARY KEY, until REAL, body BLOB NOT NULL)")
         database.execute("CREATE INDEX IF NOT EXISTS rulings_until ON rulings (until)")
         (version,) = database.execute("PRAGMA user_version").fetchone()
@@ -155,7 +154,7 @@ class SqliteBanStorage:
             if "checksum" not in columns:
                 database.execute("ALTER TABLE rulings ADD COLUMN checksum INTEGER")
         elif version not in (1, VERSION):
-            raise self._file.damage_error(f"the file has the unknown version {version}")
+            raise self.damage_error(f"the file has the unknown version {version}")
         database.execute(
             "CREATE TABLE IF NOT EXISTS changes (number INTEGER PRIMARY KEY AUTOINCREMENT, id TEXT NOT NULL)"
         )
@@ -183,10 +182,10 @@ class SqliteBanStorage:
         now = time.time()
         active: list[BanRecord] = []
         expired: list[BanRecord] = []
-        database = self._database
-        with self._file.reading():
+        database = self.database
+        with self.reading():
             if table == "rulings":  # must come first, so that no concurrent change is missed
-                self._data_version = self._file.data_version
+                self._data_version = self.data_version
                 (self._last_read,) = database.execute("SELECT coalesce(max(number), 0) FROM changes").fetchone()
             for row in database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall():
                 record = self._read(*row)
@@ -207,7 +206,7 @@ class SqliteBanStorage:
         for record in records:
             body = msgspec.json.encode(record)
             rows.append((record.id, record.until, body, _checksum(record.id, record.until, body)))
-        with self._file.writing() as database:
+        with self.writing() as database:
             database.executemany(f"DELETE FROM {source} WHERE id = ?", [(record.id,) for record in records])
             database.executemany(
                 f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows
@@ -220,20 +219,20 @@ class SqliteBanStorage:
         self._delete_where("until <= ?", now)
 
     def _delete_where(self, condition: str, value: object) -> None:
-        with self._file.writing() as database:
+        with self.writing() as database:
             for table in TABLES:
                 database.execute(f"DELETE FROM {table} WHERE {condition}", (value,))
 
     def mark_exclusive(self) -> None:
         """Stop looking for changes of other processes, which costs each join a query. The caller must be the only writer."""
-        self._file.is_exclusive = True
+        self.is_exclusive = True
 
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
-        if self._file.is_exclusive:
+        if self.is_exclusive:
             return {}
-        database = self._database
+        database = self.database
         try:
-            version = self._file.data_version
+            version = self.data_version
             if version == self._data_version:  # no other process has written
                 return {}
             changes = database.execute(
@@ -246,7 +245,7 @@ class SqliteBanStorage:
                 row = database.execute(_SELECT_FROM_BOTH, (id, id)).fetchone()
                 changed[id] = None if row is None else self._read(*row)
         except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError, StartError) as error:
-            self._file.record_error(error)
+            self.record_error(error)
             return {}
         self._data_version = version
         self._last_read = changes[-1][0] if changes else self._last_read
@@ -255,14 +254,8 @@ class SqliteBanStorage:
     def _read(self, id: str, until: float | None, body: bytes, checksum: int | None) -> BanRecord:
         """Decode a stored ban or revocation. Raise StartError if its checksum is wrong."""
         if checksum is not None and checksum != _checksum(id, until, body):
-            raise self._file.damage_error(f"the ban or revocation {id!r} is damaged")
+            raise self.damage_error(f"the ban or revocation {id!r} is damaged")
         return msgspec.json.decode(body, type=BanRecord)
-
-    def why_not_ready(self) -> str | None:
-        return self._file.why_not_ready()
-
-    def close(self) -> None:
-        self._file.close()
 
 
 def _checksum(id: str, until: float | None, body: bytes) -> int:

@@ -10,14 +10,14 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from hashlib import blake2b
-from typing import Final, Generic, NamedTuple
+from typing import Final, Generic
 
 import msgspec
 
 from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.signaling.administration import ModerationService
-from palaver.signaling.bans import BanRecord, BanStore
+from palaver.signaling.bans import BanRecord
 from palaver.signaling.replicated_store import (
     R,
     ReplicatedEntryStore,
@@ -86,34 +86,25 @@ PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 
 
-class AntiEntropyMessageTypes(NamedTuple):
-    """Constructors of the three anti-entropy messages for one kind of records: checksums, request, and records."""
-
-    sums: Callable[[dict[int, int]], wire.Message]
-    request: Callable[[dict[int, list[int]]], wire.Message]
-    records: Callable[[list[bytes], bool], wire.Message]
-
-
 class RecordSync(Generic[R]):
     """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
-    `clock` returns monotonic seconds. `sweep` removes expired records.
+    `clock` returns monotonic seconds. `sweep` removes expired records. A subclass supplies the constructors of the three
+    messages, and applies the records that arrive.
     """
 
+    _sums_message: Callable[[dict[int, int]], wire.Message]
+    _request_message: Callable[[dict[int, list[int]]], wire.Message]
+    _records_message: Callable[[list[bytes], bool], wire.Message]
+
     def __init__(
-        self,
-        links: Links,
-        store: ReplicatedStore[R],
-        messages: AntiEntropyMessageTypes,
-        sweep: Callable[[], object],
-        clock: Callable[[], float],
+        self, links: Links, store: ReplicatedStore[R], sweep: Callable[[], object], clock: Callable[[], float]
     ) -> None:
         self._links = links
         self._digests = RecordDigests(store.records())
         store.on_record_changed, store.on_local_change = self._digests.toggle, self.broadcast
         store.has_others = lambda: bool(self._members)
         self._sweep = sweep
-        self._messages = messages
         self._clock = clock
         self._next_sums_at = 0.0
         self._members: dict[NodeIncarnation, None] = {}
@@ -154,24 +145,26 @@ class RecordSync(Generic[R]):
 
     def broadcast(self, records: Iterable[R]) -> None:
         for piece in _pieces(records):
-            message = self._messages.records(piece, False)
+            message = self._records_message(piece, False)
             for member in self._members:
                 wire.send(self._links, member, message)
 
     # --- messages from members ---
 
-    def compare_sums(self, member: NodeIncarnation, sums: dict[int, int]) -> None:
+    def compare_sums(self, member: NodeIncarnation, message: wire.BanChecksums | wire.RoomSetupChecksums) -> None:
         """Compare a member's per-bucket checksums with this node's, and request the records of the buckets that differ."""
-        self._sums[member] = sums
+        self._sums[member] = message.sums
         if self._requested_from is None:
             self._request_buckets()
 
-    def send_missing(self, member: NodeIncarnation, digests: Mapping[int, Iterable[int]]) -> None:
+    def send_missing(
+        self, member: NodeIncarnation, request: wire.BanRecordsRequest | wire.RoomSetupRecordsRequest
+    ) -> None:
         """Send the records that the member's digests do not cover."""
-        *pieces, last = _pieces(self._digests.records_missing_from(digests))
+        *pieces, last = _pieces(self._digests.records_missing_from(request.digests))
         for piece in pieces:
-            wire.send(self._links, member, self._messages.records(piece, False))
-        wire.send(self._links, member, self._messages.records(last, True))
+            wire.send(self._links, member, self._records_message(piece, False))
+        wire.send(self._links, member, self._records_message(last, True))
 
     def request_next(self, member: NodeIncarnation) -> None:
         """Send the next request for records, after a member has answered the previous request completely."""
@@ -187,17 +180,17 @@ class RecordSync(Generic[R]):
             self._missing = self._digests.differing_buckets(self._sums.pop(self._requested_from))
         assert self._requested_from is not None, "missing buckets are only known from a member's sums"
         buckets, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
-        self._links.send(self._requested_from, wire.encode(self._messages.request(self._digests.digests_in(buckets))))
+        self._links.send(self._requested_from, wire.encode(self._request_message(self._digests.digests_in(buckets))))
 
     def _send_sums(self, member: NodeIncarnation) -> None:
-        self._links.send(member, wire.encode(self._messages.sums(self._digests.sums())))
+        self._links.send(member, wire.encode(self._sums_message(self._digests.sums())))
 
 
-def decode_known(records: Iterable[bytes], decode: Callable[[bytes], R]) -> Iterator[R]:
+def decode_known(records: Iterable[bytes], kind: type[R]) -> Iterator[R]:
     """Decode records and skip kinds that a newer release introduced."""
     for record in records:
         try:
-            yield decode(record)
+            yield msgspec.msgpack.decode(record, type=kind)
         except msgspec.DecodeError:
             continue
 
@@ -218,44 +211,33 @@ def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
 MAX_CLOCK_SKEW_SECONDS: Final = 10.0
 """Clock difference between two nodes above which a warning is logged, in seconds. With NTP, clocks differ by milliseconds."""
 
-_decode_ban = msgspec.msgpack.Decoder(BanRecord).decode
-
 
 class BanReplication(RecordSync[BanRecord]):
     """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
 
-    def __init__(
-        self, links: Links, administration: ModerationService, bans: BanStore, clock: Callable[[], float]
-    ) -> None:
-        self._administration = administration
+    def __init__(self, links: Links, administration: ModerationService, clock: Callable[[], float]) -> None:
+        self._administration, bans = administration, administration.ban_store
         self.clock_skews: dict[NodeIncarnation, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
         self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
-        messages = AntiEntropyMessageTypes(
-            sums=lambda sums: wire.BanChecksums(sums, administration.wall()),
-            request=wire.BanRecordsRequest,
-            records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
-        )
-        super().__init__(links, bans, messages, lambda: bans.sweep(administration.wall()), clock)
+        self._sums_message = lambda sums: wire.BanChecksums(sums, administration.wall())
+        self._request_message = wire.BanRecordsRequest
+        self._records_message = lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last)
+        super().__init__(links, bans, lambda: bans.sweep(administration.wall()), clock)
 
     def unlinked(self, member: NodeIncarnation) -> None:
         super().unlinked(member)
         self._forget_skew(member)
 
-    def handle_message(
-        self, member: NodeIncarnation, message: wire.BanChecksums | wire.BanRecordsRequest | wire.BanRecords
-    ) -> None:
-        match message:
-            case wire.BanChecksums(sums=sums, now=now):
-                self._compare_clocks(member, now)
-                self.compare_sums(member, sums)
-            case wire.BanRecordsRequest(digests=digests):
-                self.send_missing(member, digests)
-            case wire.BanRecords(now=now, rulings=records):
-                self._administration.apply_replicated(decode_known(records, _decode_ban), now)
-                if message.is_last:
-                    self.request_next(member)
+    def handle_sums(self, member: NodeIncarnation, message: wire.BanChecksums) -> None:
+        self._compare_clocks(member, message.now)
+        self.compare_sums(member, message)
+
+    def handle_records(self, member: NodeIncarnation, message: wire.BanRecords) -> None:
+        self._administration.apply_replicated(decode_known(message.rulings, BanRecord), message.now)
+        if message.is_last:
+            self.request_next(member)
 
     def _compare_clocks(self, member: NodeIncarnation, now: float | None) -> None:
         """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
@@ -275,28 +257,16 @@ class BanReplication(RecordSync[BanRecord]):
         self.clock_skews.pop(member, None)
 
 
-_decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
-
-
 class RoomSetupReplication(RecordSync[VersionedEntry]):
     """Replication of pre-configured rooms and guest invitations between this node and all others."""
 
     def __init__(self, links: Links, store: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._store = store
-        messages = AntiEntropyMessageTypes(wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords)
-        super().__init__(links, store, messages, store.sweep, clock)
+        self._sums_message, self._request_message = wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest
+        self._records_message = wire.RoomSetupRecords
+        super().__init__(links, store, store.sweep, clock)
 
-    def handle_message(
-        self,
-        member: NodeIncarnation,
-        message: wire.RoomSetupChecksums | wire.RoomSetupRecordsRequest | wire.RoomSetupRecords,
-    ) -> None:
-        match message:
-            case wire.RoomSetupChecksums(sums=sums):
-                self.compare_sums(member, sums)
-            case wire.RoomSetupRecordsRequest(digests=digests):
-                self.send_missing(member, digests)
-            case wire.RoomSetupRecords(entries=entries):
-                self._store.apply_replicated(decode_known(entries, _decode_entry))
-                if message.is_last:
-                    self.request_next(member)
+    def handle_records(self, member: NodeIncarnation, message: wire.RoomSetupRecords) -> None:
+        self._store.apply_replicated(decode_known(message.entries, VersionedEntry))
+        if message.is_last:
+            self.request_next(member)

@@ -162,7 +162,7 @@ class RoomRouter:
             lambda query: plane.room_queries.answer(query, clock()),
             plane.sessions.turns,
         )
-        self.bans = BanReplication(links, plane.administration, plane.rulings, clock)
+        self.bans = BanReplication(links, plane.administration, clock)
         self.room_setup = RoomSetupReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
@@ -392,11 +392,12 @@ class RoomRouter:
             wire.MediaReleased: lambda member, message: self.hosted_media.owner_left(member, message.room),
             wire.ForwardedApiRequest: self.owner_requests.handle_request,
             wire.ForwardedApiReply: self.owner_requests.handle_reply,
-            **dict.fromkeys((wire.BanChecksums, wire.BanRecordsRequest, wire.BanRecords), self.bans.handle_message),
-            **dict.fromkeys(
-                (wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords),
-                self.room_setup.handle_message,
-            ),
+            wire.BanChecksums: self.bans.handle_sums,
+            wire.BanRecordsRequest: self.bans.send_missing,
+            wire.BanRecords: self.bans.handle_records,
+            wire.RoomSetupChecksums: self.room_setup.compare_sums,
+            wire.RoomSetupRecordsRequest: self.room_setup.send_missing,
+            wire.RoomSetupRecords: self.room_setup.handle_records,
             **dict.fromkeys((wire.ReplicaChange, *get_args(wire.ReplicaUpdate)), self.replicas.apply),
         }
 

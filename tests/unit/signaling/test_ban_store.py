@@ -64,15 +64,15 @@ def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryBanStora
 def test_ban_storage_readiness_probe_does_not_wait_for_a_file_lock(tmp_path: Path) -> None:
     """Some other program has locked the file, and load balancers ask every second."""
     ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
-    ledger._file.record_error(OSError("locked"))
+    ledger.record_error(OSError("locked"))
     with closing(sqlite3.connect(tmp_path / "rulings.sqlite")) as other:
         other.execute("BEGIN IMMEDIATE")
         statements: list[str] = []
-        ledger._file.database.set_trace_callback(statements.append)
+        ledger.database.set_trace_callback(statements.append)
         assert ledger.why_not_ready() is not None
     assert statements[:2] == ["PRAGMA busy_timeout = 0", "BEGIN IMMEDIATE"], "the probe does not wait for the lock"
-    assert ledger._file.database.execute("PRAGMA busy_timeout").fetchone() == (1000 * LOCKED_SECONDS,)
-    ledger._file._next_probe = 0.0
+    assert ledger.database.execute("PRAGMA busy_timeout").fetchone() == (1000 * LOCKED_SECONDS,)
+    ledger._next_probe = 0.0
     assert ledger.why_not_ready() is None
     ledger.close()
 
