@@ -103,7 +103,7 @@ class Node:
         )
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
         self.forwarding.start(self.router, self.plane.messages)
-        self.router.roster.set_capacity(1, 1000 if self.engine else 0)
+        self.router.roster.set_status(weight=1, media_capacity=1000 if self.engine else 0)
         self.clients: list[ClusterClient] = []
         self.unread: list[Callable[[], None]] | None = None
         """Client input during a suspension, handled afterwards. None while the process runs."""

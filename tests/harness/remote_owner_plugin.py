@@ -62,7 +62,7 @@ class RemoteOwnerStage(Cluster):
         self._is_pumping = True
         super().__init__("front", "behind", **options, **({"settings": settings[0]} if settings else {}))
         self._is_pumping = False
-        self.nodes["front"].router.roster.set_weight(0)
+        self.nodes["front"].router.roster.set_status(weight=0)
         self.pump()
         self.plane = self.nodes["behind"].plane
 

@@ -22,7 +22,7 @@ class Fault(NamedTuple):
 def drain(cluster: Cluster, owner: str) -> None:
     """Hand over all rooms of a node."""
     router = cluster.nodes[owner].router
-    router.roster.set_weight(0)
+    router.roster.set_status(weight=0)
     for room in [*router.rooms.open_rooms]:
         assert router.rooms.hand_over(room)
 

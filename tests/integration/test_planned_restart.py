@@ -125,7 +125,7 @@ async def test_room_that_is_handed_to_a_stopping_node_keeps_its_lock(tmp_path: P
         router.received = lambda *batch: delayed.append(batch)  # a busy owner, which has not read of the drain yet
         stopping = asyncio.create_task(shut_down(other))
         await wait_until(lambda: delayed and other.node.draining)
-        router.roster.set_weight(0)
+        router.roster.set_status(weight=0)
         router.rooms.hand_over("room")
         del router.received
         for batch in delayed:

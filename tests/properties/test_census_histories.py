@@ -177,14 +177,14 @@ class History(Cluster):
         for _ in range(3):
             roster = self.random_node().router.roster
             for weight in self.rng.choice([0, 5]), 1:
-                roster.set_weight(weight)
+                roster.set_status(weight=weight)
                 self.run_clients(self.rng.choice([0.01, 0.2, 0.4]))
 
     def restart_round(self) -> None:
         """Start a round with a new number and the same digest."""
         roster = self.random_node().router.roster
-        roster.set_weight(2)
-        roster.set_weight(1)
+        roster.set_status(weight=2)
+        roster.set_status(weight=1)
 
     def move_quiet_rooms(self) -> None:
         """Move rooms during overlapping rounds, without the requests of clients, whose claims would record the names again."""

@@ -77,8 +77,8 @@ BUGS = {
     ),
     "a query counts as a reservation": Bug(1, Ownership, "handle_claim_reply", "self._is_wanted(room)", "False"),
     "a reservation outlives its view": Bug(151, Ownership, "set_members", 'claim.scope == "all"', "True"),
-    "reports lack the epoch": Bug(402, RoomCensus, "handle_report", "self.epochs.raise_epoch(report.epoch)"),
-    "closings lack the epoch": Bug(422, Ownership, "closed", "self.epochs.epoch", "0"),
+    "reports lack the epoch": Bug(402, RoomCensus, "handle_report", "self.sessions.raise_epoch(report.epoch)"),
+    "closings lack the epoch": Bug(422, Ownership, "closed", "self.sessions.epoch", "0"),
 }
 
 

@@ -142,14 +142,14 @@ class Nodes(Plane):
     def drain(self) -> None:
         name = self.chance.choice(self.stage.side)
         router = self.stage.nodes[name].router
-        router.roster.set_weight(0)
+        router.roster.set_status(weight=0)
         for room in [*router.rooms.open_rooms]:
             if not router.rooms.hand_over(room):
                 assert len(self.stage.side) == 1, "somebody else could take it"
             self.seen["handed over"] += 1
         then = self.stage.now
         self.stage.advance(0.5)
-        router.roster.set_weight(1)
+        router.roster.set_status(weight=1)
         self.stage.advance(0.1)  # it has copies again, without which no other node may be lost
         self.look_for_the_lost(then)
 

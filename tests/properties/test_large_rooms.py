@@ -151,11 +151,11 @@ class History:
     def drain(self) -> None:
         self.count_move(self.cluster.owner())
         router = self.cluster.nodes[self.cluster.owner()].router
-        router.roster.set_weight(0)
+        router.roster.set_status(weight=0)
         assert router.rooms.hand_over("room")
         self.cluster.advance(0.1)
         self.resume_lost()
-        router.roster.set_weight(1)
+        router.roster.set_status(weight=1)
         self.cluster.advance(0.5)
 
     def count_move(self, name: str) -> None:

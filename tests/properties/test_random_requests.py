@@ -115,11 +115,11 @@ class History:
             stage.start(name)
         elif how == "drain":
             router = stage.nodes[name].router
-            router.roster.set_weight(0)
+            router.roster.set_status(weight=0)
             for room in [*router.rooms.open_rooms]:
                 router.rooms.hand_over(room)
             stage.advance(0.1)
-            router.roster.set_weight(1)
+            router.roster.set_status(weight=1)
         else:
             stage.partition([name], [each for each in stage.nodes if each != name])
             stage.advance(chance.choice([0.5, 4.0]))

@@ -106,11 +106,11 @@ class History:
 
     def drain(self) -> None:
         router = self.cluster.nodes[self.chance.choice(NAMES)].router
-        router.roster.set_capacity(0, 0)
+        router.roster.set_status(weight=0, media_capacity=0)
         for room in [*router.rooms.open_rooms]:
             self.seen["handed over"] += router.rooms.hand_over(room)
         self.meeting.run(1.0)
-        router.roster.set_capacity(1, 1000)
+        router.roster.set_status(weight=1, media_capacity=1000)
 
 
 @pytest.mark.parametrize("part", seeds(4, quick=1))

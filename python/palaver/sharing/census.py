@@ -16,9 +16,10 @@ import hashlib
 import math
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Final
 
 from palaver.links.port import Links, NodeIncarnation
+from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.roster import STALL_SECONDS, NodeRoster
 
@@ -28,17 +29,6 @@ REFRESH_SECONDS: Final = 60.0
 """Minimum interval between the rounds that remove the names of closed rooms, in seconds."""
 REFRESH_SECONDS_PER_NAME: Final = 0.003
 """Minimum interval between rounds for each name in use, in seconds. Bounds the share of the CPU that rounds take."""
-
-
-class EpochCounter(Protocol):
-    """Source of epochs, the numbers that tell a room from earlier rooms with the same name."""
-
-    @property
-    def epoch(self) -> int:
-        """Highest room epoch that this node has assigned or that another member has reported."""
-
-    def raise_epoch(self, epoch: int) -> None:
-        """Give all rooms opened from now on an epoch above the given one."""
 
 
 @dataclass(eq=False, repr=False)
@@ -67,7 +57,7 @@ class RoomCensus:
 
     links: Links
     roster: NodeRoster
-    epochs: EpochCounter
+    sessions: SessionManager
     clock: Callable[[], float]
     used_names: Callable[[], list[str]]
     """Function that returns a new list with the names of this node's rooms, replicas and pending claims."""
@@ -144,7 +134,7 @@ class RoomCensus:
             self._round.agreed.add(member)
 
     def handle_report(self, member: NodeIncarnation, report: wire.CensusReport) -> None:
-        self.epochs.raise_epoch(report.epoch)
+        self.sessions.raise_epoch(report.epoch)
         current = self._round
         if report.round != current.number:
             return
@@ -178,7 +168,7 @@ class RoomCensus:
             by_member[self.first_member(room)].append(room)
         del current.unreported[-NAMES_PER_TICK:]
         for member, rooms in by_member.items():
-            report = wire.CensusReport(current.number, rooms, self.epochs.epoch, is_last=not current.unreported)
+            report = wire.CensusReport(current.number, rooms, self.sessions.epoch, is_last=not current.unreported)
             if member == me:
                 self.handle_report(me, report)
             elif rooms or report.is_last:

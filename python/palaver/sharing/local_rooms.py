@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
+from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import placement
 from palaver.sharing.clients.remote_clients import RemoteClients
@@ -17,8 +17,7 @@ from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
-from palaver.sharing.replica.replica_store import Replica, ReplicaStore
-from palaver.sharing.roster import NodeRoster
+from palaver.sharing.replica.replica_store import Replica
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.plane import SignalingPlane
 
@@ -32,25 +31,22 @@ class LocalRooms:
     """Executor of changes of ownership: opens rooms from replicas, merges them, and gives them up."""
 
     plane: SignalingPlane
-    links: Links
-    roster: NodeRoster
     ownership: Ownership
-    replicas: ReplicaStore
     replica_sender: ReplicaSender
     remote_clients: RemoteClients
     owner_requests: OwnerRequestForwarder
     media: MediaNodes
-    later: CallLater
     soon: CallSoon
-    clock: Callable[[], float]
     is_sibling: Callable[[NodeIncarnation], bool]
 
     def __post_init__(self) -> None:
+        ownership = self.ownership
+        self.links, self.roster, self.replicas = ownership.links, ownership.roster, ownership.replicas
         self.orphans = OrphanedReplicas(
-            self.links.me, self.replicas, self.owner_requests, self.later, self.return_suspended
+            self.links.me, self.replicas, self.owner_requests, ownership.later, self.return_suspended
         )
-        self.partition_merger = PartitionMerger(self.links, self.ownership, self._merge, self.clock)
-        self.takeovers = TakeoverLog(self.later)
+        self.partition_merger = PartitionMerger(self.links, ownership, self.merge, ownership.clock)
+        self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
         self._remote_nodes: frozenset[str] = frozenset()
@@ -98,10 +94,7 @@ class LocalRooms:
             self.replica_sender.opened(room)
             self.soon(self.replica_sender.send_changes)
         else:
-            self.later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
-
-    def merge_replica(self, replica: Replica) -> None:
-        self._merge(replica.snapshot(), replica.clock_offset)
+            self.ownership.later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
 
     def _takeover_reason(self, owner: NodeIncarnation) -> TakeoverReason:
         if owner == self.links.me:
@@ -134,7 +127,7 @@ class LocalRooms:
         if replica is not None:
             self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
 
-    def _merge(self, snapshot: Snapshot, clock_offset: float) -> None:
+    def merge(self, snapshot: Snapshot, clock_offset: float) -> None:
         """Merge state from the other side of a partition into a room of this node."""
         room, sessions = snapshot.room.id, self.plane.sessions
         if sessions.find_room(room) is not None:

@@ -22,8 +22,10 @@ from msgspec import Struct
 
 from palaver.core import rendezvous
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
+from palaver.rooms.replica import Snapshot
+from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
-from palaver.sharing.census import EpochCounter, RoomCensus
+from palaver.sharing.census import RoomCensus
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import NodeRoster
 
@@ -50,7 +52,7 @@ class OwnershipCallbacks(Protocol):
     def open_replica(self, replica: Replica) -> None:
         """Open a room from a replica. Its participants reconnect by themselves."""
 
-    def merge_replica(self, replica: Replica) -> None:
+    def merge(self, snapshot: Snapshot, clock_offset: float) -> None:
         """Merge a replica of a room into the same room, which is open on this node."""
 
     def is_vacant(self, room: str) -> bool:
@@ -115,7 +117,7 @@ class Ownership:
     links: Links
     rooms: OwnershipCallbacks = field(init=False)
     """Rooms of this node, which depend on this object. The caller must assign them before any other use."""
-    epochs: EpochCounter
+    sessions: SessionManager
     replicas: ReplicaStore
     later: CallLater
     clock: Callable[[], float]
@@ -148,7 +150,7 @@ class Ownership:
         self.census = RoomCensus(
             links=self.links,
             roster=self.roster,
-            epochs=self.epochs,
+            sessions=self.sessions,
             clock=self.clock,
             used_names=lambda: [*self._owned_terms, *self.replicas, *self._claims],
             first_member=self._first_member,
@@ -233,7 +235,7 @@ class Ownership:
         first, region = self._first_member(room), self.roster.own_status.region
         for member in self._members:
             if member in (first, successor) or self.roster.region_of(member) != region:
-                self._send(member, wire.NotOwner(room, self.epochs.epoch))
+                self._send(member, wire.NotOwner(room, self.sessions.epoch))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
@@ -258,7 +260,7 @@ class Ownership:
         self._claims.pop(room, None)
         if room in self._owned_terms and room not in self._unopened:  # opened on another side of a partition
             del self.replicas[room]
-            self.rooms.merge_replica(replica)
+            self.rooms.merge(replica.snapshot(), replica.clock_offset)
         else:
             self._become_owner(room, replica)
         if self._is_legacy(first := self._first_member(room)):
@@ -366,11 +368,11 @@ class Ownership:
         for room in claim.rooms if claim.scope != "query" else ():
             self.census.record(room)
         known = {room: self._answer_claim(member, room) for room in claim.rooms}
-        self._send(member, wire.ClaimReply(known, self.epochs.epoch, claim.number, is_unused))
+        self._send(member, wire.ClaimReply(known, self.sessions.epoch, claim.number, is_unused))
 
     def handle_not_owner(self, member: NodeIncarnation, message: wire.NotOwner) -> None:
         self.forget_owner(message.room, member)
-        self.epochs.raise_epoch(message.epoch)
+        self.sessions.raise_epoch(message.epoch)
         # During a handover, neither the former nor the next owner may have the room when it reports its names.
         self.census.record(message.room)
 
@@ -402,7 +404,7 @@ class Ownership:
 
         What the member reports about a third node counts only if this node has no link with the third node.
         """
-        self.epochs.raise_epoch(reply.epoch)
+        self.sessions.raise_epoch(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
             if claim is None or reply.number not in (0, claim.number):

@@ -187,13 +187,6 @@ class NodeRoster:
         self.settle_if_complete()
         self._report_change()
 
-    def set_weight(self, weight: int) -> None:
-        """Set this node's share of new rooms; 0 while it drains."""
-        self.set_capacity(weight, self._own_status.media_capacity)
-
-    def set_capacity(self, weight: int, media: int) -> None:
-        self.set_status(weight=weight, media_capacity=media)
-
     def set_status(self, **fields: object) -> None:
         """Change fields of this node's `wire.NodeStatus`, and announce the status if it has changed."""
         before, self._own_status = self._own_status, replace(self._own_status, **fields)

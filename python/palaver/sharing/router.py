@@ -112,7 +112,7 @@ class RoomRouter:
             later=later,
             clock=clock,
             on_change=self._membership_changed,
-            is_in_sync=self._is_in_sync,
+            is_in_sync=lambda: self.bans.is_in_sync and self.room_setup.is_in_sync,
             client_url=client_url,
             name=name,
         )
@@ -178,17 +178,12 @@ class RoomRouter:
         )
         self.rooms = self.ownership.rooms = LocalRooms(
             plane=plane,
-            links=links,
-            roster=self.roster,
             ownership=self.ownership,
-            replicas=self.replicas,
             replica_sender=self.replica_sender,
             remote_clients=self.remote_clients,
             owner_requests=self.owner_requests,
             media=self.media,
-            later=later,
             soon=soon,
-            clock=clock,
             is_sibling=is_sibling,
         )
         self._handlers = self._message_handlers()
@@ -224,9 +219,6 @@ class RoomRouter:
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)
-
-    def _is_in_sync(self) -> bool:
-        return self.bans.is_in_sync and self.room_setup.is_in_sync
 
     def _resume_after_stall(self) -> None:
         """Handle the messages that were buffered since a stall, now that the owners of all rooms are known."""
@@ -283,14 +275,6 @@ class RoomRouter:
         if may_write := self.replica_sender.flush():
             self.remote_clients.flush()
         return may_write
-
-    def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
-        """Move the URLs of nodes outside a client's region to the end."""
-        if not self.roster.spans_regions:
-            return urls
-        home = client.home if isinstance(client, RemoteClient) else self.links.me
-        distant = {url.replace("{host}", client.host) for url in self.roster.distant_urls(home)}
-        return sorted(urls, key=distant.__contains__)
 
     # --- interface for the links ---
 
@@ -381,8 +365,8 @@ class RoomRouter:
             wire.ReplicaBatch: self.replicas.apply_batch,
             wire.ReplicaSlice: self.replicas.add_slice,
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
-            wire.ReplicationAckRequest: lambda member, message: self._reply(
-                member, wire.ReplicationAck(message.number)
+            wire.ReplicationAckRequest: lambda member, message: wire.send(
+                self.links, member, wire.ReplicationAck(message.number)
             ),
             wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
@@ -404,9 +388,9 @@ class RoomRouter:
     def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:
         if not self.ownership.owns(message.room):
             # The sender's cached owner is outdated. A new client is still attached, and forwarded from here.
-            self._reply(member, wire.NotOwner(message.room))
+            wire.send(self.links, member, wire.NotOwner(message.room))
             if message.last_seq is not None:  # the participant has moved with the room
-                self._reply(member, wire.ClientRedirected(message.client))
+                wire.send(self.links, member, wire.ClientRedirected(message.client))
                 return
         self.remote_clients.attach(member, message)
 
@@ -419,9 +403,6 @@ class RoomRouter:
             self.roster.probe_answered(member)
         else:
             self.replica_sender.confirmations.handle_confirmation(member, message.number)
-
-    def _reply(self, member: NodeIncarnation, message: wire.Message) -> None:
-        self.links.send(member, wire.encode(message))
 
 
 class DeferredRoomRouter:
@@ -496,7 +477,12 @@ class DeferredRoomRouter:
         return self.router is not None and self.router.rooms.relocate(room)
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
-        return urls if self.router is None else self.router.sort_by_distance(client, urls)
+        """Move the URLs of nodes outside a client's region to the end."""
+        if self.router is None or not self.router.roster.spans_regions:
+            return urls
+        home = client.home if isinstance(client, RemoteClient) else self.router.links.me
+        distant = {url.replace("{host}", client.host) for url in self.router.roster.distant_urls(home)}
+        return sorted(urls, key=distant.__contains__)
 
     def may_unlist(self, room: str) -> bool:
         successor = None if self.router is None else self.router.replica_sender.successor(room)

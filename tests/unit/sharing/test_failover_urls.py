@@ -55,7 +55,7 @@ def test_client_of_a_starting_node_gets_the_failover_url_of_the_only_other_node(
 def test_client_of_a_draining_node_keeps_the_failover_url_of_the_only_other_node(home: str, other: str) -> None:
     cluster = WaitingCluster("a", "b")
     alice = cluster.enter_at(home, "alice")
-    cluster.nodes[home].router.roster.set_capacity(0, 0)
+    cluster.nodes[home].router.roster.set_status(weight=0, media_capacity=0)
     cluster.advance(0.1)
     assert alice.call("heartbeat", t=0)["nodes"] == [url(other)]
 

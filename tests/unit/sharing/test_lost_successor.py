@@ -14,7 +14,7 @@ def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
     cluster.enter_at("a", "mona", role="moderator").call("lockRoom")
     router = cluster.nodes[cluster.owner()].router
     cluster.kill(cluster.successor(), with_machine=True)
-    router.roster.set_weight(0)
+    router.roster.set_status(weight=0)
     assert router.rooms.hand_over("room")
     cluster.advance(3)
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
@@ -38,6 +38,6 @@ def test_takeover_ignores_the_outdated_replica_of_a_successor_that_had_stalled(
     cluster.resume(stalled)
     cluster.advance(3)
     cluster.kill(owner)
-    cluster.nodes[holder].router.roster.set_weight(0 if is_holder_draining else 1)
+    cluster.nodes[holder].router.roster.set_status(weight=0 if is_holder_draining else 1)
     cluster.advance(1)
     assert cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].lock is not None

@@ -136,7 +136,7 @@ def test_backup_codec_has_inter_node_media_pipes_only_while_the_publisher_sends_
 
 @pytest.mark.parametrize(
     "lose",
-    [Cluster.kill, lambda cluster, name: cluster.nodes[name].router.roster.set_capacity(0, 0)],
+    [Cluster.kill, lambda cluster, name: cluster.nodes[name].router.roster.set_status(weight=0, media_capacity=0)],
     ids=["killed", "drained"],
 )
 def test_a_lost_media_node_disturbs_only_its_own_participants(

@@ -373,7 +373,7 @@ def test_halves_of_a_partitioned_room_handed_over_to_the_same_node_are_merged_th
     between = cluster.start("e").name
     cluster.advance(0.5)
     for name in {*cluster.nodes} - {between}:
-        cluster.nodes[name].router.roster.set_weight(0)
+        cluster.nodes[name].router.roster.set_status(weight=0)
     cluster.advance(0.1)
     for side in sorted(sides, reverse=first == "there"):
         assert cluster.nodes[sides[side][0]].router.rooms.hand_over("room")

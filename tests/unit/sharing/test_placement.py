@@ -165,7 +165,7 @@ def test_rooms_stay_in_their_region_when_their_owner_node_fails_or_drains(
     visitors = join_at_once(cluster, "c", rooms) + join_at_once(cluster, "d", rooms)
     if drains:
         router = cluster.nodes["a"].router
-        router.roster.set_weight(0)
+        router.roster.set_status(weight=0)
         assert all(map(router.rooms.hand_over, [*router.rooms.open_rooms]))
     else:
         cluster.kill("a")

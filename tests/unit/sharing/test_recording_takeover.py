@@ -59,10 +59,10 @@ def undrain_all_other_nodes(cluster: Cluster) -> None:
     """Drain all nodes except the owner, which leaves the room without a successor, and end their drains."""
     others = [cluster.nodes[name].router.roster for name in cluster.others(cluster.owner())]
     for roster in others:
-        roster.set_weight(0)
+        roster.set_status(weight=0)
     cluster.advance(0.5)
     for roster in others:
-        roster.set_weight(1)
+        roster.set_status(weight=1)
 
 
 @pytest.mark.parametrize("change", [undrain_all_other_nodes, hand_over], ids=["new successor", "new owner"])

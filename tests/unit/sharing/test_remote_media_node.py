@@ -98,7 +98,7 @@ def test_loss_of_the_rooms_owner_node_does_not_interrupt_video_on_another_media_
 
 @pytest.mark.parametrize(
     "lose",
-    [Cluster.kill, lambda cluster, name: cluster.nodes[name].router.roster.set_capacity(0, 0)],
+    [Cluster.kill, lambda cluster, name: cluster.nodes[name].router.roster.set_status(weight=0, media_capacity=0)],
     ids=["killed", "drained"],
 )
 def test_lost_media_node_is_replaced_immediately(call: Call, lose: Callable[[Cluster, str], None]) -> None:
@@ -273,8 +273,8 @@ def test_starting_node_learns_the_media_nodes_before_owning_a_room(starting: tup
         cluster.kill(name)
     for name in starting:
         cluster.start(name)
-        cluster.nodes["server"].router.roster.set_capacity(0, 1000)
-    cluster.nodes["b"].router.roster.set_capacity(0, 0)
+        cluster.nodes["server"].router.roster.set_status(weight=0, media_capacity=1000)
+    cluster.nodes["b"].router.roster.set_status(weight=0, media_capacity=0)
     cluster.enter_at("a", "alice")
     assert cluster.owner() == "a"
     assert cluster.nodes["a"].plane.sessions.rooms["room"].call == "node"

@@ -39,7 +39,7 @@ class LargeRoom:
 
     def __init__(self, *names: str) -> None:
         self.cluster = cluster = Cluster("home", *names)
-        cluster.nodes["home"].router.roster.set_capacity(0, 0)
+        cluster.nodes["home"].router.roster.set_status(weight=0, media_capacity=0)
         cluster.pump()
         self.people = [cluster.enter_at("home", f"person {number}") for number in range(PEOPLE)]
         self.owner, self.successor = cluster.owner(), cluster.successor()
@@ -51,7 +51,7 @@ class LargeRoom:
 
     def replace_successor(self) -> str:
         """Let the successor drain, and return the target of the transfer that begins."""
-        self.cluster.nodes[self.successor].router.roster.set_capacity(0, 0)
+        self.cluster.nodes[self.successor].router.roster.set_status(weight=0, media_capacity=0)
         self._advance_into_transfer()
         (target,) = self.cluster.others("home", self.owner, self.successor)
         return target
@@ -156,7 +156,7 @@ def test_replica_transfer_survives_the_loss_of_the_old_or_the_new_successor(room
 
 def test_cancelled_room_replica_transfer_leaves_no_partial_replica_behind(room: LargeRoom) -> None:
     room.replace_successor()
-    room.cluster.nodes[room.successor].router.roster.set_capacity(1, 0)
+    room.cluster.nodes[room.successor].router.roster.set_status(weight=1, media_capacity=0)
     room.cluster.pump()
     assert (room.staged_participants(), copies(room.cluster)) == (0, {"room": [room.successor]})
 

@@ -159,7 +159,7 @@ def test_each_new_successor_gets_a_complete_replica() -> None:
     copy_is_whole(cluster)
     for name in ("e", "f", "g", "h"):
         cluster.start(name)
-        cluster.nodes[cluster.successor()].router.roster.set_weight(0)
+        cluster.nodes[cluster.successor()].router.roster.set_status(weight=0)
         cluster.advance(1.0)
         copy_is_whole(cluster)
     cluster.kill(cluster.successor())
