@@ -54,7 +54,7 @@ class ReplicationCheckStage(Stage):
             entropy=chance.randbytes,
         )
         sessions = successor.sessions
-        sessions._epoch, sessions._version = self.plane.sessions._epoch, self.plane.sessions._version
+        sessions.epoch, sessions._version = self.plane.sessions.epoch, self.plane.sessions._version
         for room in self.plane.sessions.rooms.values():
             records = msgspec.msgpack.encode(replica.take_snapshot(room))
             known = msgspec.msgpack.decode(records, type=replica.Snapshot)

@@ -212,7 +212,7 @@ async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_
             sinks = await subscribe_and_wait(bob, voice), await subscribe_and_wait(alice, other_voice)
             clock, peer, plane = Sink(TestTone()), alice.room.you.id, node.node.plane
             is_issuing.clear()
-            (session,) = plane.sessions.index.sessions_of("alice")
+            (session,) = plane.sessions.index.sessions_covered_by("alice")
             session.claims, session.renews_at = replace(session.claims, expires_at=plane.wall()), None
             plane.auth.token_expiry.schedule(session)
             await wait_until(lambda: session.state == "suspended", "the token has expired")

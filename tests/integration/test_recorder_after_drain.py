@@ -195,7 +195,7 @@ async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: 
         async with asyncio.timeout(TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
             group.create_task(RoomRecorder(client, tmp_path, report=reports).run("r"))
             await wait_until(lambda: "progress" in reports, "the recorder runs")
-            (session,) = sessions.index.sessions_of(recording)
+            (session,) = sessions.index.sessions_covered_by(recording)
             socket, session.sink = session.sink, None  # the recorder misses the stop
             assert socket is not None
             node.node.plane.recordings.stop(sessions.rooms["r"], OPERATOR)

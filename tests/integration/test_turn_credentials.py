@@ -34,8 +34,7 @@ def minted(
     """What a client is handed."""
     settings = node_settings(media=relay_settings(address, 600.0) | {"turn_secret": secret})
     sessions = SessionManager(
-        limits=settings.limits,
-        rooms=settings.rooms,
+        settings=LiveSettings(settings),
         entropy=lambda n: bytes(n),
         owner=lambda room: ("node", 1),
         clock=time.monotonic,

@@ -373,9 +373,9 @@ class Plane(RuleBasedStateMachine):
                 assert Counter(producer.viewers) == layers
             for each in room.participants.values():
                 assert each.consumer_counts == Counter(consumer.producer for consumer in each.consumers.values())
-                assert each.session in index.sessions_of(each.identity)
+                assert each.session in index._joined.find(each.identity)
                 seats[each.identity] += 1
-        assert all(len(index.sessions_of(identity)) == seats[identity] for identity in IDENTITIES)
+        assert all(len(index._joined.find(identity)) == seats[identity] for identity in IDENTITIES)
         assert [*index.session_ids] == sorted(sessions.sessions)
         by_size = sorted(sessions.rooms.values(), key=lambda room: (-len(room.participants), room.id))
         assert [*index.in_order("people")] == [room.id for room in by_size]

@@ -62,7 +62,7 @@ class AgentsApi:
         ):  # whoever creates rooms also names their agents
             moderator_of(call.caller, self._sessions.rooms.get(id))
         room = self._sessions.find_room(id) or self._administration.prepared.open(
-            id, PreparedRoomSettings(), self._sessions.jobs.settings.wait_seconds
+            id, PreparedRoomSettings(), self._sessions.settings.agents.wait_seconds
         )
         return job_view(room, self._sessions.jobs.request(room, body.agent, body.metadata, body.restart == "always"))
 

@@ -108,7 +108,10 @@ class ProtocolAdapters:
         self.operations += media_sessions.operations
         if settings.whip or stream_keys is not None:
             whip = WhipAdapter(
-                lambda: plane.sessions.limits.sdp_bytes, media_sessions, stream_keys, accepts_tokens=settings.whip
+                lambda: plane.sessions.settings.limits.sdp_bytes,
+                media_sessions,
+                stream_keys,
+                accepts_tokens=settings.whip,
             )
             self.entrances += whip.entrances()
         self._gateway = gateway

@@ -134,7 +134,7 @@ class MediaSessionTable:
         if participant is not None and participant.media_session:
             id = MediaSessionRecord.decode(participant.media_session).id
             self._orphans[id] = suspended
-            delay = min(ADOPTION_SECONDS, sessions.settings.grace_ms / 2000)
+            delay = min(ADOPTION_SECONDS, sessions.settings.rooms.grace_ms / 2000)
             sessions.timers.call_at(sessions.now() + delay, partial(self._adopt, id), suspended.room_id)
 
     def _adopt(self, id: str) -> None:

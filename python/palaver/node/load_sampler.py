@@ -71,8 +71,8 @@ class LoadSampler:
         self._stalled_seconds += stalled_seconds(elapsed, self._tick_seconds)
         node.load.record_counts(
             {
-                "sessions": len(sessions.sessions) / sessions.limits.sessions,
-                "rooms": len(sessions.rooms) / sessions.limits.rooms,
+                "sessions": len(sessions.sessions) / sessions.settings.limits.sessions,
+                "rooms": len(sessions.rooms) / sessions.settings.limits.rooms,
                 "connections": len(gateway.table.sockets) / gateway.settings.max_connections,
             }
         )

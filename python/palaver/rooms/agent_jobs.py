@@ -13,7 +13,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import AgentDispatchClaim
 from palaver.rooms.room import LeaveReason, Room
 from palaver.rooms.session import SignalingSession
-from palaver.settings import AgentSettings
+from palaver.settings import LiveSettings
 
 NO_CALLERS: Final = "the last participant has left the room"
 
@@ -22,7 +22,7 @@ NO_CALLERS: Final = "the last participant has left the room"
 class AgentJobs:
     """Lifecycle of jobs: adds them to rooms, and removes their agents when they end or fail."""
 
-    settings: AgentSettings
+    settings: LiveSettings
     staffed: dict[str, Room]
     """Index of the rooms with jobs; see `RoomIndex.staffed`."""
     entropy: Callable[[int], bytes]
@@ -75,8 +75,7 @@ class AgentJobs:
             return
         if is_caller(participant):
             for job in [*room.jobs.values()]:
-                job.is_deserted = True
-                room.mark_changed("")
+                room.update_job(job, is_deserted=True)
                 if not self.departure_seconds(room):
                     self._dismiss_agent(room, job.id, NO_CALLERS)
         self._dismiss_avatars(room)
@@ -84,7 +83,7 @@ class AgentJobs:
     def departure_seconds(self, room: Room) -> float:
         """Return how long the agents of a room stay after their callers have left."""
         seconds = None if room.plan is None else room.plan.empty_seconds
-        return self.settings.departure_seconds if seconds is None else seconds
+        return self.settings.agents.departure_seconds if seconds is None else seconds
 
     def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
         if (agent := room.find_participant(job)) is not None:

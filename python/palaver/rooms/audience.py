@@ -14,7 +14,7 @@ from palaver.rooms.chat_rules import ChatBudget
 from palaver.rooms.participant import LOSSY_CHANNEL, Participant
 from palaver.rooms.session import LogEntry
 from palaver.rooms.timers import TimerQueue
-from palaver.settings import LimitSettings
+from palaver.settings import LiveSettings
 
 if TYPE_CHECKING:
     from palaver.rooms.event_dispatcher import EventDispatcher
@@ -35,7 +35,7 @@ class DeliveryContext:
 
     timers: TimerQueue
     clock: Callable[[], float]
-    limits: Callable[[], LimitSettings]
+    settings: LiveSettings
     max_immediate: int = 200
     """Maximum number of unlisted recipients to whom an event is sent at once, without a batch."""
     slice_size: int = 2000
@@ -155,7 +155,7 @@ class Audience:
 
     def _is_overfull(self, entry: LogEntry) -> bool:
         """Return whether one more event makes a batch too long for a send queue, or for a successor to replay from the log."""
-        limits = self._context.limits()
+        limits = self._context.settings.limits
         max_bytes = min(MAX_BATCH_BYTES, limits.log_bytes // 4)
         return len(self._waiting) >= limits.log_events // 4 or self._waiting_bytes + len(entry.body) > max_bytes
 

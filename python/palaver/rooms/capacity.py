@@ -13,7 +13,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
-from palaver.settings import LimitSettings, RoomSettings
+from palaver.settings import LiveSettings
 
 FULL_RETRY_MS: Final = 2000
 """Retry delay for a join to a room whose owner is at `limits.sessions` and cannot move the room, in milliseconds."""
@@ -29,8 +29,7 @@ class Capacity:
 
     rooms: dict[str, Room]
     sessions: dict[str, SignalingSession]
-    limits: Callable[[], LimitSettings]
-    settings: Callable[[], RoomSettings]
+    settings: LiveSettings
     faults: FaultInjector
     has_successor: Callable[[str], bool]
     """Function that returns whether another node can take a room over, so that joins are accepted during a drain."""
@@ -53,25 +52,22 @@ class Capacity:
                 self._check_room_size(room, replaced is None, self.joins_audience(room, claims, publishes))
             if replaced is not None:
                 return
-        if len(self.sessions) >= self.limits().sessions:
-            rule = f"this node holds at most {self.limits().sessions} sessions"
+        if len(self.sessions) >= self.settings.limits.sessions:
+            rule = f"this node holds at most {self.settings.limits.sessions} sessions"
             if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
                 raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same")
             raise NodeFullError("limit", rule)
 
     def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
-        if (
-            is_additional
-            and room.max_peers is not None
-            and len(room.participants) - len(room.recorders) >= room.max_peers
-        ):
+        count, limit = len(room.participants) - len(room.recorders), self.settings.limits.room_participants
+        if is_additional and room.max_peers is not None and count >= room.max_peers:
             raise ProtocolError("room_full", f"the room holds at most {room.max_peers} participants")
-        if not is_unlisted and room.dispatcher.count_outside_audience >= self.limits().room_participants:
-            raise ProtocolError("room_full", f"the room holds at most {self.limits().room_participants} participants")
+        if not is_unlisted and room.dispatcher.count_outside_audience >= limit:
+            raise ProtocolError("room_full", f"the room holds at most {limit} participants")
 
     def joins_audience(self, room: Room, claims: Claims, publishes: bool) -> bool:
         """Return whether the holder of a token would join a room as an unlisted participant."""
-        listed_peers = room.listed_peers or self.settings().listed_peers
+        listed_peers = room.listed_peers or self.settings.rooms.listed_peers
         grants, dispatcher = claims.grants, room.dispatcher
         if (
             not listed_peers
@@ -88,19 +84,18 @@ class Capacity:
         has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
         return (grants.hidden or not has_place) and self.may_unlist(room.id)
 
-    @property
-    def _unreserved_places(self) -> int:
-        """Number of places outside an audience that anybody may take. The others are kept for moderators and promotions."""
-        return self.limits().room_participants - self.limits().room_participants // 10
+    def _listing_limit(self, by_moderator: bool) -> int:
+        """Return the number of places outside an audience. A tenth is kept for moderators and promotions."""
+        places = self.settings.limits.room_participants
+        return places if by_moderator else places - places // 10
 
     def can_list(self, room: Room, *, by_moderator: bool = False) -> bool:
-        limit = self.limits().room_participants if by_moderator else self._unreserved_places
-        return room.dispatcher.count_outside_audience < limit
+        return room.dispatcher.count_outside_audience < self._listing_limit(by_moderator)
 
     def check_listing(self, room: Room, participant: Participant, *, by_moderator: bool = False) -> None:
         """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
         if participant.is_unlisted and not self.can_list(room, by_moderator=by_moderator):
-            limit = self.limits().room_participants if by_moderator else self._unreserved_places
+            limit = self._listing_limit(by_moderator)
             raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
 
     def is_ending(self, room: str) -> bool:
@@ -112,5 +107,5 @@ class Capacity:
             raise ProtocolError("node_draining")
 
     def check_room_limit(self) -> None:
-        if len(self.rooms) >= self.limits().rooms:
-            raise NodeFullError("limit", f"this node holds at most {self.limits().rooms} rooms")
+        if len(self.rooms) >= self.settings.limits.rooms:
+            raise NodeFullError("limit", f"this node holds at most {self.settings.limits.rooms} rooms")

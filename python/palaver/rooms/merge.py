@@ -173,12 +173,12 @@ class _RoomMerger(Struct, frozen=True):
         self._update_participant(existing, record)
         self._merge_role(existing, role)
         if record.is_unlisted:
-            room.return_to_audience(existing, self.manager.settings.listed_peers)
+            room.return_to_audience(existing, self.manager.settings.rooms.listed_peers)
         return existing
 
     def _merge_role(self, participant: Participant, role: Role) -> None:
         if self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
-            self.room.return_to_audience(participant, self.manager.settings.listed_peers)
+            self.room.return_to_audience(participant, self.manager.settings.rooms.listed_peers)
 
     def _read_participant(self, record: ParticipantRecord) -> Participant:
         """Return a participant of the remote copy that is only read, and never added to the room."""
@@ -331,7 +331,7 @@ class _RoomMerger(Struct, frozen=True):
         local = {message.id for message in room.messages.retained.messages.values()}
         for message in retained:
             if message.id not in local:
-                room.messages.retain(message, self.manager.limits)
+                room.messages.retain(message, self.manager.settings.limits)
 
     def _retained_by_other_side(
         self, remote: Snapshot, sent: list[tuple[int, Message, EventRecord]] | None

@@ -565,7 +565,9 @@ class RoomRestorer:
     def await_client(self, participant: Participant, record: SessionRecord) -> None:
         """Suspend a restored session, so that its client can resume until the grace period ends."""
         lost_at = record.lost_at + self.clock_offset if record.state == "suspended" else self._disconnect_time()
-        self.manager.restore_suspended(participant.session, lost_at)
+        participant.session.state = "suspended"
+        self.manager.index.add_session(participant.session)
+        self.manager.start_grace_period(participant.session, lost_at)
 
     def restore_connection(self, record: PeerConnectionRecord) -> None:
         """Restore a direct connection between two participants who are both in the room."""

@@ -9,7 +9,7 @@ from functools import partial
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room, RoomTimer
 from palaver.rooms.timers import TimerQueue
-from palaver.settings import LimitSettings
+from palaver.settings import LiveSettings
 
 
 @dataclass(eq=False, repr=False)
@@ -18,7 +18,7 @@ class RoomTimers:
 
     timers: TimerQueue
     clock: Callable[[], float]
-    limits: Callable[[], LimitSettings]
+    settings: LiveSettings
     close_room: Callable[[Room, str], object]
     discard_room: Callable[[Room], None]
 
@@ -76,7 +76,7 @@ class RoomTimers:
     def trim_log(self, room: Room) -> None:
         """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""
         room.log.drop_old_entries()
-        self.set(room, "log", self.clock() + self.limits().log_seconds)
+        self.set(room, "log", self.clock() + self.settings.limits.log_seconds)
 
 
 @dataclass(eq=False, repr=False)
@@ -85,8 +85,7 @@ class ParticipantUpdateThrottle:
 
     timers: TimerQueue
     clock: Callable[[], float]
-    is_open: Callable[[Room], bool]
-    """Function that returns whether a room is still open on this node."""
+    open_rooms: dict[str, Room]
 
     def report(self, room: Room, participant: Participant, by: str) -> None:
         """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
@@ -111,7 +110,7 @@ class ParticipantUpdateThrottle:
     def _report_pending(self, room: Room) -> None:
         throttle, now = room.throttle, self.clock()
         throttle.is_scheduled = False
-        if not self.is_open(room):
+        if self.open_rooms.get(room.id) is not room:
             return
         for peer in [*throttle.pending]:
             if peer not in room.participants:

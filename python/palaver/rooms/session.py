@@ -188,10 +188,7 @@ class IdentityIndex:
             _remove_from(self._viewers, shared, session)
 
     def find(self, identity: str) -> list[SignalingSession]:
-        return [*self._own.get(identity, {}).values()]
-
-    def find_with_viewers(self, identity: str) -> list[SignalingSession]:
-        return [*self.find(identity), *self._viewers.get(viewer_prefix(identity), {}).values()]
+        return [*self._own.get(identity, {}).values(), *self._viewers.get(viewer_prefix(identity), {}).values()]
 
 
 def _remove_from(groups: dict[str, dict[int, SignalingSession]], name: str, session: SignalingSession) -> None:

@@ -32,7 +32,7 @@ from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, Signaling
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
-from palaver.settings import AgentSettings, LimitSettings, RoomSettings
+from palaver.settings import LiveSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
 
@@ -238,13 +238,9 @@ class RoomIndex:
         del self.sessions[id]
         self.session_ids.remove(id)
 
-    def sessions_of(self, identity: str) -> list[SignalingSession]:
-        """Return the sessions of an identity in all rooms."""
-        return self._joined.find(identity)
-
     def sessions_covered_by(self, identity: str) -> list[SignalingSession]:
         """Return all authenticated sessions of an identity and of the viewers who share its tokens, in a room or not."""
-        return self._joined.find_with_viewers(identity) + self._unjoined.find_with_viewers(identity)
+        return self._joined.find(identity) + self._unjoined.find(identity)
 
 
 class JoinRequest(Struct, frozen=True):
@@ -291,8 +287,7 @@ class SessionManager:
     def __init__(
         self,
         *,
-        limits: LimitSettings,
-        rooms: RoomSettings,
+        settings: LiveSettings,
         entropy: Callable[[int], bytes],
         owner: Callable[[str], tuple[str, int]],
         clock: Callable[[], float],
@@ -302,8 +297,7 @@ class SessionManager:
         may_unlist: Callable[[str], bool] = lambda room: True,
         apply_plan: Callable[[Room], None] = lambda room: None,
         saved_demotions: Callable[[str], RoleDemotions | None] = lambda room: None,
-        agents: AgentSettings | None = None,
-        failure_detection_seconds: float = 0.0,
+        failure_detection_seconds: Callable[[], float] = lambda: 0.0,
         turns: TurnScheduler | None = None,
     ) -> None:
         """Create the manager of a node without rooms.
@@ -311,21 +305,20 @@ class SessionManager:
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
         `has_successor` and `may_unlist` are described in `Capacity`.
         `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` returns the demotions among
-        them. `failure_detection_seconds` is the time that a client may need to detect that its node no longer responds.
+        them. `failure_detection_seconds()` is the time that a client may need to detect that its node no longer responds.
         """
-        self.limits = limits
-        self.settings = rooms
+        self.settings = settings
         self.rooms: dict[str, Room] = {}
         self.index = RoomIndex()
         self.sessions = self.index.sessions
         self.resumes = {"replayed": 0, "snapshot": 0}
         self._observer = observer
-        self._clock = clock
+        self.now = clock
         self.entropy = entropy
         self._owner = owner
         self._on_closed = closed
-        self._epoch = 0
-        """Epoch (incarnation number) of the newest room. All rooms share the counter, so closed rooms need not be remembered."""
+        self.epoch = 0
+        """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self._version = 0
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.message_listeners: list[MessageListener] = []
@@ -341,19 +334,16 @@ class SessionManager:
         self.undelivered: list[EventDispatcher] = []
         """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
-        self.delivery = DeliveryContext(self.timers, clock, lambda: self.limits)
+        self.delivery = DeliveryContext(self.timers, clock, settings)
         self.turns = turns or TurnScheduler()
         self.faults = FaultInjector(self.timers, clock, entropy)
-        self.updates = ParticipantUpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
-        self.room_timers = RoomTimers(self.timers, clock, lambda: self.limits, self.close_room, self._discard_room)
-        self.jobs = AgentJobs(
-            agents or AgentSettings(), self.index.staffed, entropy, self._remove_participant, self._close_if_empty
-        )
+        self.updates = ParticipantUpdateThrottle(self.timers, clock, self.rooms)
+        self.room_timers = RoomTimers(self.timers, clock, settings, self.close_room, self._discard_room)
+        self.jobs = AgentJobs(settings, self.index.staffed, entropy, self._remove_participant, self._close_if_empty)
         self.capacity = Capacity(
             rooms=self.rooms,
             sessions=self.sessions,
-            limits=lambda: self.limits,
-            settings=lambda: self.settings,
+            settings=settings,
             faults=self.faults,
             has_successor=has_successor,
             may_unlist=may_unlist,
@@ -361,9 +351,6 @@ class SessionManager:
         self._apply_plan = apply_plan
         self._saved_demotions = saved_demotions
         self._failure_detection_seconds = failure_detection_seconds
-
-    def configure(self, limits: LimitSettings, rooms: RoomSettings, failure_detection_seconds: float) -> None:
-        self.limits, self.settings, self._failure_detection_seconds = limits, rooms, failure_detection_seconds
 
     def get_active_sessions(self) -> list[SignalingSession]:
         """Return the sessions that have joined a room, including suspended ones."""
@@ -410,7 +397,7 @@ class SessionManager:
         self.capacity.check_not_draining(id)
         self.capacity.check_room_limit()
         room = self._open(id, call, plan)
-        self.room_timers.set(room, "empty", self._clock() + wait_seconds)
+        self.room_timers.set(room, "empty", self.now() + wait_seconds)
         return room
 
     def create_or_join(self, request: JoinRequest) -> Participant:
@@ -444,7 +431,7 @@ class SessionManager:
         )
         session.transition("join")
         session.room, session.participant = room, participant
-        session.ticket, session.connected_at = self._new_ticket(), self._clock()
+        session.ticket, session.connected_at = self._new_ticket(), self.now()
         room.add(participant)
         self.index.add_session(session)
         session.last_seq = session.joined_seq = session.seq_seen = session.seq_done = room.log.seq
@@ -479,7 +466,7 @@ class SessionManager:
         is_repeat = ticket != session.ticket
         if not is_repeat:
             session.previous_ticket, session.ticket = ticket, self._new_ticket()
-        old_sink, session.sink, session.connected_at = session.sink, new_session.sink, self._clock()
+        old_sink, session.sink, session.connected_at = session.sink, new_session.sink, self.now()
         if old_sink is not None and old_sink is not new_session.sink:
             # A repeat may be a delayed older attempt, so the client with the current ticket must still be able to resume.
             old_sink.close(CloseCode.STATE_GAP if is_repeat else CloseCode.REPLACED, "resumed on another socket")
@@ -502,26 +489,17 @@ class SessionManager:
         session.transition("lose")
         return self.start_grace_period(session, now, max_seconds)
 
-    def restore_suspended(self, session: SignalingSession, lost_at: float) -> None:
-        """Register a session that was restored from a replica, as suspended since `lost_at`."""
-        session.state = "suspended"
-        self.index.add_session(session)
-        self.start_grace_period(session, lost_at)
-
-    def now(self) -> float:
-        return self._clock()
-
     def failure_noticed_by(self) -> float:
         """Return the latest time at which clients would detect that their node has failed, if it failed now."""
-        return self._clock() + self._failure_detection_seconds
+        return self.now() + self._failure_detection_seconds()
 
     def start_grace_period(self, session: SignalingSession, lost_at: float, max_seconds: float = math.inf) -> float:
         """Start the grace period of a suspended session at `lost_at`, which may be in the future, and return its end."""
         session.cancel_timers()
         session.lost_at = lost_at
         session.mark_changed()
-        deadline = lost_at + min(max_seconds, self.settings.grace_ms / 1000)
-        disconnected_at = min(lost_at, self._clock())
+        deadline = lost_at + min(max_seconds, self.settings.rooms.grace_ms / 1000)
+        disconnected_at = min(lost_at, self.now())
         call_at = partial(self.timers.call_at, room=session.room_id)
         session.timers = [call_at(deadline, partial(self.end, session, "timeout"))]
         room, participant = session.room, session.participant
@@ -530,7 +508,7 @@ class SessionManager:
             end_leases = partial(room.end_leases, participant.peer, "disconnected")
             session.timers.append(call_at(disconnected_at + DISCONNECTED_LEASE_SECONDS, end_leases))
         if not session.suspended_shown:
-            announce_at = disconnected_at + self.settings.flap_ms / 1000
+            announce_at = disconnected_at + self.settings.rooms.flap_ms / 1000
             session.timers.append(call_at(announce_at, partial(self._announce_suspension, session)))
         for listener in self.suspension_listeners:
             listener(session)
@@ -562,9 +540,9 @@ class SessionManager:
             self.turns.after_operation(room.id, partial(self._close_if_empty, room))
             return
         seconds = None if room.plan is None else room.plan.empty_seconds
-        seconds = self.settings.empty_seconds if seconds is None else seconds
+        seconds = self.settings.rooms.empty_seconds if seconds is None else seconds
         if seconds > waited and not self.capacity.is_draining:
-            self.room_timers.set(room, "empty", self._clock() + seconds - waited)
+            self.room_timers.set(room, "empty", self.now() + seconds - waited)
         else:
             self._discard_room(room)
 
@@ -587,7 +565,7 @@ class SessionManager:
             session.sink = None  # no PeerLeft events, which would be n² for n participants
         # The timer is replicated, so that a successor completes the closing if this node fails first.
         room.cancel_timer("end")
-        self.room_timers.set(room, "end", self._clock())
+        self.room_timers.set(room, "end", self.now())
 
         def remove(session: SignalingSession) -> None:
             self._remove_participant(session, "closed", by, cause)
@@ -624,7 +602,7 @@ class SessionManager:
     def _open(self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None) -> Room:
         """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
         _, epoch = self._owner(id)
-        epoch = self._epoch = max(epoch, self._epoch + 1)
+        epoch = self.epoch = max(epoch, self.epoch + 1)
         room = self.create_room(id, epoch)
         self.add_room(room)
         # Must exceed the version of any earlier room of this name. After a restart, the epoch ensures that.
@@ -635,26 +613,21 @@ class SessionManager:
         if plan is not None and room.plan is None:
             room.start_with(plan)
         room.report_start()
-        if self.settings.max_seconds:
-            self.room_timers.set(room, "end", self._clock() + self.settings.max_seconds)
+        if self.settings.rooms.max_seconds:
+            self.room_timers.set(room, "end", self.now() + self.settings.rooms.max_seconds)
         self.room_timers.trim_log(room)
         if not id.startswith(REGISTRY):
-            for agent in self.settings.agents:
+            for agent in self.settings.rooms.agents:
                 self.jobs.request(room, agent)
         return room
 
-    @property
-    def epoch(self) -> int:
-        """Highest room epoch (incarnation number) that this node has used or seen. New rooms get a greater one."""
-        return self._epoch
-
     def raise_epoch(self, epoch: int) -> None:
         """Make sure that all rooms opened from now on get an epoch (incarnation number) greater than `epoch`."""
-        self._epoch = max(self._epoch, epoch)
+        self.epoch = max(self.epoch, epoch)
 
     def create_room(self, id: str, epoch: int, seq: int = 0) -> Room:
         """Create an empty room whose first event gets the number `seq + 1`. The room is not open until `add_room`."""
-        log = RoomLog(epoch, self.limits.log_events, self.limits.log_bytes, seq)
+        log = RoomLog(epoch, self.settings.limits.log_events, self.settings.limits.log_bytes, seq)
         room = Room(
             id=id,
             log=log,
@@ -664,7 +637,7 @@ class SessionManager:
             observer=self._observer,
             message_listeners=self.message_listeners,
         )
-        room.opened_at = self._clock()
+        room.opened_at = self.now()
         return room
 
     def add_room(self, room: Room) -> None:

@@ -69,8 +69,8 @@ class LocalRooms:
     def announce_space(self) -> None:
         # Each room that this node has won has a place reserved for the client that asked for it.
         sessions, reserved = self.plane.sessions, self.ownership.unopened_count
-        has_room = len(sessions.rooms) + reserved < sessions.limits.rooms
-        spare = sessions.limits.sessions - len(sessions.sessions) - reserved
+        has_room = len(sessions.rooms) + reserved < sessions.settings.limits.rooms
+        spare = sessions.settings.limits.sessions - len(sessions.sessions) - reserved
         self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
 
     def open_replica(self, replica: Replica) -> None:
@@ -205,7 +205,7 @@ class LocalRooms:
     # --- membership ---
 
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
-        refuses = self.plane.sessions.settings.partition == "refuse"
+        refuses = self.plane.sessions.settings.rooms.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
         self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
         if self.ownership.is_cut_off:

@@ -106,7 +106,7 @@ class RoomRouter:
         """Received parts of messages that are too long for a link, by sender."""
 
         links = self.links = IndirectLinks(links, later, clock)
-        self.replicas = ReplicaStore(links, lambda: plane.sessions.limits, clock)
+        self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock)
         self.roster = NodeRoster(
             links=links,
             later=later,
@@ -239,7 +239,7 @@ class RoomRouter:
     @property
     def has_recent_loss(self) -> bool:
         """Whether another node became unreachable within the resume grace period, so a client's session may still be there."""
-        since = self._clock() - self._plane.sessions.settings.grace_ms / 1000
+        since = self._clock() - self._plane.sessions.settings.rooms.grace_ms / 1000
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
 
     @property

@@ -206,7 +206,7 @@ class ModerationService:
         could_publish = target.may_publish_media
         room.set_grants(target, decision.claims.grants, by)
         if could_publish:
-            room.return_to_audience(target, self.sessions.settings.listed_peers)
+            room.return_to_audience(target, self.sessions.settings.rooms.listed_peers)
         elif target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
             room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
@@ -224,7 +224,7 @@ class ModerationService:
         if to is None or to:
             room.messages.send(event, to)
         if params.keep:
-            room.messages.retain(event, self.sessions.limits)
+            room.messages.retain(event, self.sessions.settings.limits)
         return SendMessageResult(id, at)
 
     def delete_messages(self, room: Room, params: DeleteMessages, actor: Principal) -> None:
@@ -260,7 +260,7 @@ class ModerationService:
         if may_change:  # otherwise the participant already has this role: a repeated request
             room.set_role(target, params.role, by=actor.peer)
             if params.role == "observer":
-                room.return_to_audience(target, self.sessions.settings.listed_peers)
+                room.return_to_audience(target, self.sessions.settings.rooms.listed_peers)
             if target.session.claims is not None:
                 room.role_revocations.record(target.session.claims, params.role, self.wall())
                 room.mark_changed("")  # the record may change even if the role does not

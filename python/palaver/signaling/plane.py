@@ -14,7 +14,7 @@ from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
-from palaver.settings import GatewaySettings, LiveSettings, Settings
+from palaver.settings import LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService, RecordingController
 from palaver.signaling.admission import AdmissionController, RefusedJoins
@@ -64,11 +64,6 @@ async def _without_timeout(work: Awaitable[T]) -> T:
     return await work
 
 
-def failure_detection_seconds(settings: GatewaySettings) -> float:
-    """Return the time after which a client considers its silent node dead, and the node a silent client, in seconds."""
-    return SILENT_PINGS * settings.ping_ms / 1000
-
-
 class SignalingPlane:
     """Signaling layer of one node: creates and connects its sessions, request handlers, router and message handler.
 
@@ -111,8 +106,7 @@ class SignalingPlane:
         self.within = within
         live = self._settings = LiveSettings(settings)
         self.sessions = SessionManager(
-            limits=live.limits,
-            rooms=live.rooms,
+            settings=live,
             entropy=entropy,
             owner=directory.owner,
             clock=clock,
@@ -122,8 +116,7 @@ class SignalingPlane:
             may_unlist=(lambda room: True) if forwarding is None else forwarding.may_unlist,
             apply_plan=self._set_up_room,
             saved_demotions=lambda room: self.saved_rooms.find_demotions(room),
-            agents=settings.agents,
-            failure_detection_seconds=failure_detection_seconds(settings.gateway),
+            failure_detection_seconds=lambda: SILENT_PINGS * live.gateway.ping_ms / 1000,
             turns=turns,
         )
         place = None if forwarding is None else forwarding.place_media
@@ -249,8 +242,6 @@ class SignalingPlane:
 
         def apply() -> None:
             self._settings.replace(settings)
-            self.sessions.configure(settings.limits, settings.rooms, failure_detection_seconds(settings.gateway))
-            self.sessions.jobs.settings = settings.agents
             self.verifier.configure(settings.auth, keys)
             self.admission.configure()
             self.messages.fast_paths.configure()

@@ -185,7 +185,7 @@ def test_clients_of_a_failed_node_are_suspended_and_removed_over_several_loop_it
     crowd.cluster.kill(crowd.third.name)
     assert crowd.largest_change(lambda: count_sessions(owner, "suspended")) == 1
     assert count_sessions(owner, "suspended") == len(lost)
-    grace_seconds = owner.plane.sessions.settings.grace_ms / 1000
+    grace_seconds = owner.plane.sessions.settings.rooms.grace_ms / 1000
     assert crowd.largest_change(lambda: count_sessions(owner), grace_seconds + 1) == 1
     assert [event["peer"] for event in crowd.at(owner)[0].take("peerLeft")] == [client.peer for client in lost]
 
@@ -215,7 +215,7 @@ def test_takeover_restores_a_large_room_incrementally_and_keeps_clients_of_other
 
 def test_resume_grace_periods_start_only_when_the_new_owner_has_restored_the_room(crowd: Crowd) -> None:
     sessions = crowd.owner.plane.sessions
-    grace_seconds, crowd.cluster.turn_seconds = sessions.settings.grace_ms / 1000, 0.3
+    grace_seconds, crowd.cluster.turn_seconds = sessions.settings.rooms.grace_ms / 1000, 0.3
     crowd.start_takeover()
     crowd.advance_until(lambda: "room" in crowd.successor.plane.sessions.rooms)
     crowd.cluster.turn_seconds = TURN

@@ -371,7 +371,7 @@ class AgentWorker(ClientEventListener):
             accepted.client.disconnect()
             self._terminate(id)
             return
-        seconds = self._plane.sessions.jobs.settings.connect_seconds
+        seconds = self._plane.sessions.settings.agents.connect_seconds
         asyncio.get_running_loop().call_later(seconds, self._give_up, id, seconds)
         # The SDK reads the token, so the ticket has to be a claim.
         token = create_token(seat=ticket, **self._grants)

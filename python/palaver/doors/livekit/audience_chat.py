@@ -81,7 +81,7 @@ class AudienceChat:
             return
         senders = [listed for listed in room.dispatcher.listed.values() if listed.is_listed_for_chat]
         # Most places of a small list remain for viewers who raise a hand.
-        if len(senders) >= min(MAX_LISTED_SENDERS, self._sessions.limits.room_participants // 4):
+        if len(senders) >= min(MAX_LISTED_SENDERS, self._sessions.settings.limits.room_participants // 4):
             oldest = min(senders, key=attrgetter("chatted_at"), default=None)
             if oldest is None or oldest.chatted_at > now - MIN_LISTED_SECONDS:
                 return

@@ -83,7 +83,7 @@ class ConversationHandler:
             room.cache_reply(sender, result)
         room.messages.send(event, to)
         if params.keep:
-            room.messages.retain(event, self.sessions.limits)
+            room.messages.retain(event, self.sessions.settings.limits)
         if not params.lossy:
             self._observe(room, sender, event, size, to)
         return result

@@ -289,7 +289,7 @@ class SessionHandler:
         if claims.job == job.number and seat is not None and seat.session.sink is None:
             return
         if claims.job < job.number or has_agent(
-            room, job, self.sessions.now(), self.sessions.jobs.settings.silent_seconds
+            room, job, self.sessions.now(), self.sessions.settings.agents.silent_seconds
         ):
             raise ProtocolError("conflict", "another agent has the job")
 
