@@ -231,14 +231,14 @@ class Admin:
         return self.call("DELETE", f"{_room_path(room)}/invitations/{quote(invitation, safe='')}")
 
     def prepare(self, room: str, **options: Any) -> dict[str, Any]:
-        """Prepare a room with `attributes`, `maxPeers`, `listedPeers`, `chat`, `lock`, `call`, `opensAt`, `endsAt`, `emptyS`.
+        """Prepare a room with the fields of `update`, and `lock`, `call`, `opensAt`, `endsAt` or `emptyS`.
 
         The room persists over restarts. `update` changes it, `close` ends it.
         """
         return self.call("POST", "rooms", {"id": room, **options})
 
     def update(self, room: str, **changes: Any) -> dict[str, Any]:
-        """Change a room's `attributes`, `maxPeers`, `listedPeers` and `chat`, or any option of a prepared room."""
+        """Change a room's `attributes` and options such as `maxPeers`, `listedPeers` and `chat`, or what `prepare` has set."""
         return self.call("PATCH", _room_path(room), changes)
 
     def close(self, room: str) -> dict[str, Any]:

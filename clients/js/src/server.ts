@@ -303,7 +303,7 @@ export class Admin {
     return this.call("POST", "rooms", { ...options, id: room });
   }
 
-  /** Change the `attributes`, `maxPeers` or `listedPeers` of a room. For a room created with `prepare`, all options of `prepare` can change. */
+  /** Change a room's `attributes` and options such as `maxPeers`, `listedPeers` and `chat`, or any option of a prepared room. */
   async update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult> {
     return this.call("PATCH", pathOf(room), changes);
   }

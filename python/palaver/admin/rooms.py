@@ -45,7 +45,7 @@ from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
-from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
+from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
 
@@ -203,13 +203,8 @@ class RoomsApi:
 
     def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenRoomBody()
-        plan = PreparedRoomSettings(
-            body.attributes,
-            body.max_peers or None,
-            empty_seconds=body.empty_s,
-            listed_peers=body.listed_peers or None,
-            wait_seconds=body.wait_s,
-        )
+        options = asdict(RoomOptions.read(body))
+        plan = PreparedRoomSettings(body.attributes, empty_seconds=body.empty_s, wait_seconds=body.wait_s, **options)
         self._administration.prepared.open(id, plan, body.wait_s, principal_of(call.caller))
         return self._view(id)
 

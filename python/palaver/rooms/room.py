@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Final, Literal
+from operator import attrgetter
+from typing import Final, Literal
 
 from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
@@ -278,7 +279,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
 class RoomOptions(Struct, frozen=True):
     """Options of a room that moderators can change. None means the default.
 
-    Requests, views, `PreparedRoomSettings` and `Room` have each option as an attribute of the same name.
+    Events, views, `PreparedRoomSettings` and `Room` have each option as an attribute of the same name. A request may lack some.
     """
 
     max_peers: int | None = None
@@ -291,17 +292,16 @@ class RoomOptions(Struct, frozen=True):
 
     def apply(self, request: object) -> RoomOptions:
         """Return a copy with the changes of a request, in which None keeps an option and 0 resets the option."""
-        values = {name: getattr(request, name) for name in self.__struct_fields__}
+        values = {name: getattr(request, name, None) for name in self.__struct_fields__}
         return replace(self, **{name: value or None for name, value in values.items() if value is not None})
 
-    def changes_since(self, before: RoomOptions) -> dict[str, Any]:
-        """Return the fields of a request that turns `before` into these options."""
-        changed = {name: value for name, value in asdict(self).items() if value != getattr(before, name)}
-        return {name: value or getattr(RESET_OPTIONS, name) for name, value in changed.items()}
+    def follow(self, before: PreparedRoomSettings, plan: PreparedRoomSettings) -> RoomOptions:
+        """Return a copy with the options that the operator has changed between two plans."""
+        changed = [name for name in self.__struct_fields__ if getattr(plan, name) != getattr(before, name)]
+        return replace(self, **{name: getattr(plan, name) for name in changed})
 
 
-RESET_OPTIONS: Final = RoomOptions(max_peers=0, listed_peers=0, chat="participants")
-"""Values with which a request restores the default of each option."""
+_option_values: Final = attrgetter(*RoomOptions.__struct_fields__)
 
 
 class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
@@ -494,7 +494,7 @@ class Room:
 
     @property
     def options(self) -> RoomOptions:
-        return RoomOptions.read(self)
+        return RoomOptions(*_option_values(self))
 
     @options.setter
     def options(self, options: RoomOptions) -> None:
@@ -629,8 +629,9 @@ class Room:
     def announce_settings(self, by: str) -> None:
         self.version += 1
         self.mark_changed(by)
-        actor, chat = self.dispatcher.visible_actor(by), self.chat_rules.mode
-        self.notify(events.RoomUpdated(actor, self.attributes, self.max_peers, self.listed_peers, chat), but=by)
+        actor = self.dispatcher.visible_actor(by)
+        options = {name: value for name, value in asdict(self.options).items() if value is not None}
+        self.notify(events.RoomUpdated(actor, self.attributes, **options), but=by)
         self.observe("room_updated", by=by, details=self.head)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
@@ -708,7 +709,7 @@ class Room:
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
-        if self.attributes or self.options != RoomOptions():
+        if self.attributes or any(_option_values(self)):
             self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from msgspec import convert
+
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.producer import description_of
-from palaver.protocol.types import Encoding, Source, layer_sizes
+from palaver.protocol.types import Encoding, Source
 from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
 from palaver.rooms.participant import (
     BACKUP_SUFFIX,
@@ -420,8 +421,4 @@ class RoomMedia:
 
 
 def _added(producer: Producer) -> events.ProducerAdded:
-    sizes = layer_sizes(producer.encodings)
-    return events.ProducerAdded(
-        producer.id, producer.peer, producer.kind, producer.source, producer.paused, producer.label, sizes,
-        **description_of(producer),
-    )  # fmt: skip
+    return convert(producer.info, events.ProducerAdded, from_attributes=True)

@@ -205,15 +205,11 @@ class PreparedRooms:
         if plan is not None and plan != room.plan:
             room.plan = plan
             room.mark_changed(OPERATOR.peer)
-            names = {*before.attributes, *plan.attributes}
-            changes = {
-                name: plan.attributes.get(name)
-                for name in names
-                if before.attributes.get(name) != plan.attributes.get(name)
-            }
-            options = RoomOptions.read(plan).changes_since(RoomOptions.read(before))
+            changes: dict[str, str | None] = dict.fromkeys(before.attributes.keys() - plan.attributes.keys())
+            changes.update(plan.attributes.items() - before.attributes.items())
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self.administration.update_room(room, UpdateRoom(changes, **options), OPERATOR)
+                attributes = changed_attributes(room.attributes, changes)
+                room.update_settings(attributes, room.options.follow(before, plan), OPERATOR.peer, self.wall())
             if plan.lock != before.lock:
                 self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)

@@ -57,8 +57,7 @@ class SavedRoom(Struct):
             if getattr(plan, name) != getattr(before, name):
                 setattr(self, name, getattr(plan, name))
         self.call = plan.call or self.call
-        changes = RoomOptions.read(plan).changes_since(RoomOptions.read(before))
-        self.options = self.options.apply(RoomOptions(**changes))
+        self.options = self.options.follow(before, plan)
 
 
 @dataclass(eq=False, repr=False)

@@ -32,6 +32,7 @@ from palaver.protocol.webhooks import (
     WebhookTrack,
 )
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
+from palaver.rooms.room import RoomOptions
 
 ID_BYTES: Final = 9
 IDS_PER_BLOCK: Final = 256
@@ -181,8 +182,9 @@ class EventEncoder:
         self._add_state(webhook_event, observed.read_state)
         if (details := observed.details) is not None:
             if isinstance(details, RoomProperties):
-                room.attributes, room.max_peers = details.attributes, details.max_peers or None
-                room.listed_peers, room.chat = details.listed_peers, details.chat
+                for option in RoomOptions.__struct_fields__:
+                    setattr(room, option, getattr(details, option))
+                room.attributes, room.max_peers = details.attributes, details.max_peers or None  # never omitted
             else:
                 setattr(webhook_event, _FIELDS[type(details)], details)
         current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)

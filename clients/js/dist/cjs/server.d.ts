@@ -157,7 +157,7 @@ export declare class Admin {
     revoke(room: string, invitation: string): Promise<RevokeInvitationResult>;
     /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
     prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedRoomView>;
-    /** Change the `attributes`, `maxPeers` or `listedPeers` of a room. For a room created with `prepare`, all options of `prepare` can change. */
+    /** Change a room's `attributes` and options such as `maxPeers`, `listedPeers` and `chat`, or any option of a prepared room. */
     update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult>;
     /** Close a room and remove all participants. */
     close(room: string): Promise<CloseRoomResult>;
