@@ -233,8 +233,7 @@ class MediaSessionTable:
         participant = None if room is None else room.participants.get(call.body.peer)
         if participant is None or not hmac.compare_digest(participant.session.ticket, call.body.ticket):
             raise ProtocolError("not_found", "there is no such participant")
-        participant.media_session = call.body.record
-        participant.session.mark_changed()
+        participant.store_media_session(call.body.record)
         if participant.session.state == "suspended":
             self._schedule_adoption(participant.session)
         return EMPTY

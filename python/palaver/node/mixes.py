@@ -166,10 +166,8 @@ class MixManager:
         recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
         part = self._own_part(recording)
         # A node that was cut off may have processed its part already, which further files make outdated.
-        recording.mix.merge_parts(
-            [RecordingPart(part.id, part.number, part.node, "pending", part.started, time.time())]
-        )
-        room.mark_changed("")
+        pending = RecordingPart(part.id, part.number, part.node, "pending", part.started, time.time())
+        room.recording.merge_parts(recording.mix, [pending])
         if store is not None:
             await asyncio.to_thread(part_folder.write_store, folder, store)
         await asyncio.to_thread(part_folder.write_status, folder, copy(recording.mix))
@@ -199,11 +197,8 @@ class MixManager:
         if recording.room is not room or recording.mix is not mix:
             recording.mix, recording.room = mix, room
             self._follow(recording)
-        state = "recording" if mix.id in room.peer_of else mix.state
-        if (state, room.recording.problem) != (mix.state, mix.problem):
-            mix.state, mix.problem = state, room.recording.problem
+        if room.recording.refresh(mix):
             self._announce(mix)
-            room.mark_changed("")
 
     def _follow(self, recording: _Recording, delay: float = 0) -> None:
         if recording.task is not None:

@@ -43,8 +43,7 @@ class RecordingWatch:
 
     def _announce(self, room: Room, problem: str) -> None:
         recording = room.recording
-        recording.problem = problem
-        room.mark_changed("")
+        recording.set_problem(problem)
         if problem:
             details = {"room": room.id, "recording": recording.requested_id, "why": problem}
             log.warning("a recording has a problem", extra=details)

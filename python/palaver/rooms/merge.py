@@ -133,8 +133,7 @@ class _RoomMerger(Struct, frozen=True):
         if remote_id and not room.recording.requested_id and not has_ended_here:
             self.manager.index.record(room, remote_id, status, remote.room.recording_store)
         elif status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
-            room.recording.status.merge_parts(status.parts)
-            room.mark_changed("")
+            room.recording.merge_parts(room.recording.status, status.parts)
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""

@@ -828,6 +828,10 @@ class Participant(Struct, eq=False):
         self.stats.remove(id)
         _remember(self.closed_ids, id)
 
+    def store_media_session(self, record: bytes) -> None:
+        self.media_session = record
+        self.session.mark_changed()
+
     def remember_lost(self, producer: str) -> None:
         _remember(self.lost_producers, producer)
 

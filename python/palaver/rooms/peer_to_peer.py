@@ -156,6 +156,10 @@ class PeerConnection(OfferAnswer):
         early = self.early_candidates.get(sender)
         return early.take(self.generation) if early is not None else []
 
+    def set_restarts(self, times: list[float]) -> None:
+        self.restarts = times
+        self.mark_changed()
+
     def mark_changed(self) -> None:
         """Mark the connection as changed, so that it is replicated again."""
         if self.news is not None:

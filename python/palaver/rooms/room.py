@@ -20,7 +20,7 @@ from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
-from palaver.protocol.mixes import Mix
+from palaver.protocol.mixes import Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
@@ -101,6 +101,22 @@ class RecordingState:
         self.requested_id, self.status, self.store = id, status, store
         self._room.mark_changed("")
 
+    def set_problem(self, problem: str) -> None:
+        self.problem = problem
+        self._room.mark_changed("")
+
+    def merge_parts(self, status: Mix, parts: list[RecordingPart]) -> None:
+        status.merge_parts(parts)
+        self._room.mark_changed("")
+
+    def refresh(self, status: Mix) -> bool:
+        """Update the recording's status with the recorder's presence and problem. Return whether the status has changed."""
+        state = "recording" if status.id in self._room.peer_of else status.state
+        if has_changed := (state, self.problem) != (status.state, status.problem):
+            status.state, status.problem = state, self.problem
+            self._room.mark_changed("")
+        return has_changed
+
     def is_requested_recorder(self, claims: Claims) -> bool:
         """Return whether a token belongs to the recorder that the node has started for this room.
 
@@ -154,6 +170,10 @@ class RecordingState:
         self._room.observe("recording_ended", recorder, reason=reason)
 
 
+SEQUENCE_DELAY_SECONDS: Final = 0.1
+"""Delay with which the sequence numbers of senders are replicated, in seconds, so that not every packet causes a replication."""
+
+
 class DirtyRecords:
     """Parts of a room that have changed since the last replication."""
 
@@ -166,6 +186,8 @@ class DirtyRecords:
         """Serial numbers of the retained chat messages that were added or dropped."""
         self.replies: list[tuple[str, str, int]] = []
         """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
+        self.senders: dict[str, None] = {}
+        """Peer ids of the data clients whose sequence number has changed within SEQUENCE_DELAY_SECONDS."""
 
     def take(self) -> tuple[list[str], list[PeerConnection], list[int], list[tuple[str, str, int]]]:
         """Return the changed peers, connections and message numbers, and the new replies, since the previous call."""
@@ -336,6 +358,7 @@ class Room:
 
     __slots__ = (
         "__weakref__",
+        "_context",
         "_listed_info",
         "_observer",
         "attributes",
@@ -389,7 +412,7 @@ class Room:
         observer: Observer | None,
         message_listeners: Sequence[MessageListener] = (),
     ) -> None:
-        timers = context.timers
+        self._context, timers = context, context.timers
         self.id = id
         self.has_moved = False
         """Whether the room was handed over to another node, so that this object is no longer in use."""
@@ -626,6 +649,15 @@ class Room:
         """Give a room that is opening the attributes and options of a plan."""
         self.plan, self.attributes, self.options = plan, plan.attributes, RoomOptions.read(plan)
 
+    def set_plan(self, plan: PreparedRoomSettings) -> None:
+        self.plan = plan
+        self.mark_changed("")
+
+    def set_call(self, call: CallKind) -> None:
+        self.call = call
+        self.version += 1
+        self.mark_changed("")
+
     def announce_settings(self, by: str) -> None:
         self.version += 1
         self.mark_changed(by)
@@ -668,6 +700,27 @@ class Room:
     def announce_speakers(self) -> None:
         self.mark_changed("")
         self.notify(self.speakers.announce())
+
+    def announce_quality(self, participant: Participant) -> None:
+        """Announce a participant's changed quality score, or schedule that if the last event is too recent.
+
+        The others are told if the participant is listed, and the participant unless it has reported the quality itself.
+        """
+        quality, peer, now = participant.quality, participant.peer, self._context.clock()
+        quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
+        has_recipient = participant.is_listed or not quality.is_reported
+        if not has_recipient or participant.session.room is not self or quality.score is None:
+            return
+        if quality.should_announce(now):
+            self.mark_changed(peer)
+            event = events.PeerQuality(peer, quality.score, quality.trend)
+            if participant.is_listed:
+                self.notify(event, but=peer if quality.is_reported else None)
+            else:
+                self.notify(event, to=peer)
+        elif quality.has_changed and not quality.is_scheduled:
+            quality.is_scheduled = True
+            self._context.timers.call_at(quality.next_announcement, partial(self.announce_quality, participant))
 
     def peers_for(self, newcomer: Participant) -> list[PeerInfo]:
         """Return the listed participants except `newcomer`, for a join result. The caller must not change the list."""
@@ -749,6 +802,11 @@ class Room:
             self.end_leases(participant.peer, "forbidden")
         self.negotiation.apply_rights(participant)
         return True
+
+    def remember_role(self, claims: Claims, role: Role, now: float) -> None:
+        """Record a moderator's choice of a role for later joins. `now` is in seconds since the Unix epoch."""
+        self.role_revocations.record(claims, role, now)
+        self.mark_changed("")
 
     def set_grants(self, participant: Participant, grants: Grants, by: str = "") -> None:
         """Apply the grants of a newer token, and close producers and consumers that it forbids.
@@ -904,6 +962,31 @@ class Room:
         """Record that a participant's client gets reliable data over a data channel, and has neither sent nor missed any."""
         participant.data_client = self.dispatcher.data_clients[participant.peer] = DataClient()
         self.mark_changed(participant.peer)
+
+    def set_data_backlog(self, peer: str, *, is_behind: bool) -> None:
+        self.dispatcher.data_clients[peer].is_behind = is_behind
+        self.mark_changed(peer)
+
+    def accept_sequence(self, sender: Participant, sequence: int) -> bool:
+        """Record the sequence number of a client's packet. Return False if the client has repeated the packet after a resume."""
+        client = self.dispatcher.data_clients.get(sender.peer)
+        if client is None or not sequence:
+            return True
+        if sequence <= client.last_sequence:
+            return False
+        client.last_sequence = sequence
+        if (dirty := self.dirty_records) is not None:
+            if not dirty.senders:
+                when = self._context.clock() + SEQUENCE_DELAY_SECONDS
+                self._context.timers.call_at(when, partial(self._mark_senders, dirty.senders))
+            dirty.senders[sender.peer] = None
+        return True
+
+    def _mark_senders(self, senders: dict[str, None]) -> None:
+        for peer in senders:
+            if peer in self.participants and not self.has_moved:
+                self.mark_changed(peer)
+        senders.clear()
 
     def clear_seat(self, participant: Participant) -> None:
         """Clear the media, leases and cached replies of a lost agent, so that its replacement can reuse the same peer id."""

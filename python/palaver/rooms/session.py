@@ -356,6 +356,14 @@ class SignalingSession(RoomEventListener):
             self.has_foreign_seq = False
             self.mark_changed()
 
+    def expect_move(self, deadline: int) -> None:
+        self.moves_by = deadline
+        self.mark_changed()
+
+    def clear_renewal(self) -> None:
+        self.renews_at = None
+        self.mark_changed()
+
     def mark_changed(self) -> None:
         """Mark the participant as changed, so that the room is replicated again."""
         if self.room is not None and self.participant is not None:

@@ -262,8 +262,7 @@ class ModerationService:
             if params.role == "observer":
                 room.return_to_audience(target, self.sessions.settings.rooms.listed_peers)
             if target.session.claims is not None:
-                room.role_revocations.record(target.session.claims, params.role, self.wall())
-                room.mark_changed("")  # the record may change even if the role does not
+                room.remember_role(target.session.claims, params.role, self.wall())
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> KickUserResult:

@@ -17,7 +17,7 @@ from typing import Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.events import ConsumerLayers, PeerQuality
+from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo, description_of
 from palaver.protocol.methods.session import JoinOffer
 from palaver.protocol.methods.transport import SdpOfferResult
@@ -141,9 +141,7 @@ class StreamRouter:
         for room in self.sessions.rooms.values():
             plan = room.plan
             if room.call == "p2p" and not room.participants and plan is not None and plan.wait_seconds is not None:
-                room.call = self.kind_of_call(plan.call)
-                room.version += 1
-                room.mark_changed("")
+                room.set_call(self.kind_of_call(plan.call))
 
     def ice_servers(self, identity: str) -> list[IceServer]:
         """Return the STUN and TURN servers for a client, with fresh credentials."""
@@ -621,28 +619,6 @@ def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None
     require_publishing(grants, role, source)
 
 
-def announce_quality(sessions: SessionManager, room: Room, participant: Participant) -> None:
-    """Announce a participant's changed quality score, or schedule that if the last event is too recent.
-
-    The others are told if the participant is listed, and the participant unless it has reported the quality itself.
-    """
-    quality, peer, now = participant.quality, participant.peer, sessions.now()
-    quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
-    has_recipient = participant.is_listed or not quality.is_reported
-    if not has_recipient or participant.session.room is not room or quality.score is None:
-        return
-    if quality.should_announce(now):
-        room.mark_changed(peer)
-        event = PeerQuality(peer, quality.score, quality.trend)
-        if participant.is_listed:
-            room.notify(event, but=peer if quality.is_reported else None)
-        else:
-            room.notify(event, to=peer)
-    elif quality.has_changed and not quality.is_scheduled:
-        quality.is_scheduled = True
-        sessions.timers.call_at(quality.next_announcement, partial(announce_quality, sessions, room, participant))
-
-
 @dataclass(eq=False, repr=False)
 class MediaEventHandler:
     """Receiver of events from all media nodes (MediaEventListener)."""
@@ -769,7 +745,7 @@ class MediaEventHandler:
         transport.score = mean_opinion_score(rtt_ms, 0.0, loss)
         scores = [other.score for other in participant.transports.values() if other.state != "failed"]
         participant.quality.update(min((score for score in scores if score is not None), default=0.0), weight=1.0)
-        announce_quality(self.sessions, room, participant)
+        room.announce_quality(participant)
         self.sessions.deliver_all()
 
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:

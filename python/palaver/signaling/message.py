@@ -249,11 +249,10 @@ def apply_idempotently(
     """
     if params.if_version is None:
         return change()
-    room, actor = message.room_and_participant
+    _, actor = message.room_and_participant
     key, cached = request_key(params), actor.reply_cache.replies(RoomVersionResult)
     if key in cached:
         return cached[key]
     result = change()
     actor.reply_cache.add(key, result)
-    room.mark_changed(actor.peer)
     return result

@@ -119,8 +119,7 @@ class ParticipantMoves:
     def begin(self, room: Room, target: Participant, event: events.YouMoved) -> None:
         """Tell a participant to move, and remove the participant if it is still in the room after FOLLOW_SECONDS."""
         room.notify(event, to=target.peer)
-        target.session.moves_by = math.ceil(self.wall()) + FOLLOW_SECONDS
-        target.session.mark_changed()
+        target.session.expect_move(math.ceil(self.wall()) + FOLLOW_SECONDS)
         self.schedule(target.session)
 
     def schedule(self, session: SignalingSession) -> None:

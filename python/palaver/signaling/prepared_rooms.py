@@ -203,8 +203,7 @@ class PreparedRooms:
         prepared = self._prepared_for(room)
         before, plan = room.plan or PreparedRoomSettings(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
-            room.plan = plan
-            room.mark_changed(OPERATOR.peer)
+            room.set_plan(plan)
             changes: dict[str, str | None] = dict.fromkeys(before.attributes.keys() - plan.attributes.keys())
             changes.update(plan.attributes.items() - before.attributes.items())
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.

@@ -827,8 +827,7 @@ class TokenExpiryManager:
     def _renew_or_end(self, session: SignalingSession) -> None:
         """Send `youToken` with a renewed token (protocol § 4), or end the session after a ban or revocation."""
         claims, room, participant = session.token_claims, session.room, session.participant
-        session.renews_at = None
-        session.mark_changed()
+        session.clear_renewal()
         self._schedule_expiry(session)
         if claims is None or room is None or participant is None:
             return

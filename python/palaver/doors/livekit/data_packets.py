@@ -118,7 +118,7 @@ class DataPacketRouter:
             return
         # A known field with another wire type counts as unknown. A client that ignores wire types would read it as the sender.
         packet.DiscardUnknownFields()
-        if label == RELIABLE and not self.delivery.accept_sequence(room, participant, packet.sequence):
+        if label == RELIABLE and not room.accept_sequence(participant, packet.sequence):
             return
         kind = packet.WhichOneof("value")
         if kind in UNFORWARDED_KINDS or (kind == "transcription" and not _is_agent(participant)):

@@ -41,8 +41,6 @@ REFERENCE_COST: Final = 8
 ANNOUNCEMENT_SECONDS: Final = 0.2
 """Head start of a participant's announcement over the participant's packets, in seconds. The two take different ways to a
 client, and SDKs cannot name the sender of a packet that arrives first."""
-REPLICATION_SECONDS: Final = 0.1
-"""Delay with which the sequence numbers of senders are replicated, in seconds, so that not every packet causes a replication."""
 
 
 @dataclass(eq=False, slots=True)
@@ -93,28 +91,6 @@ class ReliableDelivery:
         self._histories: dict[str, _History] = {}
         """Sent packets by room."""
         self._history_bytes = 0
-        self._unreplicated: set[tuple[str, str]] = set()
-        """Room and peer id of each sender whose sequence number has changed within REPLICATION_SECONDS."""
-
-    def accept_sequence(self, room: Room, sender: Participant, sequence: int) -> bool:
-        """Record the sequence number of a client's packet. Return False if the client has repeated the packet after a resume."""
-        client = room.dispatcher.data_clients.get(sender.peer)
-        if client is None or not sequence:
-            return True
-        if sequence <= client.last_sequence:
-            return False
-        client.last_sequence = sequence
-        if room.dirty_records is not None:
-            if not self._unreplicated:
-                self._sessions.timers.call_at(self._sessions.now() + REPLICATION_SECONDS, self._replicate)
-            self._unreplicated.add((room.id, sender.peer))
-        return True
-
-    def _replicate(self) -> None:
-        senders, self._unreplicated = self._unreplicated, set()
-        for id, peer in senders:
-            if (room := self._sessions.rooms.get(id)) is not None and peer in room.participants:
-                room.mark_changed(peer)
 
     def send(self, room: Room, peers: Iterable[str], packet: Packet) -> list[str]:
         """Send a packet to each of `peers`, now or as soon as possible. Return the peers that are no LiveKit clients."""
@@ -179,8 +155,8 @@ class ReliableDelivery:
             _request_rejoin(room, peer)
         elif backlog is None:
             backlog = _Backlog(room.id, peer, client, self._sessions.now() + MAX_BACKLOG_SECONDS)
-            self._backlogs[client], client.is_behind = backlog, True
-            room.mark_changed(peer)
+            self._backlogs[client] = backlog
+            room.set_data_backlog(peer, is_behind=True)
             self._check_later(backlog)
         return backlog
 
@@ -225,8 +201,7 @@ class ReliableDelivery:
         if backlog.awaits_resume and (peer in room.dispatcher.disconnected or now < resumed_at + ANNOUNCEMENT_SECONDS):
             return False
         self._remove(backlog)
-        backlog.client.is_behind = False
-        room.mark_changed(peer)
+        room.set_data_backlog(peer, is_behind=False)
         for packet in backlog.packets:
             self._transmit(room, [peer], packet)
         return True

@@ -25,7 +25,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import mute, unmute
 from palaver.signaling.admission import require_publishing
-from palaver.signaling.media import StreamRouter, announce_quality
+from palaver.signaling.media import StreamRouter
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
@@ -86,7 +86,7 @@ class MediaControlHandler:
         if losses or params.rtt_ms is not None or params.jitter_ms is not None:
             quality.is_reported = True
             quality.update(mean_opinion_score(params.rtt_ms or 0.0, params.jitter_ms or 0.0, max(losses, default=0.0)))
-            announce_quality(self.sessions, room, participant)
+            room.announce_quality(participant)
         return NetworkQualityResult(quality.score, quality.trend)
 
     def report_audio_level(self, message: Message, params: AudioLevel) -> Empty:

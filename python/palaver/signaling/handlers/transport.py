@@ -130,7 +130,7 @@ class TransportHandler:
         if transport.offers_in_flight:
             raise ProtocolError("unavailable", "this transport is already being negotiated", after_ms=100)
         if params.restart is not None:
-            self._limit_restarts(transport.restarts, message.now)
+            transport.restarts = self._add_restart(transport.restarts, message.now)
         message.work = len(participant.consumers)
         generation = transport.next_generation
 
@@ -278,25 +278,24 @@ class TransportHandler:
             connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
             if connection is None:
                 raise ProtocolError("not_found", "there is no such connection to that peer", path="$.transport")
-            self._limit_restarts(connection.restarts, message.now)
-            connection.mark_changed()
+            connection.set_restarts(self._add_restart(connection.restarts, message.now))
             generation = connection.generation + 1
             room.notify(TransportRestart(participant.peer, params.transport, generation, params.reason), to=other.peer)
         else:
             transport = _existing_transport(participant, params.transport)
-            self._limit_restarts(transport.restarts, message.now)
+            transport.restarts = self._add_restart(transport.restarts, message.now)
             generation = transport.next_generation
         return IceRestartResult(generation, self.streams.ice_servers(participant.identity))
 
-    def _limit_restarts(self, restarts: list[float], now: float) -> None:
-        """Raise ProtocolError rate_limited unless restarts are 5 s apart and at most 5 per minute (protocol § 5)."""
-        restarts[:] = [when for when in restarts if when > now - RESTART_WINDOW]
+    def _add_restart(self, restarts: list[float], now: float) -> list[float]:
+        """Return the recent restarts and `now`. Raise ProtocolError rate_limited if ICE restarts too often (protocol § 5)."""
+        restarts = [when for when in restarts if when > now - RESTART_WINDOW]
         wait = restarts[-1] + RESTART_PAUSE - now if restarts else 0.0
         if len(restarts) >= RESTARTS:
             wait = max(wait, restarts[0] + RESTART_WINDOW - now)
         if wait > 0:
             raise ProtocolError("rate_limited", "ICE was restarted a moment ago", after_ms=round(wait * 1000))
-        restarts.append(now)
+        return [*restarts, now]
 
     # --- DTLS ---
 
