@@ -191,11 +191,8 @@ class Room:
 
         Comparing the results before and after a snapshot gives the events that the client has missed.
         """
-        room: dict[str, Any] = {"attributes": self.attributes}
-        if self.max_peers is not None:
-            room["maxPeers"] = self.max_peers
-        if self.listed_peers is not None:
-            room["listedPeers"] = self.listed_peers
+        settings = {"attributes": self.attributes, "maxPeers": self.max_peers, "listedPeers": self.listed_peers}
+        room: dict[str, Any] = {name: value for name, value in settings.items() if value is not None}
         if self.chat != "participants":
             room["chat"] = self.chat
         lock_event, lock_params = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})

@@ -172,12 +172,12 @@ class _RoomMerger(Struct, frozen=True):
         self._update_participant(existing, record)
         self._merge_role(existing, role)
         if record.is_unlisted:
-            room.return_to_audience(existing, self.manager.settings.rooms.listed_peers)
+            room.return_to_audience(existing)
         return existing
 
     def _merge_role(self, participant: Participant, role: Role) -> None:
         if self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
-            self.room.return_to_audience(participant, self.manager.settings.rooms.listed_peers)
+            self.room.return_to_audience(participant)
 
     def _read_participant(self, record: ParticipantRecord) -> Participant:
         """Return a participant of the remote copy that is only read, and never added to the room."""

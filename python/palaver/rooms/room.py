@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from operator import attrgetter
-from typing import Final, Literal
+from typing import Final, Literal, Self
 
 from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
@@ -298,10 +298,10 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
     return replace(stricter, admit=one.admit & other.admit)
 
 
-class RoomOptions(Struct, frozen=True):
+class RoomOptions(Struct, frozen=True, kw_only=True):
     """Options of a room that moderators can change. None means the default.
 
-    Events, views, `PreparedRoomSettings` and `Room` have each option as an attribute of the same name. A request may lack some.
+    Events, views and `Room` have each option as an attribute of the same name. A request may lack some.
     """
 
     max_peers: int | None = None
@@ -312,35 +312,32 @@ class RoomOptions(Struct, frozen=True):
     def read(cls, source: object) -> RoomOptions:
         return cls().apply(source)
 
-    def apply(self, request: object) -> RoomOptions:
+    def apply(self, request: object) -> Self:
         """Return a copy with the changes of a request, in which None keeps an option and 0 resets the option."""
-        values = {name: getattr(request, name, None) for name in self.__struct_fields__}
+        values = {name: getattr(request, name, None) for name in RoomOptions.__struct_fields__}
         return replace(self, **{name: value or None for name, value in values.items() if value is not None})
 
     def follow(self, before: PreparedRoomSettings, plan: PreparedRoomSettings) -> RoomOptions:
         """Return a copy with the options that the operator has changed between two plans."""
-        changed = [name for name in self.__struct_fields__ if getattr(plan, name) != getattr(before, name)]
+        changed = [name for name in RoomOptions.__struct_fields__ if getattr(plan, name) != getattr(before, name)]
         return replace(self, **{name: getattr(plan, name) for name in changed})
 
 
 _option_values: Final = attrgetter(*RoomOptions.__struct_fields__)
 
 
-class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
+class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
     """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
 
     attributes: dict[str, str] = {}
-    max_peers: int | None = None
     lock: RoomLock | None = None
     call: CallKind | None = None
     opens_at: float | None = None
     ends_at: float | None = None
     empty_seconds: float | None = None
     """Time that the room stays open after the last participant has left, in seconds."""
-    listed_peers: int | None = None
     wait_seconds: float | None = None
     """Time for which a room that was opened in advance has waited for its first participant at most, in seconds."""
-    chat: ChatMode | None = None
 
 
 LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
@@ -517,7 +514,7 @@ class Room:
 
     @property
     def options(self) -> RoomOptions:
-        return RoomOptions(*_option_values(self))
+        return RoomOptions.read(self)
 
     @options.setter
     def options(self, options: RoomOptions) -> None:
@@ -913,9 +910,9 @@ class Room:
         if participant.session.suspended_shown:
             self.announce_suspension(participant)
 
-    def return_to_audience(self, participant: Participant, default_listed_peers: int) -> None:
+    def return_to_audience(self, participant: Participant) -> None:
         """Unlist a participant who may not publish media, if the room has an audience or lists more than `listedPeers`."""
-        listed_peers = self.listed_peers or default_listed_peers
+        listed_peers = self.listed_peers or self._context.settings.rooms.listed_peers
         is_large = self.dispatcher.audience_size > 0 or len(self.dispatcher.listed) > listed_peers
         if listed_peers and is_large and not participant.may_publish_media:
             self.unlist_participant(participant)

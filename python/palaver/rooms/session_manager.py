@@ -141,7 +141,7 @@ def _preset_of(config: RoomConfigClaim | None) -> PreparedRoomSettings | None:
         return None
     attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
     return PreparedRoomSettings(
-        attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None
+        attributes, max_peers=config.max_participants or None, empty_seconds=config.departure_timeout or None
     )
 
 

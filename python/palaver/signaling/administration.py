@@ -206,7 +206,7 @@ class ModerationService:
         could_publish = target.may_publish_media
         room.set_grants(target, decision.claims.grants, by)
         if could_publish:
-            room.return_to_audience(target, self.sessions.settings.rooms.listed_peers)
+            room.return_to_audience(target)
         elif target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
             room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
@@ -260,7 +260,7 @@ class ModerationService:
         if may_change:  # otherwise the participant already has this role: a repeated request
             room.set_role(target, params.role, by=actor.peer)
             if params.role == "observer":
-                room.return_to_audience(target, self.sessions.settings.rooms.listed_peers)
+                room.return_to_audience(target)
             if target.session.claims is not None:
                 room.remember_role(target.session.claims, params.role, self.wall())
         return SetRoleResult(target.role, target.effective_grants, room.version)

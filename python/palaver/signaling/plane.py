@@ -132,9 +132,7 @@ class SignalingPlane:
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.administration.prepared = self.prepared
-        self.saved_rooms: SavedRooms = SavedRooms(
-            self.register, self.sessions, self.prepared, self.streams.kind_of_call, wall
-        )
+        self.saved_rooms: SavedRooms = SavedRooms(self.register, self.sessions, self.prepared, wall)
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)

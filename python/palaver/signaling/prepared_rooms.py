@@ -80,17 +80,7 @@ class PreparedRooms:
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
-        lock = None if request.lock is None else new_lock(request.lock, None)
-        plan = PreparedRoomSettings(
-            request.attributes,
-            lock=lock,
-            call=request.call,
-            opens_at=request.opens_at,
-            ends_at=request.ends_at,
-            empty_seconds=request.empty_s,
-            **asdict(RoomOptions.read(request)),
-        )
-        return self._put(request.id, plan)
+        return self._put(request.id, _apply_changes(PreparedRoomSettings(), request))
 
     def change(self, id: str, request: ChangeRoomSettings) -> RoomVersionResult:
         """Change a room, whether open or only prepared.
@@ -251,10 +241,9 @@ def _prepared(entry: VersionedEntry) -> PreparedRoom:
     return PreparedRoom(entry.id, entry.version, _decode_plan(entry))
 
 
-def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> PreparedRoomSettings:
+def _apply_changes(plan: PreparedRoomSettings, request: PrepareRoom | ChangeRoomSettings) -> PreparedRoomSettings:
     lock = request.lock
     requested = {
-        **asdict(RoomOptions.read(plan).apply(request)),
         "lock": lock if lock is UNSET or lock is None else new_lock(lock, plan.lock),
         "call": request.call,
         "opens_at": request.opens_at,
@@ -262,4 +251,4 @@ def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> P
         "empty_seconds": request.empty_s,
     }
     changes = {name: value for name, value in requested.items() if value is not UNSET}
-    return replace(plan, attributes=changed_attributes(plan.attributes, request.attributes), **changes)
+    return replace(plan.apply(request), attributes=changed_attributes(plan.attributes, request.attributes), **changes)

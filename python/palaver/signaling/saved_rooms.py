@@ -67,7 +67,6 @@ class SavedRooms:
     store: ReplicatedEntryStore
     sessions: SessionManager
     prepared: PreparedRooms
-    kind_of_call: Callable[[CallKind], CallKind]
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
@@ -110,7 +109,7 @@ class SavedRooms:
             return
         for name in saved.__struct_fields__:
             setattr(room, name, getattr(saved, name))
-        room.call = self.kind_of_call(saved.call)
+        room.call = self.prepared.streams.kind_of_call(saved.call)
         room.plan = saved.plan or PreparedRoomSettings()  # without a plan, a token's `roomConfig` would apply
         self._write([VersionedEntry(SAVED_ROOM_KIND, room.id, 0, self.wall(), gone=True)])
 
