@@ -43,7 +43,7 @@ def held(rulings: BanStore) -> Any:
     digests = RecordDigests()
     for each in rulings.records():
         digests.toggle(each)
-    return {each.id: each.version for each in rulings.records()}, rulings.bans(NOW), digests.sums()
+    return {each.id: each.version for each in rulings.records()}, [*rulings.bans_after("", NOW)], digests.sums()
 
 
 @given(told=st.lists(records(), max_size=12), cut=st.integers(0, 12), data=st.data())
@@ -67,7 +67,7 @@ def test_bans_from_several_nodes_merge_like_bans_from_one_node(untils: list[floa
     alone = node()
     for each in bans:
         alone.add([each])
-    assert node(data.draw(st.permutations(bans))).bans(NOW) == alone.bans(NOW)
+    assert [*node(data.draw(st.permutations(bans))).bans_after("", NOW)] == [*alone.bans_after("", NOW)]
 
 
 hours = st.floats(-1e5, 1e5)

@@ -84,7 +84,7 @@ async def test_nodes_in_one_process_use_a_state_directory_one_after_another(tmp_
         second = SignalingNode(settings)
         first.node.plane.administration.ban("bob", "", None, "", OPERATOR)
     await second.start()
-    assert [each.identity for each in second.plane.administration.bans()] == ["bob"]
+    assert [each.identity for each in second.plane.administration.bans_after("")] == ["bob"]
     await second.close()
     elsewhere.acquire()
     with pytest.raises(StateDirectoryInUse):

@@ -401,11 +401,6 @@ class ModerationService:
         self._end_sessions(covered, actor, reason, ban_id)
         return len(covered)
 
-    def bans(self) -> list[BanRecord]:
-        """Return the bans in force, oldest first."""
-        self.catch_up()
-        return self.ban_store.bans(self.wall())
-
     def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""
         self.catch_up()

@@ -209,10 +209,6 @@ class BanStore(ReplicatedStore[BanRecord]):
 
     # --- queries ---
 
-    def bans(self, now: float) -> list[BanRecord]:
-        """Return the bans in force, oldest first."""
-        return sorted(self.bans_after("", now), key=creation_key)
-
     def bans_after(self, id: str, now: float) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination.
 

@@ -175,7 +175,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._disk = disk
         self._settings = settings
         self._wall = wall
-        self._subscribers: dict[str, list[Callable[[VersionedEntry], None]]] = {}
+        self._subscribers: dict[str, list[Callable[[VersionedEntry], object]]] = {}
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._active: set[Key] = set()
@@ -191,7 +191,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """Return the number of active entries that count towards `limits.prepared`."""
         return len(self._active) - self._saved_rooms
 
-    def subscribe(self, kind: str, changed: Callable[[VersionedEntry], None]) -> None:
+    def subscribe(self, kind: str, changed: Callable[[VersionedEntry], object]) -> None:
         """Call `changed` with each new version of an entry of this kind, from any node."""
         self._subscribers.setdefault(kind, []).append(changed)
 

@@ -41,7 +41,7 @@ def bans(cluster: Cluster) -> dict[str, list[tuple[str, str, int | None]]]:
         return None if each.until is None else round(each.until - operator(cluster, node).wall())
 
     return {
-        name: [(each.id, each.identity, left(name, each)) for each in operator(cluster, name).bans()]
+        name: [(each.id, each.identity, left(name, each)) for each in operator(cluster, name).bans_after("")]
         for name, node in cluster.nodes.items()
         if node.runs
     }
@@ -125,7 +125,7 @@ def test_bans_from_both_sides_of_a_partition_are_merged(cluster: Cluster) -> Non
     cluster.heal_partition()
     cluster.advance(3.0)
     (found,) = {str(each) for each in bans(cluster).values()}
-    ((id, _, left), (_, other, _)) = bans(cluster)["a"]
+    ((id, _, left), (_, other, _)) = sorted(bans(cluster)["a"], key=lambda row: row[1])
     assert (id, left, other) == (first.id, 3597, "carol"), found
     operator(cluster, "c").lift_ban(id)
     cluster.advance(0.1)

@@ -120,9 +120,9 @@ def test_ban_count_is_limited_and_excludes_expired_bans(ledger: MemoryBanStorage
 def test_duplicate_bans_are_merged_and_lifted_together(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     ledger.record([ban("b1", 4e9), ban("b2", None, at=NOW + 1), ban("b3", 4e9 + 5, at=NOW + 2)])
     rulings = rulings_of(ledger)
-    assert [(each.id, each.until) for each in rulings.bans(NOW)] == [("b1", None)]
+    assert [(each.id, each.until) for each in rulings.bans_after("", NOW)] == [("b1", None)]
     rulings.lift("b1")
-    assert list(ledger.load()) == rulings.bans(NOW) == []
+    assert list(ledger.load()) == [*rulings.bans_after("", NOW)] == []
 
 
 def test_lifted_ban_keeps_a_tombstone_until_its_original_expiry(
@@ -213,7 +213,7 @@ def test_concurrent_bans_at_two_workers_converge(workers: list[BanStore]) -> Non
     second.add([ban("b1", None, at=NOW + 1)])
     second.catch_up()
     first.catch_up()
-    held = [rulings.bans(NOW) for rulings in (first, second)]
+    held = [[*rulings.bans_after("", NOW)] for rulings in (first, second)]
     assert [[(each.id, each.until) for each in bans] for bans in held] == [[("b2", None)]] * 2
     assert first.catch_up() == second.catch_up() == []
 
@@ -229,7 +229,7 @@ def test_worker_process_that_missed_entries_of_the_ban_change_log_reloads_all_ba
         database.execute("DELETE FROM changes")
     first.add([ban("b3", None, identity="dora")])
     assert second.catch_up() == [ban("b3", None, identity="dora")]
-    assert [each.id for each in second.bans(NOW)] == ["b2", "b3"]
+    assert [each.id for each in second.bans_after("", NOW)] == ["b2", "b3"]
     assert second.catch_up() == []
 
 
@@ -268,7 +268,7 @@ def test_merged_bans_of_one_identity_keep_the_latest_expiry(untils: list[float |
     rulings = rulings_of(MemoryBanStorage())
     for number, until in enumerate(untils):
         rulings.add([ban(f"b{number}", until)])
-    (held,) = rulings.bans(NOW)
+    (held,) = [*rulings.bans_after("", NOW)]
     ends = [each for each in untils if each is not None]
     assert held.until == (None if None in untils else max(ends))
 

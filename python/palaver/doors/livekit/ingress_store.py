@@ -18,7 +18,6 @@ from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.server import make_token
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.replicated_store import VersionedEntry
 from palaver.signaling.tokens import signing_key
 
 ENTRY_KIND: Final = "ingress"
@@ -97,10 +96,7 @@ class IngressStore:
         )
 
     def on_change(self, listener: Callable[[], object]) -> None:
-        def changed(entry: VersionedEntry) -> None:
-            listener()
-
-        self._entries.subscribe(ENTRY_KIND, changed)
+        self._entries.subscribe(ENTRY_KIND, lambda entry: listener())
 
 
 def publisher_of(info: IngressInfo) -> StreamPublisher:
