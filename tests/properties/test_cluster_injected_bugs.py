@@ -63,7 +63,7 @@ def trusts_all_numbers(
     return resume(manager, fresh, identity, room, *more)
 
 
-CONFIRM_AT_ONCE: Patches = {(ReplicaSender, "confirm"): lambda copying, room, confirmed: confirmed()}
+CONFIRM_AT_ONCE: Patches = {(ReplicaSender, "confirm"): lambda copying, room, confirmed, is_join=False: confirmed()}
 
 
 def histories() -> None:

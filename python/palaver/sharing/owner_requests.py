@@ -8,8 +8,7 @@ from functools import partial
 from itertools import count
 from typing import Final
 
-from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.rooms.turns import TurnScheduler
+from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.ownership import Ownership
 
@@ -34,14 +33,12 @@ NO_OWNER if the room does not exist."""
 class OwnerRequestForwarder:
     """Sender of admin requests and client queries to other members, and receiver of those from other members."""
 
-    links: Links
     ownership: Ownership
-    later: CallLater
     answer_admin: RequestHandler
     answer_client: Callable[[bytes], bytes]
-    turns: TurnScheduler
 
     def __post_init__(self) -> None:
+        self.links, self.turns = self.ownership.links, self.ownership.sessions.turns
         self._numbers = count(1)
         self._pending: dict[int, tuple[NodeIncarnation, ReplyCallback]] = {}
         """Requests that await a reply, by request number: the member that was asked, and the callback for the reply."""
@@ -53,7 +50,7 @@ class OwnerRequestForwarder:
         number = next(self._numbers)
         self._pending[number] = member, on_reply
         if self.links.send(member, wire.encode(wire.ForwardedApiRequest(number, room, request, by_client))):
-            self.later(ANSWER_SECONDS, lambda: self._complete(number, None))
+            self.ownership.later(ANSWER_SECONDS, lambda: self._complete(number, None))
         else:
             self._complete(number, None)
 

@@ -154,14 +154,7 @@ class RoomRouter:
             caches=caches,
             hand_off=hand_off,
         )
-        self.owner_requests = OwnerRequestForwarder(
-            links,
-            self.ownership,
-            later,
-            answer,
-            lambda query: plane.room_queries.answer(query, clock()),
-            plane.sessions.turns,
-        )
+        self.owner_requests = OwnerRequestForwarder(self.ownership, answer, plane.room_queries.answer)
         self.bans = BanReplication(links, plane.administration, clock)
         self.room_setup = RoomSetupReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
@@ -451,17 +444,11 @@ class DeferredRoomRouter:
         else:
             self.router.owner_requests.ask(room, question, on_reply)
 
-    def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
+    def confirm(self, room: str, confirmed: Callable[[], None], is_join: bool = False) -> None:
         if self.router is None:
             confirmed()
         else:
-            self.router.replica_sender.confirm(room, confirmed)
-
-    def confirm_join(self, room: str, confirmed: Callable[[], None]) -> None:
-        if self.router is None:
-            confirmed()
-        else:
-            self.router.replica_sender.confirm_join(room, confirmed)
+            self.router.replica_sender.confirm(room, confirmed, is_join)
 
     def has_successor(self, room: str) -> bool:
         router = self.router

@@ -446,8 +446,7 @@ class SignalingMessageHandler:
         else:
             message.result = result
             room.mark_changed(participant.peer)
-            confirm = forwarding.confirm_join if message.method == "join" else forwarding.confirm
-            confirm(room.id, partial(self._complete, message, result, batch))
+            forwarding.confirm(room.id, partial(self._complete, message, result, batch), message.method == "join")
 
     def _complete(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
         """Reply to a waiting request with a result or an exception, unless it has been answered already."""

@@ -378,11 +378,11 @@ class ClientForwarder(Protocol):
     def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
         """Send an encoded read-only request to the node that owns a room. `on_reply` gets the reply, or None after a timeout."""
 
-    def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
-        """Call `confirmed` once all changes of a room are replicated to its standby node, or at once if there is none."""
+    def confirm(self, room: str, confirmed: Callable[[], None], is_join: bool = False) -> None:
+        """Call `confirmed` once all changes of a room are replicated to its standby node, or at once if there is none.
 
-    def confirm_join(self, room: str, confirmed: Callable[[], None]) -> None:
-        """Call `confirmed` like `confirm`, or earlier if the standby node is a worker of the same machine."""
+        A join is confirmed earlier if the standby node is a worker of the same machine.
+        """
 
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""

@@ -197,10 +197,10 @@ class RoomQueryHandler:
         self.sessions.turns.finish_operation(room)  # most joins have waited for it in the room's queue
         return room == self._room or self.directory.is_here(room)
 
-    def answer(self, query: bytes, now: float) -> bytes:
+    def answer(self, query: bytes) -> bytes:
         """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
         try:
-            reply = _encode(RoomQueryReply(self._execute(query, now)))
+            reply = _encode(RoomQueryReply(self._execute(query)))
         except ProtocolError as error:
             return _encode_error(error)
         except QueryNeedsOwnerError:
@@ -213,14 +213,14 @@ class RoomQueryHandler:
             return _encode_error(ProtocolError("too_large", "the reply is too large: request fewer fields"))
         return reply
 
-    def _execute(self, query: bytes, now: float) -> Any:
+    def _execute(self, query: bytes) -> Any:
         decoded = msgspec.msgpack.decode(query, type=ForwardedRoomQuery)
         params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
         connection = _ForwardedQueryConnection()
         session = self.sessions.new_session(connection)
         session.state, session.claims = "authed", decoded.claims
         caller = self.admission.new_caller(connection, session)
-        self._room = decoded.room
+        self._room, now = decoded.room, self.sessions.now()
         try:
             return self.router().call_handler(Message(caller, MSGPACK, decoded.method, UNSET, now, 0, params))
         finally:

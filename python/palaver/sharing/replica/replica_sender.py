@@ -405,33 +405,24 @@ class ReplicaSender:
 
     # --- replication ---
 
-    def confirm(self, room: str, confirmed: ConfirmedCallback) -> None:
-        """Call `confirmed` once the room's successor has applied all changes so far, or immediately if there is none."""
-        if room not in self._states and room in self._sessions.rooms:
-            self.begin(self._sessions.rooms[room])
-        if room in self._states:
-            self.confirmations.wait(room, confirmed)
-            self._soon(self.send_changes)
-        else:
-            confirmed()
+    def confirm(self, room: str, confirmed: ConfirmedCallback, is_join: bool = False) -> None:
+        """Call `confirmed` once the room's successor has applied all changes so far, or immediately if there is none.
 
-    def confirm_join(self, room: str, confirmed: ConfirmedCallback) -> None:
-        """Like `confirm`, but call `confirmed` as soon as the changes are written if the successor is a worker on this machine.
-
+        A join is confirmed as soon as the changes are written if the successor is a worker on this machine.
         The kernel delivers written data even if this process is killed, and both workers end with their machine. Other decisions
         need the acknowledgement, because it also stops an owner that has stalled and was replaced.
         """
-        if not self._candidates and room not in self._states:
-            confirmed()
-            return
-        if room not in self._states and room in self._sessions.rooms:
+        if room not in self._states and (self._candidates or not is_join) and room in self._sessions.rooms:
             self.begin(self._sessions.rooms[room])
-        if not self._has_sibling_successor(room):
-            self.confirm(room, confirmed)
-            return
-        if not self.confirmations.unwritten:
-            self._soon(self._confirm_written)
-        self.confirmations.unwritten.append((room, confirmed))
+        if room not in self._states:
+            confirmed()
+        elif is_join and self._has_sibling_successor(room):
+            if not self.confirmations.unwritten:
+                self._soon(self._confirm_written)
+            self.confirmations.unwritten.append((room, confirmed))
+        else:
+            self.confirmations.wait(room, confirmed)
+            self._soon(self.send_changes)
 
     def _confirm_written(self) -> None:
         # A long send queue is written without `may_write`, so the reply must not be queued before the link is written.
