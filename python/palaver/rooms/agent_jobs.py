@@ -62,11 +62,10 @@ class AgentJobs:
 
     def fail(self, room: Room, job: Job, error: str) -> None:
         """Mark a job as failed and remove its agent. The job keeps its state and its conversation for a retry."""
-        job.error = error
         job.number = job.counted = room.next_number()  # all offers so far become void
+        room.update_job(job, error=error)
         if (agent := room.find_participant(job.id)) is not None:
             self._disconnect(agent, "timeout", "the job has failed")
-        room.mark_changed("")
         self.close_if_empty(room, 0.0)
 
     def on_leave(self, room: Room, participant: Participant) -> None:

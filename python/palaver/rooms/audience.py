@@ -31,7 +31,7 @@ SIZE_INTERVAL_SECONDS: Final = 2.0
 
 @dataclass(eq=False, repr=False)
 class DeliveryContext:
-    """State that the event dispatchers of all rooms of a node share."""
+    """State that the event dispatchers and timers of all rooms of a node share."""
 
     timers: TimerQueue
     clock: Callable[[], float]

@@ -6,24 +6,21 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room, RoomTimer
-from palaver.rooms.timers import TimerQueue
-from palaver.settings import LiveSettings
 
 
 @dataclass(eq=False, repr=False)
 class RoomTimers:
     """Scheduler of each `RoomTimer`. Expires the active speakers, leases and events of rooms, and the rooms themselves."""
 
-    timers: TimerQueue
-    clock: Callable[[], float]
-    settings: LiveSettings
+    context: DeliveryContext
     close_room: Callable[[Room, str], object]
     discard_room: Callable[[Room], None]
 
     def set(self, room: Room, kind: RoomTimer, when: float) -> None:
-        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
+        room.timers[kind] = self.context.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
 
     def _on_timer(self, room: Room, kind: RoomTimer) -> None:
         match kind:
@@ -43,7 +40,7 @@ class RoomTimers:
     def report_audio_level(self, room: Room, peer: str, level: float) -> None:
         """Process the audio level that a participant reports while speaking, and announce changes of the active speakers."""
         room.mark_changed("")
-        if room.speakers.report_level(peer, level, self.clock()):
+        if room.speakers.report_level(peer, level, self.context.clock()):
             room.announce_speakers()
         else:
             self.announce_audio_levels(room)
@@ -52,13 +49,13 @@ class RoomTimers:
 
     def announce_audio_levels(self, room: Room) -> None:
         """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""
-        if room.speakers.claim_level_update(len(room.participants), self.clock()):
+        if room.speakers.claim_level_update(len(room.participants), self.context.clock()):
             room.notify(room.speakers.announce())  # levels change too often to be replicated
 
     def _update_speakers(self, room: Room) -> None:
         """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
         room.cancel_timer("speakers")
-        if room.speakers.expire(self.clock()):
+        if room.speakers.expire(self.context.clock()):
             room.announce_speakers()
         expiry = room.speakers.next_expiry
         if expiry is not None:
@@ -67,7 +64,7 @@ class RoomTimers:
     def expire_leases(self, room: Room) -> None:
         """End expired leases, and schedule the next check."""
         room.cancel_timer("leases")
-        for name in room.leases.expired(self.clock()):
+        for name in room.leases.expired(self.context.clock()):
             room.end_lease(name, "expired")
         expiry = room.leases.next_expiry
         if expiry is not None:
@@ -76,21 +73,20 @@ class RoomTimers:
     def trim_log(self, room: Room) -> None:
         """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""
         room.log.drop_old_entries()
-        self.set(room, "log", self.clock() + self.settings.limits.log_seconds)
+        self.set(room, "log", self.context.clock() + self.context.settings.limits.log_seconds)
 
 
 @dataclass(eq=False, repr=False)
 class ParticipantUpdateThrottle:
     """Rate limiter that coalesces `participant_updated` webhook events."""
 
-    timers: TimerQueue
-    clock: Callable[[], float]
+    context: DeliveryContext
     open_rooms: dict[str, Room]
 
     def report(self, room: Room, participant: Participant, by: str) -> None:
         """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
         participant.unreported_changes += 1
-        if by != participant.peer or room.throttle.admit(self.clock()):
+        if by != participant.peer or room.throttle.admit(self.context.clock()):
             self._observe(room, participant, by)
         else:
             self.schedule(room, participant)
@@ -105,10 +101,10 @@ class ParticipantUpdateThrottle:
         throttle = room.throttle
         if throttle.pending and not throttle.is_scheduled:
             throttle.is_scheduled = True
-            self.timers.call_at(throttle.next_time, partial(self._report_pending, room))
+            self.context.timers.call_at(throttle.next_time, partial(self._report_pending, room))
 
     def _report_pending(self, room: Room) -> None:
-        throttle, now = room.throttle, self.clock()
+        throttle, now = room.throttle, self.context.clock()
         throttle.is_scheduled = False
         if self.open_rooms.get(room.id) is not room:
             return

@@ -337,8 +337,8 @@ class SessionManager:
         self.delivery = DeliveryContext(self.timers, clock, settings)
         self.turns = turns or TurnScheduler()
         self.faults = FaultInjector(self.timers, clock, entropy)
-        self.updates = ParticipantUpdateThrottle(self.timers, clock, self.rooms)
-        self.room_timers = RoomTimers(self.timers, clock, settings, self.close_room, self._discard_room)
+        self.updates = ParticipantUpdateThrottle(self.delivery, self.rooms)
+        self.room_timers = RoomTimers(self.delivery, self.close_room, self._discard_room)
         self.jobs = AgentJobs(settings, self.index.staffed, entropy, self._remove_participant, self._close_if_empty)
         self.capacity = Capacity(
             rooms=self.rooms,
