@@ -19,8 +19,11 @@ class RoomTimers:
     close_room: Callable[[Room, str], object]
     discard_room: Callable[[Room], None]
 
-    def set(self, room: Room, kind: RoomTimer, when: float) -> None:
-        room.timers[kind] = self.context.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
+    def set(self, room: Room, kind: RoomTimer, when: float | None) -> None:
+        """Replace the room's timer of this kind. None only cancels the timer."""
+        room.cancel_timer(kind)
+        if when is not None:
+            room.timers[kind] = self.context.timers.call_at(when, partial(self._on_timer, room, kind), room.id)
 
     def _on_timer(self, room: Room, kind: RoomTimer) -> None:
         match kind:
@@ -54,21 +57,15 @@ class RoomTimers:
 
     def _update_speakers(self, room: Room) -> None:
         """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
-        room.cancel_timer("speakers")
         if room.speakers.expire(self.context.clock()):
             room.announce_speakers()
-        expiry = room.speakers.next_expiry
-        if expiry is not None:
-            self.set(room, "speakers", expiry)
+        self.set(room, "speakers", room.speakers.next_expiry)
 
     def expire_leases(self, room: Room) -> None:
         """End expired leases, and schedule the next check."""
-        room.cancel_timer("leases")
         for name in room.leases.expired(self.context.clock()):
             room.end_lease(name, "expired")
-        expiry = room.leases.next_expiry
-        if expiry is not None:
-            self.set(room, "leases", expiry)
+        self.set(room, "leases", room.leases.next_expiry)
 
     def trim_log(self, room: Room) -> None:
         """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""

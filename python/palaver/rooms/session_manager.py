@@ -564,7 +564,6 @@ class SessionManager:
         for session in sinks:
             session.sink = None  # no PeerLeft events, which would be n² for n participants
         # The timer is replicated, so that a successor completes the closing if this node fails first.
-        room.cancel_timer("end")
         self.room_timers.set(room, "end", self.now())
 
         def remove(session: SignalingSession) -> None:
