@@ -161,12 +161,10 @@ class RoomRouter:
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
             by_node=media_nodes,
-            links=links,
             ownership=self.ownership,
             plane=plane,
             hosted_media=hosted_media,
             placement=MediaPlacement(lambda: self.roster.statuses, clock, random),
-            later=later,
             new_future=promise,
         )
         self.rooms = self.ownership.rooms = LocalRooms(

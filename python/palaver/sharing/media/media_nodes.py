@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, cast
 
-from palaver.links.port import CallLater, Links, NodeIncarnation
+from palaver.links.port import NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.media.hosted_media import MediaRpcServer, deliver_event
@@ -30,15 +30,14 @@ class MediaNodes:
     """Registry of the cluster's reachable media nodes. Places participants, and notifies the rooms when a node is lost."""
 
     by_node: dict[str, MediaNode]
-    links: Links
     ownership: Ownership
     plane: SignalingPlane
     hosted_media: MediaRpcServer
     placement: MediaPlacement
-    later: CallLater
     new_future: Callable[[], FutureLike]
 
     def __post_init__(self) -> None:
+        self.links, self.later = self.ownership.links, self.ownership.later
         if self.hosted_media.engine is not None:
             self.by_node[self.links.me.node] = self.hosted_media.engine
         self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
