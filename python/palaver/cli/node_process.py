@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import resource
 import signal
 import socket
 from collections.abc import Callable, Iterator, Sequence
@@ -31,6 +32,10 @@ LARGE_BYTES: Final = 512 * 1024
 The SDP of a meeting of 100 is smaller. Each of its copies would otherwise cost a page fault for every 4 KiB."""
 KEPT_FREE_BYTES: Final = 8 * 1024 * 1024
 """Free memory that malloc keeps at the end of its heap, in bytes, for the copies of the next SDP."""
+TRIM_CHECK_SECONDS: Final = 1.0
+"""Interval of the checks whether a burst of allocations has ended, in seconds."""
+BURST_BYTES: Final = 2 * 1024 * 1024
+"""New memory between two such checks from which a burst counts as still running, in bytes."""
 M_TRIM_THRESHOLD: Final = -1
 """Number of the mallopt(3) parameter that sets how much free memory the heap keeps."""
 M_MMAP_THRESHOLD: Final = -3
@@ -74,6 +79,7 @@ def run_node(
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
         node = SignalingNode(settings, source, worker, engine_build)
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
+        trim_task = asyncio.create_task(HeapTrimmer().run(), name="heap trimmer")
         collect_garbage_rarely()
         try:
             try:
@@ -109,6 +115,7 @@ def run_node(
             process_stop.set_listener(None)
             await node.close()
             heartbeat_task.cancel()
+            trim_task.cancel()
 
     process_stop.install_handlers()
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -143,6 +150,42 @@ def release_free_memory() -> None:
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, LARGE_BYTES)
         mallopt(M_TRIM_THRESHOLD, KEPT_FREE_BYTES)
+
+
+class HeapTrimmer:
+    """Periodic check that returns the free pages inside glibc's heap to the system after a burst of allocations.
+
+    malloc shrinks its heap only at the end, so one small block there keeps the buffers of a thousand simultaneous offers resident.
+    Trimming waits for the end of the burst, which would otherwise fault the same pages in again. Has no effect without malloc_trim.
+    """
+
+    def __init__(self) -> None:
+        import ctypes
+
+        self._trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+        if self._trim is not None:
+            self._trim.argtypes = [ctypes.c_size_t]
+        self._faulted_at_trim = self._faulted_at_check = faulted_bytes()
+
+    async def run(self) -> None:
+        import asyncio
+
+        while self._trim is not None:
+            await asyncio.sleep(TRIM_CHECK_SECONDS)
+            self.check()
+
+    def check(self) -> None:
+        faulted = faulted_bytes()
+        is_quiet = faulted - self._faulted_at_check < BURST_BYTES
+        self._faulted_at_check = faulted
+        if self._trim is not None and is_quiet and faulted - self._faulted_at_trim > KEPT_FREE_BYTES:
+            self._trim(0)
+            self._faulted_at_trim = faulted
+
+
+def faulted_bytes() -> int:
+    """Return the size of all pages that this process has faulted in. Unlike mallinfo(3), this does not walk the heap."""
+    return resource.getrusage(resource.RUSAGE_SELF).ru_minflt * resource.getpagesize()
 
 
 def gossip_information(node: SignalingNode) -> dict[str, str]:
