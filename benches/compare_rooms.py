@@ -27,7 +27,7 @@ import uvloop
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
 from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
-from pairs import FULL, LOAD_CORE, MIN_QUIET_PAIRS, Effort, MeasuredServer, Outcome, measure
+from pairs import LOAD_CORE, MIN_QUIET_PAIRS, Effort, MeasuredServer, Outcome, measure
 from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
@@ -49,7 +49,7 @@ SETTLE_SECONDS = 10.0
 class WorkAmount(NamedTuple):
     """Amounts of work of one run."""
 
-    effort: Effort = FULL
+    effort: Effort = Effort(pairs=MIN_QUIET_PAIRS, warm_up=3)
     seats: int = 1_000
     """Number of clients while a node is killed."""
     workers: tuple[int, ...] = (2, 4)
@@ -57,10 +57,9 @@ class WorkAmount(NamedTuple):
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
-    worker_effort: Effort = Effort(pairs=MIN_QUIET_PAIRS, warm_up=3)
 
 
-QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0, QUICK_EFFORT)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0)
 
 
 # --- a node fails ---
@@ -214,7 +213,7 @@ def measure_workers(amount: WorkAmount) -> Iterator[Row]:
         if workers not in amount.workers:
             continue
         flag = f"--set=gateway.worker_replicas={str(has_replicas).lower()}"
-        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.worker_effort, flag, new_rooms=True):
+        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.effort, flag, new_rooms=True):
             what = f"{name} at {workers} workers, {'with' if has_replicas else 'without'} replicas"
             yield cost_row(what, "one process", Outcome(pairs), *bars["relay" if name == "relay" else "join"])
 
