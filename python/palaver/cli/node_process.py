@@ -155,8 +155,8 @@ def release_free_memory() -> None:
 class HeapTrimmer:
     """Periodic check that returns the free pages inside glibc's heap to the system after a burst of allocations.
 
-    malloc shrinks its heap only at the end, so one small block there keeps the buffers of a thousand simultaneous offers resident.
-    Trimming waits for the end of the burst, which would otherwise fault the same pages in again. Has no effect without malloc_trim.
+    malloc shrinks its heap only at the end, so one small block there keeps the buffers of many simultaneous offers resident.
+    Trimming waits for the end of the burst, which would otherwise fault the same pages in again.
     """
 
     def __init__(self) -> None:
