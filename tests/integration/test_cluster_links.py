@@ -99,22 +99,46 @@ def has_ipv6() -> bool:
     return True
 
 
+async def dial_and_get_refused(cluster: ClusterMember, keys: KeyManager) -> None:
+    host, _, port = cluster.address.rpartition(":")
+    stranger = Handshaker(keys, cluster.keeper.cluster, NodeIncarnation(keys.node_id, 1))
+    with socket.create_connection((host, int(port))) as connection:
+        configure_socket(connection)
+        with pytest.raises((CoreError, ConnectionResetError)):
+            await stranger.connect(connection, cluster.node_id, 1, is_outgoing=True)
+
+
+def warnings(caplog: pytest.LogCaptureFixture) -> list[logging.LogRecord]:
+    return [record for record in caplog.records if record.levelno >= logging.WARNING]
+
+
 async def test_inter_node_link_from_a_non_member_is_refused_and_logged_once(
     world: SocketWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     witness = await world.start("a")
-    cluster, _ = world.running["a"]
-    host, _, port = cluster.address.rpartition(":")
+    cluster, links = world.running["a"]
     for _ in range(3):
-        keys = KeyManager()
-        stranger = Handshaker(keys, cluster.keeper.cluster, NodeIncarnation(keys.node_id, 1))
-        with socket.create_connection((host, int(port))) as connection:
-            configure_socket(connection)
-            with pytest.raises((CoreError, ConnectionResetError)):
-                await stranger.connect(connection, witness.links.me.node, 1, is_outgoing=True)
-    refused = [record for record in caplog.records if record.levelno >= logging.WARNING]
-    assert [record.getMessage() for record in refused] == ["refused a link to a node that is no member"]
+        await dial_and_get_refused(cluster, KeyManager())
+    await world.until(lambda: not links._refusals)
+    assert [record.getMessage() for record in warnings(caplog)] == ["refused a link to a node that is no member"]
     assert not witness.links_seen
+
+
+async def test_restarted_member_that_dials_before_gossip_announces_it_causes_no_warning(
+    world: SocketWorld, caplog: pytest.LogCaptureFixture
+) -> None:
+    await linked_pair(world)
+    (cluster, _), (restarting, _) = world.running.values()
+    keys, stranger = restarting.keeper.keys, KeyManager()
+    await world.end("b")
+    await world.until(lambda: cluster.member(keys.node_id).status == "left")
+    await dial_and_get_refused(cluster, keys)
+    await world.start("b")
+    await dial_and_get_refused(
+        cluster, stranger
+    )  # a warning about the member would come before the one about this node
+    await world.until(lambda: warnings(caplog))
+    assert [record.member for record in warnings(caplog)] == [stranger.node_id]
 
 
 async def test_cluster_member_without_support_for_inter_node_links_is_still_seen_as_alive(world: SocketWorld) -> None:

@@ -34,6 +34,8 @@ FROM = chosen_release()
 TODAY = Path(sys.executable)
 NO_BALANCER = "handshakes are refused: this node drains"
 """Start of an expected warning: clients without a load balancer first reconnect to the node that is shutting down."""
+EARLY_LINK = "refused a link to a node that is"
+"""Start of a warning that releases before 0.4.0 log when a starting node dials before gossip announces it."""
 COMMANDS = (
     *("members", "rooms", "rooms call", "top --once", "monitor --no-follow", "rtt", "reachability"),
     *("invite call", "invite call --list", "leave"),
@@ -53,7 +55,7 @@ class Site:
         self.cluster = cluster
         self.authority = ("--authority", str(directory / "authority"))
         self._stack = stack
-        self._started: list[ClusterNode] = []
+        self._started: list[tuple[ClusterNode, Path]] = []
 
     def invite(self, name: str, python: Path) -> ClusterNode:
         invitation = self.cluster.directory / f"{name}.invitation"
@@ -75,7 +77,7 @@ class Site:
         has_media_port = python == TODAY or has_file(FROM, "rust/media/Cargo.toml")
         media = ("--set", "media.port=0") if has_media_port else ()
         node = self.cluster.start(name, "--set", invitation, *media, *flags, python=python)
-        self._started.append(node)
+        self._started.append((node, python))
         return node
 
     def call(self, node: ClusterNode, identity: str, python: Path) -> subprocess.Popen[str]:
@@ -92,9 +94,10 @@ class Site:
     def said(self) -> list[dict[str, Any]]:
         return [
             entry
-            for node in self._started
+            for node, python in self._started
             for entry in node.running.logs
             if entry["level"] in ("warning", "error") and not entry["event"].startswith(NO_BALANCER)
+            if python == TODAY or not entry["event"].startswith(EARLY_LINK)
         ]
 
 

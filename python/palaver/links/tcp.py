@@ -37,6 +37,8 @@ that takes longer, the other node dials again."""
 MIN_RETRY_SECONDS: Final = 0.05
 MAX_RETRY_SECONDS: Final = 2.0
 """Maximum delay between attempts to open a link, in seconds. The delay starts at MIN_RETRY_SECONDS and doubles."""
+REFUSAL_LOG_DELAY_SECONDS: Final = 2.0
+"""Delay of the warning about a refused node, in seconds. A node that joins or restarts can dial before gossip announces it."""
 
 MAX_HANDSHAKES: Final = 64
 """Maximum number of connections that have not completed the handshake. The oldest is closed first."""
@@ -54,6 +56,8 @@ class ClusterLinks(OpenLinks[Link]):
         self._diallers: dict[str, Dialler] = {}
         """Tasks that open and reopen links, by node id. Of two nodes, only the one with the smaller id has such a task."""
         self._handshakes: dict[asyncio.Task[None], None] = {}
+        self._refusals: dict[str, asyncio.TimerHandle] = {}
+        """Timers of the delayed warnings about refused nodes, by node id. There are at most MAX_HANDSHAKES."""
 
     # --- Links ---
 
@@ -103,6 +107,8 @@ class ClusterLinks(OpenLinks[Link]):
         self._mark_stopped()
         for handshake in self._handshakes:
             handshake.cancel()
+        for timer in self._refusals.values():
+            timer.cancel()
         for dialler in self._diallers.values():
             dialler.task.cancel()
         for link_connection in self._unpaired.values():
@@ -130,6 +136,8 @@ class ClusterLinks(OpenLinks[Link]):
             return
         dialler = self._diallers.get(node)
         if status in LINKABLE_STATUSES:
+            if node in self._refusals:
+                self._refusals.pop(node).cancel()
             if dialler is not None:
                 dialler.retry_soon()
             elif self.me.node < node:
@@ -187,11 +195,17 @@ class ClusterLinks(OpenLinks[Link]):
         """
         status = self._cluster.manager.proven_status(node)
         if status not in LINKABLE_STATUSES:
-            if self.may_log_refusal():
-                log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})
+            if node not in self._refusals and len(self._refusals) < MAX_HANDSHAKES:
+                loop = asyncio.get_running_loop()
+                self._refusals[node] = loop.call_later(REFUSAL_LOG_DELAY_SECONDS, self._log_refusal, node, status)
             raise HandshakeError(f"node {node} is {status or 'no member'}")
         while (link := self._links.get(node)) is not None:
             await link.ended.wait()
+
+    def _log_refusal(self, node: str, status: Status | None) -> None:
+        del self._refusals[node]
+        if self.may_log_refusal():
+            log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})
 
     def _pair(self, link_connection: LinkConnection) -> None:
         """Open a link once both of its connections have arrived. The first connection waits for the second until a timeout."""
