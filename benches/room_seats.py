@@ -1,4 +1,4 @@
-"""Light clients for benchmarks of rooms: a thousand fit into one process, so the nodes remain the bottleneck.
+"""Light clients for benchmarks of rooms: a thousand fit into one process.
 
 Like palaver's SDKs, these clients keep their ticket, resume at their previous node or else at the next known one, and repeat
 requests that had no reply. Unlike the SDKs, they try one node at a time, and do not notice that their own node is frozen.
