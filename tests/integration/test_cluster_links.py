@@ -134,9 +134,8 @@ async def test_restarted_member_that_dials_before_gossip_announces_it_causes_no_
     await world.until(lambda: cluster.member(keys.node_id).status == "left")
     await dial_and_get_refused(cluster, keys)
     await world.start("b")
-    await dial_and_get_refused(
-        cluster, stranger
-    )  # a warning about the member would come before the one about this node
+    # A warning about the member would come before the one about the stranger.
+    await dial_and_get_refused(cluster, stranger)
     await world.until(lambda: warnings(caplog))
     assert [record.member for record in warnings(caplog)] == [stranger.node_id]
 
