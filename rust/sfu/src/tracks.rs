@@ -43,6 +43,8 @@ const INACTIVE_FRAMES: u64 = 8;
 const MAX_GAP: Duration = Duration::from_millis(500);
 /// Bitrate assumed for the lowest layer until the bitrate has been measured, in bits per second.
 const ASSUMED_BITRATE: f64 = 150e3;
+/// Number of consecutive key frames from which a layer counts as having no other frames. Two in a row can be answers to requests.
+const INTRA_ONLY_AFTER: u8 = 3;
 /// Assumed ratio between the bitrates of adjacent simulcast layers.
 const LAYER_FACTOR: f64 = 3.3;
 /// Minimum number of subscribers at which packets are buffered until their frame is complete. Smaller calls get each packet at once.
@@ -102,6 +104,8 @@ struct Layer {
     /// RTP timestamp of the latest key frame. `keyframe_bytes` counts the received bytes of that frame.
     keyframe: Option<u32>,
     keyframe_bytes: usize,
+    /// Number of key frames since the latest packet of any other frame.
+    consecutive_keyframes: u8,
     /// Resolution as width times height, for sorting the layers. None unless the codec is VP8.
     pixels: Option<usize>,
     /// Whether the latest key frame has been received completely.
@@ -774,13 +778,19 @@ impl Track {
         if packet.starts_keyframe && !self.is_audio && layer.keyframe != Some(packet.time) {
             (layer.keyframe, layer.keyframe_bytes, layer.is_keyframe_whole) = (Some(packet.time), 0, false);
             layer.pixels = vp8_pixels(packet);
+            layer.consecutive_keyframes = layer.consecutive_keyframes.saturating_add(1);
         }
-        // Key frames are excluded from the bitrate: they occur when subscribers join, and would push other videos off a narrow link.
         let is_of_keyframe = layer.keyframe == Some(packet.time);
         if is_of_keyframe {
             layer.keyframe_bytes += packet.payload.len();
             layer.is_keyframe_whole |= packet.marker;
         } else {
+            layer.consecutive_keyframes = 0;
+        }
+        // Occasional key frames are excluded from the bitrate: they occur when subscribers join, and would push other videos off a narrow
+        // link. A video of nothing but key frames has no other bitrate.
+        let is_measured = !is_of_keyframe || layer.consecutive_keyframes >= INTRA_ONLY_AFTER;
+        if is_measured {
             layer.activity.count(packet, now);
         }
         packet.starts_keyframe &= packet.seq > layer.newest; // a late key frame is useless, because the packets after it have been dropped
@@ -797,7 +807,7 @@ impl Track {
             matches!(codec, Codec::Vp9 | Codec::Av1) && self.layers[1..].iter().all(|layer| layer.sender.is_none());
         self.needs_dependency_descriptor = packet.is_scalable && codec == Codec::Av1;
         if packet.is_scalable {
-            has_changed |= self.record_spatial(packet, is_of_keyframe, frames_before, now);
+            has_changed |= self.record_spatial(packet, is_measured, frames_before, now);
         } else if self.is_scalable() {
             self.spatial_layers.clear();
             has_changed = true;
@@ -806,14 +816,14 @@ impl Track {
     }
 
     /// Record a packet of an SVC stream for its spatial layer. Return whether this layer has just become active.
-    fn record_spatial(&mut self, packet: &Packet, is_of_keyframe: bool, frames_before: u64, now: Instant) -> bool {
+    fn record_spatial(&mut self, packet: &Packet, is_measured: bool, frames_before: u64, now: Instant) -> bool {
         let frame = packet.descriptor.unwrap_or_default().spatial;
         let index = usize::from(frame.layer);
         if self.spatial_layers.len() <= index {
             self.spatial_layers.resize_with(index + 1, LayerActivity::default);
         }
         let has_started = self.spatial_layers[index].record(frames_before, self.frames, now);
-        if !is_of_keyframe {
+        if is_measured {
             let last = if frame.is_discardable { index } else { self.spatial_layers.len() - 1 };
             self.spatial_layers[index..=last].iter_mut().for_each(|layer| layer.count(packet, now));
         }

@@ -311,3 +311,19 @@ fn remb_limits_a_subscriber_without_transport_feedback() {
     let seen = studio.go_on(10.0);
     assert_eq!(seen.last().unwrap().layer, 2, "it is tried again without new complaints");
 }
+
+#[test]
+fn videos_of_key_frames_only_are_allocated_by_their_measured_bitrate() {
+    // Two videos of about 45 kbit/s fit into 200 kbit/s, and two of 560 kbit/s do not fit into 700.
+    for (size, estimate, fit) in [(8, 200_000, true), (330, 700_000, false)] {
+        let mut studio = Studio::with_encoder(size, 1, true);
+        studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
+        studio.watch_twice();
+        studio.go_on(3.0);
+        studio.estimate(estimate);
+        studio.go_on(1.0);
+        studio.seen_beside();
+        let playing = [studio.go_on(2.0), studio.seen_beside()].iter().filter(|seen| seen.len() > 50).count();
+        assert_eq!(playing, if fit { 2 } else { 1 }, "with {estimate} bit/s");
+    }
+}
