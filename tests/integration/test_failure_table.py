@@ -90,6 +90,10 @@ async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart
         await call.add_browser()
         for host in (1, 2):
             node = call.cluster.nodes[host]
+            # Only otto chooses his next node himself. He takes the distant one if the near one is new to him, or answers late.
+            roles = await call.roles_of(node, "otto")
+            gravest = next((role for role in (MEDIA, HOME) if role in roles), OWNER)
+            expected = OUTCOMES[(OWNER, HOME, MEDIA), DRAIN]._replace(palaver=OUTCOMES[(gravest,), DRAIN].palaver)
             await call.fail(node, DRAIN)
-            await call.assert_outcomes(OUTCOMES[(OWNER, HOME, MEDIA), DRAIN])
+            await call.assert_outcomes(expected)
             await call.bring_back(node)
