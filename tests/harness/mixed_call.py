@@ -191,12 +191,6 @@ class MixedCall:
         }
         assert not wrong, f"{wrong} instead of {expected}"
 
-    async def roles_of(self, node: HostNode, name: str) -> set[str]:
-        """Return which of the roles home and media node a node has for a participant."""
-        seat = (await self._wait_for_seats([name]))[name]
-        nodes = {table.HOME: seat["node"]["name"], table.MEDIA: seat["mediaNode"]}
-        return {role for role, holder in nodes.items() if holder == node.name}
-
     async def _recover(self) -> dict[str, str]:
         """Wait until the call works again, and return each participant's outcome. Restart a stream that has ended."""
         seats = await self._wait_for_seats(self._names - {"stage", "viewer"})

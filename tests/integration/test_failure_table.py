@@ -83,17 +83,19 @@ async def test_livekit_client_in_a_browser_keeps_its_session_when_the_owner_lose
 
 @pytest.mark.release
 @needs_chromium
-async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart(tmp_path: Path) -> None:
+async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # All nodes share the processor, so the idle one in the other region could answer before the near one, which takes the room.
+    monkeypatch.setattr("palaver.client.reconnector.STAGGER_SECONDS", 5.0)
     async with mixed_call(tmp_path, [OWNER, HOME, MEDIA]) as (call, _):
         await asyncio.to_thread(call.cluster.start_all, [2])
         await wait_until_clients_know_all_nodes(call.cluster)
         await call.add_browser()
+        near = call.cluster.nodes[2].running.url
+        await wait_until(lambda: near in call.otto._session._nodes._cluster, "a heartbeat tells otto of the new node")
         for host in (1, 2):
             node = call.cluster.nodes[host]
-            # Only otto chooses his next node himself. He takes the distant one if the near one is new to him, or answers late.
-            roles = await call.roles_of(node, "otto")
-            gravest = next((role for role in (MEDIA, HOME) if role in roles), OWNER)
-            expected = OUTCOMES[(OWNER, HOME, MEDIA), DRAIN]._replace(palaver=OUTCOMES[(gravest,), DRAIN].palaver)
             await call.fail(node, DRAIN)
-            await call.assert_outcomes(expected)
+            await call.assert_outcomes(OUTCOMES[(OWNER, HOME, MEDIA), DRAIN])
             await call.bring_back(node)
