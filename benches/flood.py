@@ -46,6 +46,8 @@ def round_trips(prober: ProductionNode, link: socket.socket, seconds: float) -> 
     found: list[float] = []
     end = time.monotonic() + seconds
     asked: float | None = None
+    poller = select.poll()
+    poller.register(link, select.POLLIN)
     while (now := time.monotonic()) < end:
         due = prober.heartbeat() or end
         for address, payload, stream in prober.send_gossip():
@@ -53,7 +55,7 @@ def round_trips(prober: ProductionNode, link: socket.socket, seconds: float) -> 
                 host, _, port = address.rpartition(":")
                 asked = time.monotonic()
                 link.sendto(payload, (host, int(port)))
-        if not select.select([link], [], [], max(0.0, min(due, end) - now))[0]:
+        if not poller.poll(max(0.0, min(due, end) - now) * 1000):
             continue
         payload, source = link.recvfrom(65_536)
         if asked is not None:

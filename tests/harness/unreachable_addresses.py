@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import select
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+
+from harness.waiting import is_writable
 
 
 def _reserve_port() -> int:
@@ -46,7 +47,7 @@ def silent_address() -> Iterator[str]:
             guest = stack.enter_context(socket.socket())
             guest.setblocking(False)
             guest.connect_ex(server.getsockname())
-            if not select.select([], [guest], [], 0.1)[1]:
+            if not is_writable(guest, within=0.1):
                 break
         yield _url(server)
 

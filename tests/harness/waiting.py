@@ -1,4 +1,4 @@
-"""The timeout of all tests and benchmarks, and the function that waits for a condition.
+"""The timeout of all tests and benchmarks, and the functions that wait for a condition or a file.
 
 A timeout only guards against hanging, so one generous value serves everywhere. On a slow machine, or under a profiler, the
 environment variable `TEST_TIMEOUT_FACTOR` multiplies the value. A test that must finish before a timer of the product keeps a
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
+import select
 import time
 from collections.abc import Callable
 from typing import Any
@@ -67,6 +68,25 @@ def poll_until(
             raise _timeout_error(condition, what, seconds)
         time.sleep(_growing_pause(waited, *REQUEST_PAUSES) if pause is None else pause)
     return result
+
+
+def is_readable(*files: Any, within: float = TIMEOUT_SECONDS) -> bool:
+    """Wait up to `within` seconds, and return whether any of the files or descriptors can be read."""
+    return _is_ready(files, select.POLLIN, within)
+
+
+def is_writable(*files: Any, within: float = TIMEOUT_SECONDS) -> bool:
+    """Wait up to `within` seconds, and return whether any of the files or descriptors can be written."""
+    return _is_ready(files, select.POLLOUT, within)
+
+
+def _is_ready(files: tuple[Any, ...], event: int, seconds: float) -> bool:
+    poller = select.poll()
+    for file in files:
+        poller.register(file, event)
+    ready = poller.poll(seconds * 1000)
+    assert not any(events & select.POLLNVAL for _, events in ready), f"one of these files is closed: {files}"
+    return bool(ready)
 
 
 def _growing_pause(waited: float, shortest: float, longest: float) -> float:

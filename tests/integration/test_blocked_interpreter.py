@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import select
 import subprocess
 import sys
 import time
@@ -11,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import poll_until
+from harness.waiting import is_readable, poll_until
 from palaver.core import ClusterDriver, KeyManager, Suspected, ViewChanged
 
 BLOCKED = 10
@@ -31,7 +30,7 @@ def await_(descriptors: list[int], condition: Callable[[], bool], look: Callable
     def holds() -> bool:
         if condition():
             return True
-        select.select(descriptors, [], [], 0.1)
+        is_readable(*descriptors, within=0.1)
         look()
         return False
 
@@ -75,7 +74,7 @@ def test_node_with_a_blocked_python_interpreter_is_not_suspected_by_other_cluste
             assert process.stdout.readline() == "blocked\n"
             began = time.monotonic()
             out = process.stdout.fileno()
-            await_([*fds, out], lambda: bool(select.select([out], [], [], 0)[0]), look)
+            await_([*fds, out], lambda: is_readable(out, within=0), look)
             stood_still = time.monotonic() - began
             free, incarnation, *told = process.stdout.readline().split()
             look()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import select
 import socket
 import time
 from contextlib import ExitStack
@@ -14,7 +13,7 @@ from harness.coturn import free_port
 from harness.node import running_node
 from harness.operator import ask
 from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.waiting import TIMEOUT_SECONDS, is_readable, wait_until
 from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager
@@ -58,7 +57,7 @@ def test_dual_stack_node_joins_ipv4_members() -> None:
         end = time.monotonic() + 20
         while len(wide.members()) < 2 or len(four.members()) < 2:
             assert time.monotonic() < end
-            select.select([wide.fd, four.fd], [], [], 0.1)
+            is_readable(wide.fd, four.fd, within=0.1)
             wide.drain()
             four.drain()
         assert {each.address for each in wide.members()} == {wide.advertised, four.address}

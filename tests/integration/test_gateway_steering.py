@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import select
 import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -16,7 +15,7 @@ import msgspec
 import pytest
 
 from harness.clock import Clock
-from harness.waiting import wait_until
+from harness.waiting import is_readable, wait_until
 from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
 from palaver.node.worker_handoff import MAX_CLIENTS_PER_TURN, WorkerHandoff
@@ -147,7 +146,7 @@ async def test_announcement_is_repeated_until_it_fits_into_the_inbox_of_a_stalle
             while True:  # outdated announcements
                 first._inboxes[2].send(msgspec.msgpack.encode(["Hello", 1, NodeIncarnation("first", 0), True]))
         first.announce()
-        while select.select([second._inboxes[2]], [], [], 0)[0]:
+        while is_readable(second._inboxes[2], within=0):
             second._read()
         assert not second.is_sibling(FIRST)
         await wait_until(lambda: second.is_sibling(FIRST))

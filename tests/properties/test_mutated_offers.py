@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_address
 from itertools import count
-from select import select
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from harness.offers import data_channel, media, offer
+from harness.waiting import is_readable
 from palaver.media._engine import Engine, EngineRestarted, RequestCompleted, RequestRefused
 from palaver.media.native import CODECS
 from palaver.sdp import NegotiatedSections, Offer, SdpError
@@ -67,7 +67,7 @@ def answered(engine: Engine, text: str) -> bool:
     engine.answer(number, number, text)
     try:
         while True:
-            assert select([engine], [], [], 30)[0], "it answers"
+            assert is_readable(engine, within=30), "it answers"
             for event in engine.events():
                 assert not isinstance(event, EngineRestarted), event.reason
                 if isinstance(event, RequestCompleted) and event.request == number:

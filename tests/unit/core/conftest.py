@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import select
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
 
 import pytest
 
-from harness.waiting import poll_until
+from harness.waiting import is_readable, poll_until
 from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
 T = TypeVar("T")
@@ -33,7 +32,7 @@ class Node:
         def holds() -> bool:
             if condition():
                 return True
-            select.select([self.driver.fd], [], [], 0.1)
+            is_readable(self.driver.fd, within=0.1)
             self.told += self.driver.drain()
             return False
 

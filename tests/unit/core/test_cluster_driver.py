@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import select
 import socket
 import struct
 import threading
@@ -15,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, is_readable
 from palaver.core import (
     Alone,
     ArgumentError,
@@ -283,7 +282,7 @@ def test_closing_the_gossip_driver_closes_an_inter_node_link_that_was_never_acce
     first = node().start()
     first.driver.take_links()
     with knocking(first) as connection:
-        select.select([first.driver.fd], [], [], TIMEOUT_SECONDS)
+        is_readable(first.driver.fd)
         first.driver.close()
         first.driver = ClusterDriver(first.keys)
         with pytest.raises(ConnectionResetError):

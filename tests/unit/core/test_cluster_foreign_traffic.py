@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import random
-import select
 import socket
 from collections.abc import Iterator
 
+from harness.waiting import is_readable
 from palaver.core import IdentityConflict, KeyManager
 
 from .conftest import Make
@@ -34,7 +34,7 @@ def test_invalid_gossip_datagrams_are_counted_and_not_answered(node: Make) -> No
             stranger.sendto(bytes_, (host, int(port)))
             one.await_(lambda sent=sent: driver.counters()["refused"] - before["refused"] == sent)
         assert driver.counters()["sent"] == before["sent"]
-        assert select.select([stranger], [], [], 0)[0] == []
+        assert not is_readable(stranger, within=0)
     assert (driver.root(), len(driver.members())) == (root, 1)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import multiprocessing
 import os
-import select
 import signal
 import socket
 from collections.abc import Callable, Iterator
@@ -13,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, is_readable
 from palaver.core import (
     BroadcastReceived,
     ClusterDriver,
@@ -119,12 +118,12 @@ def test_gossip_driver_raises_a_fork_error_in_a_child_process_and_the_parent_kee
         refusal = "StoppedError: the node was started before a fork"
         return [name for name in sorted(names) if not outcome(lambda: use(name)).startswith(refusal)]  # noqa: B023
 
-    assert select.select([driver.fd], [], [], TIMEOUT_SECONDS)[0]
+    assert is_readable(driver.fd)
     with forked(harmless_names) as run:
         assert run() == repr(["address", "advertised", "close", "node_id"])
     events: list[object] = []
     while Joined() not in events:
-        assert select.select([driver.fd], [], [], TIMEOUT_SECONDS)[0]
+        assert is_readable(driver.fd)
         events += driver.drain()
 
 
@@ -147,7 +146,7 @@ def test_forked_child_can_drop_the_inherited_gossip_driver_and_join_with_its_own
         with ClusterDriver(KeyManager()) as driver:
             driver.start("127.0.0.1:0", seeds=[seed])
             while Joined() not in driver.drain():
-                select.select([driver.fd], [], [])
+                assert is_readable(driver.fd)
             return len(driver.members())
 
     with forked(join) as run:
