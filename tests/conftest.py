@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import pytest_timeout
 import structlog
+from aiohttp import web_app
 from hypothesis import HealthCheck, settings
 
 from harness.failing_disk import FailingDisk, build_failing_disk
@@ -68,6 +69,8 @@ def frozen_heap() -> None:
 
     Otherwise each full collection traverses millions of objects, which takes seconds.
     """
+    # This cache refers to the last 1024 request handlers, which keep stopped nodes and their descriptors alive.
+    web_app._cached_build_middleware.cache_clear()
     gc.collect()
     gc.freeze()
 
