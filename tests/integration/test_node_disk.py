@@ -7,9 +7,10 @@ import contextlib
 import os
 import resource
 import signal
+import sqlite3
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -23,6 +24,16 @@ from palaver.client import Client, connect
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
 from palaver.signaling.bans import BanRecord
+from palaver.webhooks.journal import Journal
+
+UNDECODABLE_SCHEMA = (
+    "CREATE TABLE t (a); PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = 'CREATE ' || CAST(x'ff' AS TEXT)"
+)
+"""Statements that damage a database so that the error message of SQLite is not valid UTF-8."""
+
+
+def open_journal(path: Path) -> Journal:
+    return Journal(path, urls=[], keep=1)
 
 
 @asynccontextmanager
@@ -172,8 +183,6 @@ def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path)
 
 
 def test_ban_database_of_an_earlier_version_is_migrated(tmp_path: Path) -> None:
-    import sqlite3
-
     import msgspec
 
     path = tmp_path / "rulings.sqlite"
@@ -200,3 +209,24 @@ async def test_corrupt_ban_database_is_reported_in_one_sentence_at_startup(tmp_p
     ):
         pass
     assert "Traceback" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("store", "damage"),
+    [
+        (SqliteBanStorage, "PRAGMA user_version = 99"),
+        (SqliteBanStorage, "CREATE TABLE t (a); PRAGMA writable_schema = ON; DELETE FROM sqlite_master"),
+        (SqliteBanStorage, UNDECODABLE_SCHEMA),
+        (open_journal, "CREATE TABLE pending (a)"),
+        (open_journal, UNDECODABLE_SCHEMA),
+    ],
+    ids=["bans: version", "bans: orphaned page", "bans: schema", "events: columns", "events: schema"],
+)
+def test_refused_database_is_closed(tmp_path: Path, store: Callable[[Path], object], damage: str) -> None:
+    path = tmp_path / "damaged.sqlite"
+    with contextlib.closing(sqlite3.connect(path)) as database:
+        database.executescript(damage)
+    with pytest.raises(StartError) as refusal:
+        store(path)
+    assert str(path) in str(refusal.value)
+    assert path.resolve() not in {link.resolve() for link in Path("/proc/self/fd").iterdir()}

@@ -23,7 +23,7 @@ import msgspec
 from palaver.errors import StartError
 from palaver.signaling.bans import BanRecord
 from palaver.signaling.replicated_store import VersionedEntry
-from palaver.storage.database import LOCKED_SECONDS, open_database
+from palaver.storage.database import LOCKED_SECONDS, closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
@@ -61,9 +61,10 @@ class SqliteDatabase:
         self._next_probe = 0.0
         with self.reading():
             self.database = open_database(path)
+        with closing_on_error(self.database), self.reading():
             (state,) = self.database.execute("PRAGMA integrity_check(1)").fetchone()
-        if state != "ok":
-            raise self.damage_error(str(state))
+            if state != "ok":
+                raise self.damage_error(str(state))
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
@@ -139,7 +140,7 @@ class SqliteBanStorage(SqliteDatabase):
         """
         super().__init__(path)
         self._last_read = self._data_version = 0
-        with self.reading():
+        with closing_on_error(self.database), self.reading():
             self._create_tables()
             self.entries = SqliteRoomSetupStore(self)
             """Store of prepared rooms and invitations, in the same file."""

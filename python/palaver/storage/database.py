@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +32,9 @@ def open_database(path: Path | None, *, one_thread: bool = True) -> sqlite3.Conn
         database.execute("PRAGMA synchronous=FULL")
         # This query makes SQLite parse all table definitions, so a file that needs a newer SQLite fails here.
         database.execute("SELECT count(*) FROM sqlite_master").fetchone()
+    except UnicodeDecodeError as error:  # the message of SQLite quotes a damaged table definition
+        database.close()
+        raise sqlite3.DatabaseError(error.object.decode(errors="replace")) from error
     except sqlite3.Error as error:
         database.close()
         if 'near "STRICT": syntax error' not in str(error):
@@ -39,3 +44,13 @@ def open_database(path: Path | None, *, one_thread: bool = True) -> sqlite3.Conn
             f"{sqlite3.sqlite_version}: run palaver with a Python that has a newer one"
         ) from error
     return database
+
+
+@contextmanager
+def closing_on_error(database: sqlite3.Connection) -> Iterator[None]:
+    """Close the database if the block raises, because the caller of a failed constructor has no object to close."""
+    try:
+        yield
+    except BaseException:
+        database.close()
+        raise

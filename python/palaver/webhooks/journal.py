@@ -20,7 +20,7 @@ import msgspec
 
 from palaver.errors import StartError
 from palaver.rooms.observer import RoomIncarnation
-from palaver.storage.database import open_database
+from palaver.storage.database import closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
 from palaver.webhooks.event_encoder import JournalRecord
 
@@ -76,10 +76,11 @@ class Journal:
         self._keep = keep
         try:
             self._database = open_database(path, one_thread=False)
-            self._database.executescript(SCHEMA)
-            stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
-            for url in stored_urls - set(self._urls):
-                self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
+            with closing_on_error(self._database):
+                self._database.executescript(SCHEMA)
+                stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
+                for url in stored_urls - set(self._urls):
+                    self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
         except (OSError, sqlite3.Error) as error:
             if isinstance(error, sqlite3.DatabaseError) and not isinstance(error, sqlite3.OperationalError):
                 raise StartError(
