@@ -7,12 +7,19 @@ import logging
 
 import pytest
 from aiohttp import ClientSession, WSMsgType, WSServerHandshakeError
-from livekit.protocol.models import DisconnectReason
-from livekit.protocol.rtc import LeaveRequest, Ping, SignalRequest, UpdateParticipantMetadata
+from livekit.protocol.models import ClientInfo, DisconnectReason
+from livekit.protocol.rtc import (
+    JoinRequest,
+    LeaveRequest,
+    Ping,
+    SignalRequest,
+    SignalResponse,
+    UpdateParticipantMetadata,
+)
 
 from harness.livekit.raw_client import joined, receive, send
 from harness.node import running_node
-from harness.scripted_calls import LiveKitCaller, scripted_call
+from harness.scripted_calls import LiveKitCaller, encode_join_request, first_livekit_offer, scripted_call
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import endpoint_url
 from palaver.client import connect
@@ -34,6 +41,47 @@ async def test_livekit_go_sdk_is_told_to_wait_only_for_the_connection_that_the_n
     async with running_node(doors=LIVEKIT) as node, joined(node, node.token("gus", "r"), "/rtc?sdk=go") as gus:
         assert (await receive(gus, "join")).join.subscriber_primary
         assert "m=application" in (await receive(gus, "offer")).offer.sdp
+
+
+def path_with_offer(sdk: ClientInfo.SDK) -> str:
+    request = JoinRequest(client_info={"sdk": sdk}, publisher_offer={"type": "offer", "sdp": first_livekit_offer()})
+    return f"/rtc?join_request={encode_join_request(request)}"
+
+
+async def test_offer_in_the_join_request_of_the_livekit_go_sdk_is_answered_after_its_first_candidate(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def announces_ben(message: SignalResponse) -> bool:
+        return any(other.identity == "ben" for other in message.update.participants)
+
+    monkeypatch.setattr(participant, "CANDIDATE_SECONDS", 3600)
+    async with (
+        running_node(doors=LIVEKIT) as node,
+        joined(node, node.token("gus", "r"), path_with_offer(ClientInfo.GO)) as gus,
+    ):
+        await send(gus, ping=1)
+        for identity in ("ann", "ben"):  # the later offers of other SDKs are answered meanwhile
+            async with joined(node, node.token(identity, "r"), path_with_offer(ClientInfo.JS)) as client:
+                await receive(client, "answer")
+        while not announces_ben(message := SignalResponse.FromString(await gus.receive_bytes(timeout=TIMEOUT_SECONDS))):
+            assert not message.HasField("answer")
+        await send(gus, trickle={"candidateInit": "{}"})
+        await receive(gus, "answer")
+        await receive(gus, "pong")
+
+
+async def test_livekit_go_sdk_without_candidates_gets_its_answer_and_loses_no_request(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(participant, "CANDIDATE_SECONDS", 0.01)
+    async with (
+        running_node(doors=LIVEKIT) as node,
+        joined(node, node.token("gus", "r"), path_with_offer(ClientInfo.GO)) as gus,
+    ):
+        await receive(gus, "answer")
+        for timestamp in (1, 2):
+            await send(gus, ping_req={"timestamp": timestamp})
+            assert (await receive(gus, "pong_resp")).pong_resp.last_ping_timestamp == timestamp
 
 
 async def test_livekit_client_subscribes_to_all_tracks_of_one_offer_with_one_request(

@@ -74,6 +74,8 @@ AGENT_STORE: Final = "palaver.state"
 LEAVE_SECONDS: Final = 0.5
 """Delay between the failure of a client's transport and the request to rejoin, in seconds. A client that is leaving
 sends `leave` within this time."""
+CANDIDATE_SECONDS: Final = 2.0
+"""Longest wait for the first ICE candidate of the Go SDK, in seconds. The SDK gives up its join after 5 s."""
 RECOUNT_SECONDS: Final = 1.0
 """Delay before a client is told new numbers of participants and publishers, in seconds, so that many joins share one message."""
 COUNTED: Final = (events.PeerJoined, events.PeerLeft, events.ProducerAdded, events.ProducerClosed)
@@ -404,6 +406,9 @@ class LiveKitParticipant(ClientEventListener):
         for track in request.add_track_requests:
             await self._handle("add_track", track)
         if request.publisher_offer.sdp:
+            if request.client_info.sdk == ClientInfo.GO and not request.reconnect:
+                # This SDK drops an answer that arrives before it has applied its own offer. Candidates follow that step.
+                await self._socket.wait_for("trickle", CANDIDATE_SECONDS)
             await self._handle("offer", request.publisher_offer)
         while (message := await self._socket.receive()) is not None:
             kind = message.WhichOneof("message") or ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from google.protobuf.message import Message
@@ -23,6 +24,8 @@ SILENT_SECONDS: Final = 15
 """Time after which a client that has received no pong considers the node lost, in seconds."""
 CLOSE_SECONDS: Final = 1.0
 """Time that a client has to close its WebSocket after a request to resume, in seconds."""
+MAX_READ_AHEAD: Final = 16
+"""Maximum number of requests that `wait_for` keeps in memory."""
 WITH_SDP: Final = ("offer", "answer", "sync_state")
 """Request types that contain the SDP of a connection."""
 
@@ -40,6 +43,7 @@ class SignalSocket:
         self._is_finished = False
         self._size_factor = 1
         self._ponged = asyncio.Event()
+        self._read_ahead: list[asyncio.Task[SignalRequest | None]] = []
 
     def open(self, on_pong: Callable[[], None]) -> None:
         """Accept the WebSocket, and send the messages queued so far. Raise ConnectionError if the client has gone."""
@@ -79,7 +83,20 @@ class SignalSocket:
 
     async def receive(self) -> SignalRequest | None:
         """Return the next request, or None after the WebSocket was closed."""
+        if self._read_ahead:
+            return await self._read_ahead.pop(0)
         return await receive_message(self._request, SignalRequest)
+
+    async def wait_for(self, kind: str, seconds: float) -> None:
+        """Wait up to `seconds` for a request of a kind. `receive` still returns every request, in order. Call this only once."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                for _ in range(MAX_READ_AHEAD):
+                    reading = asyncio.create_task(receive_message(self._request, SignalRequest), name="LiveKit request")
+                    self._read_ahead.append(reading)
+                    request = await asyncio.shield(reading)  # a cancelled read could lose its request
+                    if request is None or request.WhichOneof("message") == kind:
+                        return
 
     def finish(self) -> None:
         """Close the socket after the queued messages, without waiting. `receive` then returns None."""
