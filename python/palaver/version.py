@@ -39,6 +39,20 @@ def build() -> str:
     return sha256("\n".join(ours).encode()).hexdigest()[:8] if ours else ""
 
 
+def debug_build_warning() -> str | None:
+    """Return a warning if this process has loaded a debug build of a native library; otherwise None."""
+    import sys
+
+    libraries = {"native core": "palaver.core._native", "media engine": "palaver.media._engine"}
+    debug = [name for name, module in libraries.items() if getattr(sys.modules.get(module), "IS_DEBUG_BUILD", False)]
+    if not debug:
+        return None
+    return (
+        f"this node runs a debug build of the {' and the '.join(debug)}, which is slower and meant for tests; "
+        "run `make setup` for the release build, and restart the node"
+    )
+
+
 def _source_tree_version() -> str | None:
     """Return the version in pyproject.toml. The installed metadata is only updated by `make setup`."""
     import tomllib

@@ -20,6 +20,8 @@ from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.protocol.types import Role
 from palaver.signaling.tokens import mint
 
+DEBUG_BUILD = "this node runs a debug build"
+
 
 class NodeProcess:
     """Process of a node that has announced its addresses. Use as a context manager, which ends the process."""
@@ -97,8 +99,11 @@ class NodeProcess:
 
     @property
     def logs(self) -> list[dict[str, Any]]:
-        """Log entries so far, if the log is kept in memory and has the format JSON."""
-        return [json.loads(line) for line in self._lines if line.startswith("{")]
+        """Log entries so far, if the log is kept in memory and has the format JSON.
+
+        The warning about a debug build is left out, because every node of the tests logs it.
+        """
+        return [json.loads(line) for line in self._lines if line.startswith("{") and DEBUG_BUILD not in line]
 
     def logged(self, event: str) -> list[dict[str, Any]]:
         """Return the log entries whose event starts with this text."""

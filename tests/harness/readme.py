@@ -15,7 +15,9 @@ from harness.command import clean_environ
 from harness.manual import ROOT, code_blocks
 
 FREE_PORTS = {f"PALAVER_{group}__PORT": "0" for group in ("GATEWAY", "HTTP", "CLUSTER", "MEDIA")}
-WITHOUT_BUILDS = " ".join(f"--old-file=.venv/.{stamp}" for stamp in ("node", "tools", "release", "npm")) + " INSTALL=:"
+WITHOUT_BUILDS = (
+    " ".join(f"--old-file=.venv/.{stamp}" for stamp in ("node", "whole", "tools", "release", "npm")) + " INSTALL=:"
+)
 """Arguments with which make uses the existing build. A new build would replace the libraries of the running tests."""
 
 

@@ -6,8 +6,9 @@ import asyncio
 import re
 from pathlib import Path
 
-from harness.manual import code_blocks
+from harness.manual import ROOT, code_blocks
 from harness.media import LOOPBACK
+from harness.process import NodeProcess, dev_command
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.video_measurements import send_video
 from harness.waiting import wait_until
@@ -44,8 +45,9 @@ async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_kill
 async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_with_the_exported_key(
     tmp_path: Path,
 ) -> None:
-    *preparations, serve = commands("Deploy a node")
+    setup, *preparations, serve = commands("Deploy a node")
     with terminal(tmp_path / "state", tmp_path) as shell:
+        shell.run(f"{setup} --directory {ROOT} {WITHOUT_BUILDS}")
         for command in preparations:
             shell.run(command)
         with (tmp_path / "palaver.toml").open("a") as settings:  # readers append the settings of other pages
@@ -55,6 +57,14 @@ async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_wit
         (url,) = re.findall(r"ws://[\w.:]+/v1", shell.read_until("ws://"))
         async with connect(url, make_token("prod", secret, "ada", room="garden")) as ada:
             assert (await ada.join("garden")).you.identity == "ada"
+
+
+def test_node_that_runs_the_debug_build_of_the_tests_says_so(tmp_path: Path) -> None:
+    with NodeProcess(dev_command(tmp_path)) as node:
+        node.process.terminate()
+        _, log = node.ended()
+    warning = r"runs a debug build of the native core.* run `make setup`"
+    assert re.search(warning, log), "`make tools` installs the libraries that the tests need"
 
 
 def test_make_test_runs_only_the_tests_named_in_the_args_variable(tmp_path: Path) -> None:

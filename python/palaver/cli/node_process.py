@@ -17,7 +17,7 @@ from palaver.cli.local_node import store_connection_info
 from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
 from palaver.net.platform import raise_file_limit
-from palaver.version import installed_twice
+from palaver.version import debug_build_warning, installed_twice
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -86,6 +86,8 @@ def run_node(
                 await node.start(listeners)
             except OSError as error:
                 raise StartError(f"the node cannot start: {error.strerror or error}") from error
+            if (debug_warning := debug_build_warning()) is not None:  # the start has loaded the media engine
+                logging.getLogger("palaver").warning("%s", debug_warning)
 
             def stop(urgency: int) -> None:
                 notifier.stopping()

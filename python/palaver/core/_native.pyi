@@ -44,6 +44,7 @@ from palaver.core.node_views import NodeMembership, NodeMetrics
 from palaver.core.types import MediaKind, Members, Priority, Row, Status
 
 __all__ = [
+    "IS_DEBUG_BUILD",
     "Beat",
     "BroadcastBuffer",
     "ClientProxy",
@@ -112,6 +113,9 @@ __all__ = [
 
 _T = TypeVar("_T")
 _L = TypeVar("_L", bound="RoomEventListener")
+
+IS_DEBUG_BUILD: Final[bool]
+"""Whether this library was built for the tests: with assertions, and with few optimizations."""
 
 @final
 class NodeMetadata:

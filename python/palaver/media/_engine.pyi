@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Final, Literal, final
 
 __all__ = [
+    "IS_DEBUG_BUILD",
     "ChannelBroken",
     "ChannelChanged",
     "Engine",
@@ -29,6 +30,9 @@ __all__ = [
     "SpeakersChanged",
     "StateChanged",
 ]
+
+IS_DEBUG_BUILD: Final[bool]
+"""Whether this library was built for the tests: with assertions, and with few optimizations."""
 
 @final
 class RequestCompleted:

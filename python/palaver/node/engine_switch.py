@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
 from palaver.errors import StartError
 from palaver.protocol.errors import ProtocolError
+from palaver.version import debug_build_warning
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
@@ -88,6 +89,8 @@ class EngineSwitch:
             return
         self._build = None
         log.warning("the native media engine is built, and this node now uses it; running calls reconnect their media")
+        if (warning := debug_build_warning()) is not None:  # `make test` may have finished its engine first
+            log.warning("%s", warning)
         # Closing starts in this turn of the event loop, so that no report of the previous engine can affect a new connection.
         await previous.close()
 

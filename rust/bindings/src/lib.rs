@@ -80,6 +80,9 @@ mod _native {
     #[pymodule_export]
     use crate::tools::{LoadRun, simulate, simulation_scenarios};
 
+    #[pymodule_export]
+    const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
+
     #[pymodule_init]
     fn init(_module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
         #[cfg(feature = "media")]

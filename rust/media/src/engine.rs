@@ -20,6 +20,7 @@ use crate::{event_classes, sockets};
 /// Initialize the Python module.
 #[pymodule]
 pub fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("IS_DEBUG_BUILD", cfg!(debug_assertions))?;
     module.add_class::<Engine>()?;
     event_classes::add_classes(module)
 }
