@@ -1,6 +1,7 @@
 """The headline figures of Palaver on this machine, each beside a baseline that needs no download.
 
     make bench                # some minutes; writes target/bench/report.md, with a chart
+    make bench ARGS=--all     # also fan-outs, workers, large rooms and small broadcasts, in twice the time
     make bench ARGS=--quick   # checks that everything runs, with next to no work
 
 A figure is the processor time that Palaver takes for one operation. It is measured by turns with its baseline, so that a slow or
@@ -54,6 +55,18 @@ NOTHING_ARRIVED: Final = "nothing arrived: other processes had all the processor
 C_RELAY: Final = "C epoll relay"
 BUSY_SHARE: Final = 0.1
 """Share of the processors that other processes may use while a machine counts as quiet."""
+NOTES: Final = {
+    "relay in C": "The relay in C reads only the receiver of a message, so its time is mostly that of the kernel. It checks no"
+    " tokens, limits or permissions.",
+    "relay on uvloop": "The relay on uvloop parses messages, and checks nothing either.",
+    "two workers": "Two workers share one core, so a ratio of 2 would mean that a second core adds nothing.",
+    "join of a room": "The join of a room includes leaving it, and both rooms list 50 participants.",
+    "broadcast": "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its"
+    " baseline writes the same messages to a buffered TLS stream for each reader, without an event loop, membership or repair.",
+    "set-up of a call": "The set-up of a call includes the joins, ICE, DTLS and all offers for microphones and cameras, but no"
+    " media.",
+}
+"""Notes below the table, by a text in the rows that they explain."""
 
 
 class WorkAmount(NamedTuple):
@@ -65,7 +78,7 @@ class WorkAmount(NamedTuple):
     """Duration of one measurement with WebSocket clients."""
     room_size: int = 1_000
     """Number of clients in the room that receives an event."""
-    python_runs: int = 7
+    python_runs: int = 5
     python_seconds: float = 0.3
     """Time limit of each benchmark in one run of pytest-benchmark."""
     receivers: int = 100
@@ -78,6 +91,8 @@ class WorkAmount(NamedTuple):
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
+    has_all_figures: bool = False
+    """Whether to measure more than the core and the operations in the table of the README."""
 
 
 QUICK: Final = WorkAmount(QUICK_EFFORT, 1.0, 3, 1, 0.01, 2, 1, 1.0, 1, 0.005, (60, 3), 0.3)
@@ -154,6 +169,8 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Headline
         Comparison(join, PLAIN, tls=True): ("join with a full TLS handshake", "without TLS"),
         Comparison(fanout, PLAIN, tls=True): ("fan-out with TLS, each receiver", "without TLS"),
     }
+    if not amount.has_all_figures:
+        figures = {row: names for row, names in figures.items() if row.work != fanout and row.rival in (C_RELAY, PLAIN)}
     missing = install_rivals({"gcc"})
     if missing:
         raise OSError(missing["gcc"])
@@ -234,7 +251,7 @@ def measure_core(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigur
 def measure_broadcasts(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
     """Compare five processes with `AsyncCluster` with five that send the same messages over plain TLS streams."""
     with broadcast_cluster(MEMBERS, AsyncMember) as ours, broadcast_cluster(MEMBERS, TlsMember) as theirs:
-        for label, size, messages, _ in SIZES:
+        for label, size, messages, _ in SIZES if amount.has_all_figures else SIZES[1:]:
             count = round(messages * amount.broadcast_share)
             pairs = [
                 CostPair(*(cluster.run(count, size=size).verified().delivery_cost for cluster in (ours, theirs)))
@@ -287,13 +304,13 @@ def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator
     """Measure all figures. Figures that this machine cannot measure before the time limit are skipped."""
     parts: dict[str, Callable[[WorkAmount, Skipped], Iterator[HeadlineFigure]]] = {
         "signaling": measure_signaling,
-        "workers": measure_workers,
-        "large room": measure_large_room,
         "core": measure_core,
         "broadcasts": measure_broadcasts,
         "media": partial(measure_media, callers),
         "calls": measure_call_setup,
     }
+    if amount.has_all_figures:
+        parts |= {"workers": measure_workers, "large room": measure_large_room}
     left = list(parts)
     try:
         for name, measure in parts.items():
@@ -345,15 +362,10 @@ def draw_chart(figures: list[HeadlineFigure], head: str, file: Path) -> None:
 def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, folder: Path) -> str:
     """Write the table and the chart, and return the table with its notes."""
     head = describe_origin("bench")
+    shown = " ".join(f"{figure.what} {figure.baseline}" for figure in figures)
     notes = [
-        "Figures are processor time, except for bytes. A ratio below 1 means that Palaver needs less than the baseline."
-        " The relay in C reads only the receiver of a message, so its time is mostly that of the kernel. The relay on"
-        " uvloop also parses messages. Neither relay checks tokens, limits or permissions.",
-        "Two workers share one core, so a ratio of 2 would mean that a second core adds nothing. The join of a room includes"
-        " leaving it, and both rooms list 50 participants.",
-        "A broadcast costs the time of its origin and of four readers in Python, which get all messages in order. Its baseline"
-        " writes the same messages to a buffered TLS stream for each reader, without an event loop, membership or repair.",
-        "The set-up of a call includes the joins, ICE, DTLS and all offers for microphones and cameras, but no media.",
+        "Figures are processor time, except for bytes. A ratio below 1 means that Palaver needs less than the baseline.",
+        *(note for subject, note in NOTES.items() if subject in shown),
     ]
     if foreign > BUSY_SHARE:
         notes.append(
@@ -376,13 +388,14 @@ def report(figures: list[HeadlineFigure], skipped: Skipped, foreign: float, fold
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--all", action="store_true", help="also measure fan-outs, workers, large rooms and more")
     parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     parser.add_argument("--folder", type=Path, default=REPORT, help="directory for the table and the chart")
     parser.add_argument(
         "--callers", type=Path, default=CALLERS, help="path of the program that runs the WebRTC clients"
     )
     chosen = parser.parse_args()
-    amount = QUICK if chosen.quick else WorkAmount()
+    amount = (QUICK if chosen.quick else WorkAmount())._replace(has_all_figures=chosen.all)
     raise_file_limit(2 * amount.room_size + 4 * amount.receivers)
     os.sched_setaffinity(0, {LOAD_CORE})
     began, busy, skipped = time.monotonic(), busy_seconds(), Skipped()

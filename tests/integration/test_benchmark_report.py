@@ -25,10 +25,6 @@ FIGURES = (
     "relay",
     "join",
     "fan-out",
-    "join",
-    "relay",
-    "join",
-    "join",
     "merge",
     "insertion",
     "selection",
@@ -40,13 +36,19 @@ FIGURES = (
     "media",
     "set-up",
     "set-up",
+    "join",
+    "relay",
+    "join",
+    "join",
 )
 
 
 def test_benchmark_report_has_every_headline_figure_in_its_table_and_its_chart(tmp_path: Path) -> None:
     (make_bench,) = commands("Run the benchmarks")
     with terminal(tmp_path / "state") as shell:
-        output = shell.run(f"{make_bench} {WITHOUT_BUILDS} ARGS='--quick --folder {tmp_path} --callers {CALLERS}'")
+        output = shell.run(
+            f"{make_bench} {WITHOUT_BUILDS} ARGS='--all --quick --folder {tmp_path} --callers {CALLERS}'"
+        )
     text = (tmp_path / "report.md").read_text("utf-8")
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
     assert [row[0].split()[0] for row in rows] == list(FIGURES), output
