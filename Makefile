@@ -26,41 +26,36 @@ help: ## list the targets
 run: $(VENV)/.node ## install what a node needs, and start a development node
 	@$(BIN)/palaver dev $(ARGS)
 
-setup: $(VENV)/.whole ## install all parts of Palaver, with the command at .venv/bin/palaver
+setup: $(VENV)/.whole ## install the release build of Palaver, with the command at .venv/bin/palaver
 
 engine: $(VENV)/.node ## build the native media engine, which `make run` otherwise builds in the background
 	@$(INSTALL) --core engine
 
-tools: $(VENV)/.tools ## install Palaver and the tools for tests, checks and benchmarks
+tools: $(VENV)/.tools ## install a debug build of Palaver, and the tools for tests and checks
 
 INSTALL = $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "palaver needs Python 3.11 or newer: make PYTHON=python3.12 setup"; exit 1; }; \
 	$(PYTHON) tools/install.py $(VENV)
 # Options of install.py for the prerequisites that have changed: the packages of kind $(1), the native core of kind $(2).
 outdated = $(if $(filter $(PACKAGE_LISTS),$?),--packages $(1)) $(if $(filter-out $(PACKAGE_LISTS),$?),--core $(2))
 
+# All builds install their libraries at the same place. install.py removes the stamp .tools when it installs an optimized
+# library, and the other three stamps when it installs a debug library.
 $(VENV)/.node: pyproject.toml $(RUST_SOURCES)
-	@$(INSTALL) $(call outdated,node,$(if $(wildcard $(VENV)/.whole),quick,node))
+	@$(INSTALL) $(call outdated,node,$(if $(wildcard target/release/lib_native.*),whole,node))
 	@touch $@
 
 $(VENV)/.whole: pyproject.toml $(RUST_SOURCES)
 	@$(INSTALL) $(call outdated,node,whole)
 	@touch $(VENV)/.node $@
 
-$(VENV)/.tools: $(PACKAGE_LISTS) $(RUST_SOURCES)
-	@$(INSTALL) $(call outdated,tools,tested)
+$(VENV)/.release: $(PACKAGE_LISTS) $(RUST_SOURCES) # also the packages and the media clients of the benchmarks
+	@$(PYTHON) benches/durations.py $(MAKECMDGOALS)
+	@$(INSTALL) $(call outdated,tools,callers)
 	@touch $(VENV)/.node $(VENV)/.whole $@
 
-# Tests and benchmarks load their libraries from the same place. Whenever install.py replaces a library, it removes the stamps
-# .tools, .release and .release-core, so that only those of the installed profile exist.
-$(VENV)/.release: $(PACKAGE_LISTS) $(RUST_SOURCES) # the fully optimized core, media engine and media clients
-	@$(PYTHON) benches/durations.py callers $(MAKECMDGOALS)
-	@$(INSTALL) $(call outdated,tools,callers)
-	@touch $(VENV)/.node $(VENV)/.whole $(VENV)/.release-core $@
-
-$(VENV)/.release-core: $(PACKAGE_LISTS) $(RUST_SOURCES) # the fully optimized core alone, for benchmarks without media
-	@$(PYTHON) benches/durations.py release $(MAKECMDGOALS)
-	@$(INSTALL) $(call outdated,tools,release)
-	@touch $(VENV)/.node $@
+$(VENV)/.tools: $(PACKAGE_LISTS) $(RUST_SOURCES)
+	@$(INSTALL) $(call outdated,tools,tested)
+	@touch $@
 
 $(VENV)/.wheel: pyproject.toml # only the packages that build a wheel
 	@$(INSTALL) --packages wheel
@@ -165,10 +160,10 @@ PAGE_BENCHES := gateway people rooms claims media small-calls networks regions c
 bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
-bench-signaling: $(VENV)/.release-core ## measure the cost of each signaling message and of its steps (pytest-benchmark)
+bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
 
-bench-gateway: $(VENV)/.release-core ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
+bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/internals/benchmarks.md
@@ -183,19 +178,19 @@ bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, 
 bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
 
-bench-broadcasts: $(VENV)/.release-core ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md
+bench-broadcasts: $(VENV)/.release ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)
 
-bench-cluster: $(VENV)/.release-core ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md
+bench-cluster: $(VENV)/.release ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md
 	$(MEASURE) $(BIN)/python benches/compare_cluster.py $(ARGS)
 
-bench-rooms: $(VENV)/.release-core ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
+bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
 
-bench-claims: $(VENV)/.release-core ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/internals/benchmarks.md
+bench-claims: $(VENV)/.release ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/new_rooms.py $(ARGS)
 
-bench-people: $(VENV)/.release-core ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
+bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 
 bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/internals/benchmarks.md
@@ -207,13 +202,13 @@ bench-calls: $(VENV)/.release ## measure the cost of filling calls of 2, 4 and 2
 bench-livekit: $(VENV)/.release ## compare the cost of a join by LiveKit's protocol and by Palaver's; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/livekit_joins.py $(ARGS)
 
-bench-start: $(VENV)/.release-core ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/internals/benchmarks.md
+bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/first_start.py $(ARGS)
 
-bench-core: $(VENV)/.release-core ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/internals/benchmarks.md
+bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_core.py --write $(ARGS)
 
-sim: $(VENV)/.release-core ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
+sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
@@ -247,13 +242,13 @@ soak-mix: $(VENV)/.tools ## mix two hours of media whose clocks drift, and check
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
-upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=4f86923)
+upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=6966b8de)
 	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_rooms.py $(ARGS)
 
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)
 	@$(BIN)/python tests/autobahn/run.py $(CASES)
 
-client: $(VENV)/.node ## build the npm package and the pages and scripts that a node serves (needs npm)
+client: $(VENV)/.tools ## build the npm package and the pages and scripts that a node serves (needs npm)
 	$(BIN)/palaver schema --typescript > clients/js/src/protocol.ts
 	npm ci --silent --prefix clients/js
 	rm -rf clients/js/dist

@@ -1,6 +1,6 @@
 """Expected durations of the `make bench` targets and of their builds.
 
-    python benches/durations.py callers bench   # announces `make bench` with the build of the kind `callers`
+    python benches/durations.py bench   # announces `make bench` with its build
 
 Make runs this program before anything is installed, so it needs only the standard library.
 """
@@ -25,7 +25,7 @@ class Duration(NamedTuple):
 
 
 DURATIONS: Final = {
-    "bench": Duration(5, 15),
+    "bench": Duration(3, 15),
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
     "bench-calls": Duration(2, 30),
@@ -47,30 +47,22 @@ PAGE_MINUTES: Final = sum(
     duration.usual for target, duration in DURATIONS.items() if target not in ("bench", "bench-signaling")
 )
 """Usual duration of `make bench-page`, in minutes."""
+FIRST_BUILD_MINUTES: Final = 8
+"""Duration of the release build on two cores."""
+LATER_BUILD_MINUTES: Final = 3
+"""Longest duration of the release build on two cores when str0m and AWS-LC are compiled already."""
 
 
-class Build(NamedTuple):
-    """Optimized build of tools/install.py, with its durations on two cores."""
-
-    last_file: str
-    """Name of a file in target/release that only exists after this build."""
-    first_minutes: float
-    later_minutes: float
-    """Longest duration after a change of the Rust sources, when all dependencies are compiled."""
-
-
-BUILDS: Final = {"release": Build("lib_native.so", 5, 2), "callers": Build("palaver-callers", 10, 6)}
-"""Builds by the name that the option `--core` of tools/install.py has for them."""
-
-
-def build_minutes(build: Build, root: Path) -> float:
-    """Return the expected duration of a build in the source tree `root`, which is 0 if cargo has nothing to do."""
-    built = root / "target/release" / build.last_file
-    if not built.exists():
-        return build.first_minutes
+def build_minutes(root: Path) -> float:
+    """Return the expected duration of the release build in the source tree `root`, which is 0 if cargo has little to do."""
+    folder = root / "target/release"
+    if not any(folder.glob("examples/lib_engine.*")):
+        return FIRST_BUILD_MINUTES
+    if not any(folder.glob("lib_native.*")):
+        return LATER_BUILD_MINUTES
     changed = max(source.stat().st_mtime for source in (root / "Cargo.lock", *(root / "rust").rglob("*.rs")))
-    newest = max(file.stat().st_mtime for file in built.parent.iterdir() if file.is_file())
-    return build.later_minutes if changed > newest else 0
+    newest = max(file.stat().st_mtime for file in (*folder.iterdir(), *folder.glob("examples/*")) if file.is_file())
+    return LATER_BUILD_MINUTES if changed > newest else 0
 
 
 def announcement(targets: Sequence[str], building: float) -> str:
@@ -86,5 +78,5 @@ def announcement(targets: Sequence[str], building: float) -> str:
 
 
 if __name__ == "__main__":
-    if text := announcement(sys.argv[2:], build_minutes(BUILDS[sys.argv[1]], ROOT)):
+    if text := announcement(sys.argv[1:], build_minutes(ROOT)):
         print(text, file=sys.stderr)

@@ -1,4 +1,4 @@
-"""The builds that the targets of make select: tests get debug libraries, and benchmarks optimized ones.
+"""The builds that the targets of make select: tests get debug libraries, and nodes and benchmarks optimized ones.
 
 The Makefile and the installer are the real ones. Scripts replace cargo, whose builds take minutes, and the Python of the
 environment.
@@ -11,32 +11,24 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
+
+from harness.program_import import import_program
 
 ROOT = Path(__file__).parent.parent
 CARGO = """#!/bin/sh
 [ "$1" = --version ] && exec echo cargo 1.999
 echo "$*" >> cargo.log
 folder="$5/$(echo "$3" | sed s/dev/debug/)"
-mkdir -p "$folder"
-echo "$3" > "$folder/lib_native.so"
-case "$*" in *palaver-media* | *--workspace*) echo "$3" > "$folder/lib_engine.so";; esac
+mkdir -p "$folder/examples"
+case "$*" in *--lib* | *--no-default-features*) echo "$3" > "$folder/lib_native.so";; esac
+case "$*" in *--examples*) echo "$3" > "$folder/examples/lib_engine.so";; esac
 case "$*" in *palaver-callers*) touch "$folder/palaver-callers";; esac
 """
 BENCH_TARGETS = re.findall(r"^(bench[a-z-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-WITH_MEDIA = {
-    "bench",
-    "bench-page",
-    "bench-agents",
-    "bench-calls",
-    "bench-livekit",
-    "bench-media",
-    "bench-networks",
-    "bench-regions",
-    "bench-small-calls",
-}
 
 
 class Clone:
@@ -56,8 +48,9 @@ class Clone:
             self._write(name, (ROOT / name).read_text())
         for name in ("rust/sfu/src/lib.rs", "python/palaver/core/__init__.py", "python/palaver/media/__init__.py"):
             self._write(name, "")
-        for name, script in {"bin/cargo": CARGO, ".venv/bin/python": "#!/bin/sh\n", ".venv/bin/pip": ""}.items():
-            self._write(name, script).chmod(0o755)
+        self._write("bin/cargo", CARGO).chmod(0o755)
+        for name in ("python", "pip", "palaver"):
+            self._write(f".venv/bin/{name}", "#!/bin/sh\n").chmod(0o755)
 
     def _write(self, name: str, text: str) -> Path:
         path = self.root / name
@@ -88,32 +81,62 @@ def clone(tmp_path: Path) -> Clone:
 
 
 @pytest.mark.parametrize("target", BENCH_TARGETS)
-def test_a_benchmark_in_a_new_clone_makes_one_optimized_build_of_what_it_needs(clone: Clone, target: str) -> None:
+def test_a_benchmark_in_a_new_clone_makes_one_release_build(clone: Clone, target: str) -> None:
     clone.make(target)
     assert clone.builds == ["release"]
-    assert clone.libraries == dict.fromkeys(("core", "media") if target in WITH_MEDIA else ("core",), "release")
-    assert (clone.root / "target/release/palaver-callers").exists() == (target in WITH_MEDIA)
+    assert clone.libraries == {"core": "release", "media": "release"}
+    assert (clone.root / "target/release/palaver-callers").exists()
 
 
-def test_tests_and_benchmarks_get_their_own_libraries_in_any_order(clone: Clone) -> None:
-    for target, core, media in (
-        ("tools", "dev", "dev"),
-        ("bench", "release", "release"),
-        ("tools", "dev", "dev"),
-        ("bench-core", "release", "dev"),
-        ("bench-livekit", "release", "release"),
-        ("engine", "release", "quick"),
-        ("bench", "release", "release"),
-        ("tools", "dev", "dev"),
+def test_tests_get_debug_libraries_and_all_other_targets_optimized_ones_in_any_order(clone: Clone) -> None:
+    debug, release = ({"core": profile, "media": profile} for profile in ("dev", "release"))
+    for step, (target, libraries) in enumerate(
+        (
+            ("tools", debug),
+            ("run", {"core": "first"}),  # the node builds the engine in the background
+            ("engine", {"core": "first", "media": "release"}),
+            ("tools", debug),
+            ("run", {"core": "first", "media": "release"}),
+            ("tools", debug),
+            ("setup", release),
+            ("tools", debug),
+            ("run", release),
+            ("tools", debug),
+            ("bench", release),
+            ("tools", debug),
+            ("cluster", release),
+        )
     ):
         clone.make(target)
-        assert clone.libraries == {"core": core, "media": media}, target
+        assert clone.libraries == libraries, f"step {step}: make {target}"
 
 
 def test_targets_after_a_benchmark_build_nothing_that_it_has_built(clone: Clone) -> None:
-    for target in ("bench", "bench", "bench-core", "bench-media", "setup"):
+    for target in ("bench", "bench", "bench-core", "bench-media", "setup", "run"):
         clone.make(target)
     assert clone.builds == ["release"]
+
+
+def dependency_features(*arguments: str) -> set[str]:
+    """Return name, version and features of each crate from a registry that cargo compiles for these packages."""
+    options = ("--edges", "normal,build", "--prefix", "none", "--format", "{p} {f}", "--no-dedupe")
+    command = ["cargo", "tree", "--quiet", "--offline", "--features", "pyo3/extension-module", *options, *arguments]
+    crates = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    return {crate for crate in crates if crate and not crate.startswith("palaver-")}
+
+
+def test_engine_setup_benchmarks_and_wheel_share_their_compiled_dependencies() -> None:
+    """Cargo compiles a crate once for each profile and set of features."""
+    builds = [build for kind, build in import_program("install").BUILDS.items() if kind not in ("node", "tested")]
+    assert {build.profile for build in builds} == {"release"}
+    maturin = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["maturin"]
+    wheel = dependency_features(
+        "--manifest-path", maturin["manifest-path"], "--features", ",".join(maturin["features"])
+    )
+    assert any(crate.startswith("str0m ") for crate in wheel)
+    for build in builds:
+        packages = [word for word in build.arguments if word not in ("--lib", "--bins", "--examples")]
+        assert dependency_features(*packages) == wheel, build
 
 
 def test_a_benchmark_first_announces_its_duration_with_the_build_that_it_needs(clone: Clone) -> None:

@@ -105,29 +105,6 @@ def test_a_failed_install_step_shows_its_output_without_the_progress_bar(tmp_pat
     assert step.doing == "1 of 2 parts, ring"
 
 
-def test_the_first_rust_core_build_removes_intermediate_files_and_later_builds_keep_them(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A script stands for cargo, whose build takes minutes."""
-    cargo = tmp_path / "bin/cargo"
-    cargo.parent.mkdir()
-    cargo.write_text('#!/bin/sh\nmkdir -p "$5/$3" && echo "$3" > "$5/$3/lib_native.so"\n')
-    cargo.chmod(0o755)
-    monkeypatch.setenv("PATH", str(cargo.parent), prepend=":")
-    monkeypatch.setattr(install, "ROOT", tmp_path)
-    monkeypatch.setattr(install, "CORE", tmp_path / "_native.abi3.so")
-    monkeypatch.setattr(install, "ENGINE", tmp_path / "_engine.abi3.so")
-    venv = tmp_path / ".venv"
-    venv.mkdir()
-    install.build_core(install.InstallationStep("native core", venv / "core.log"), venv, "quick")
-    assert install.CORE.read_text() == "quick\n"
-    assert not (venv / "target").exists()
-    assert not (tmp_path / "target").exists()
-    install.build_core(install.InstallationStep("native core", venv / "core.log"), venv, "release")
-    assert install.CORE.read_text() == "release\n"
-    assert (tmp_path / "target/release/lib_native.so").exists()
-
-
 def linked_crates(crate: Path) -> set[str]:
     """Return the folders in rust/ of a crate and of all its dependencies in this repository."""
     dependencies = tomllib.loads((crate / "Cargo.toml").read_text()).get("dependencies", {}).values()
@@ -142,16 +119,16 @@ def test_a_media_engine_older_than_its_source_is_detected_as_outdated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, crate: str
 ) -> None:
     monkeypatch.setattr(install, "ROOT", tmp_path)
-    monkeypatch.setattr(install, "ENGINE", tmp_path / "_engine.abi3.so")
     for place in ("Cargo.lock", f"rust/{crate}/src/lib.rs", "rust/media/Cargo.toml"):
         (tmp_path / place).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / place).touch()
-    assert not install.engine_is_old(), "there is none"
-    install.ENGINE.touch()
-    assert not install.engine_is_old()
-    later = install.ENGINE.stat().st_mtime + 1
+    engine = tmp_path / "lib_engine.so"
+    assert not install.is_current_engine(engine), "there is none"
+    engine.touch()
+    assert install.is_current_engine(engine)
+    later = engine.stat().st_mtime + 1
     os.utime(tmp_path / f"rust/{crate}/src/lib.rs", (later, later))
-    assert install.engine_is_old()
+    assert not install.is_current_engine(engine)
 
 
 @pytest.fixture

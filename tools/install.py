@@ -2,10 +2,9 @@
 
     python tools/install.py .venv --packages node --core node
 
-The native core compiles while pip downloads packages, and one line shows the progress of both. The first build deletes its
-intermediate files, because they are large and a user who only runs a node does not need them. Later builds are those of a
-developer, and keep the files in target/. The media engine takes several times as long to compile as the core, and the first
-node runs without the engine. A build of the engine alone reports its progress to running nodes, in engine.json.
+The native core compiles while pip downloads packages, and one line shows the progress of both. The media engine takes several
+times as long to compile as the core, so the first node runs without the engine. A build of the engine alone reports its progress
+to running nodes, in engine.json.
 """
 
 from __future__ import annotations
@@ -26,14 +25,17 @@ import zipfile
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 ROOT = Path(__file__).resolve().parent.parent
 CORE = ROOT / "python/palaver/core/_native.abi3.so"
 ENGINE = ROOT / "python/palaver/media/_engine.abi3.so"
 
-BINDINGS = ["--package", "palaver-bindings"]
-MEDIA = ["--package", "palaver-media"]
+RELEASE_PACKAGES = ("--package", "palaver-bindings", "--package", "palaver-media")
+"""Packages that every release build selects, even if it needs only one of their libraries.
+
+Cargo derives the features of dependencies from the selected packages, and compiles a dependency again if its features differ.
+"""
 ONE_BACKEND = """build.rustflags = ["--cfg", 'curve25519_dalek_backend="serial"']"""
 """Cargo option that selects the plain implementation of Curve25519.
 
@@ -43,30 +45,36 @@ IS_MACOS = sys.platform == "darwin"
 LIBRARY_SUFFIX = "dylib" if IS_MACOS else "so"
 LINKER_OPTIONS = ["--config", 'build.rustflags = ["-Clink-arg=-Wl,-undefined,dynamic_lookup"]'] if IS_MACOS else []
 """Cargo options that leave the symbols of Python undefined until a library is imported, as is the default on Linux."""
-CORE_BUILDS = {
-    "node": ("first", [*BINDINGS, "--no-default-features", "--config", ONE_BACKEND]),
-    "quick": ("quick", BINDINGS),
-    "whole": ("quick", [*BINDINGS, *MEDIA]),
-    "release": ("release", BINDINGS),
-    "tested": ("dev", ["--workspace", "--lib", "--bins", "--tests", "--examples"]),
-    "engine": ("quick", MEDIA),
-    # One command, because cargo would compile shared dependencies again for another selection of packages and their features.
-    "callers": ("release", [*BINDINGS, *MEDIA, "--package", "palaver-callers"]),
-}
-"""Profile in Cargo.toml and arguments of `cargo build`, by kind of core."""
-BOTH_LIBRARIES = {"_native": CORE, "_engine": ENGINE}
-LIBRARIES = {
-    "whole": BOTH_LIBRARIES,
-    "tested": BOTH_LIBRARIES,
-    "engine": {"_engine": ENGINE},
-    "callers": BOTH_LIBRARIES,
-}
-"""Libraries that a kind of core builds, with the paths where Python looks for them.
+OUTPUTS = {CORE: f"lib_native.{LIBRARY_SUFFIX}", ENGINE: f"examples/lib_engine.{LIBRARY_SUFFIX}"}
+"""File that cargo writes in the folder of a profile, by the path where Python looks for the library."""
 
-Kinds without an entry build the core alone.
-"""
-PROFILE_STAMPS = (".tools", ".release", ".release-core")
-"""Files in the environment by which make knows the profile of the installed libraries. Replacing a library invalidates them."""
+
+class Build(NamedTuple):
+    """Call of `cargo build`, and the libraries that are installed from its result."""
+
+    profile: str
+    arguments: tuple[str, ...]
+    libraries: tuple[Path, ...] = (CORE, ENGINE)
+
+    def output(self, library: Path) -> Path:
+        """Return the file in which cargo leaves a library."""
+        return ROOT / "target" / ("debug" if self.profile == "dev" else self.profile) / OUTPUTS[library]
+
+
+BUILDS = {
+    "node": Build(
+        "first", ("--package", "palaver-bindings", "--no-default-features", "--config", ONE_BACKEND), (CORE,)
+    ),
+    "engine": Build("release", (*RELEASE_PACKAGES, "--examples"), (ENGINE,)),
+    "whole": Build("release", (*RELEASE_PACKAGES, "--lib", "--examples")),
+    "callers": Build("release", (*RELEASE_PACKAGES, "--package", "palaver-callers", "--lib", "--bins", "--examples")),
+    "tested": Build("dev", ("--workspace", "--lib", "--bins", "--tests", "--examples")),
+}
+"""Builds by the name that the option `--core` has for them."""
+DEBUG_STAMPS = (".tools",)
+"""Files in the environment by which make knows that debug libraries are installed. An optimized build removes them."""
+OPTIMIZED_STAMPS = (".node", ".whole", ".release")
+"""Files in the environment by which make knows that optimized libraries are installed. A debug build removes them."""
 ENGINE_CRATES = ("datagrams", "fork", "media", "platform", "sfu")
 """Folders in rust/ whose code the media engine contains."""
 
@@ -167,37 +175,41 @@ class ProgressFile:
 
 
 def build_core(step: InstallationStep, venv: Path, kind: str, activity: ActivityParser = cargo_activity) -> None:
-    """Compile the native core and replace its library at once, so that a running node keeps the previous one.
+    """Compile native libraries and install them.
 
     The kind `node` has no load generator, no simulator and no native TLS. The kind `tested` has debug assertions, and also builds
     all programs that `cargo test` runs.
     """
-    profile, what = CORE_BUILDS[kind]
-    libraries = LIBRARIES.get(kind, {"_native": CORE})
-    is_first = not (ROOT / "target").exists() and not any(each.exists() for each in libraries.values())
-    keep = profile in ("dev", "release") or not is_first  # tests and benchmarks run programs in target/
-    target = ROOT / "target" if keep else venv / "target"
-    command: list[str | Path] = ["cargo", "build", "--profile", profile, "--target-dir", target]
-    command += ["--features", "pyo3/extension-module", *what, *LINKER_OPTIONS]
+    build = BUILDS[kind]
+    command: list[str | Path] = ["cargo", "build", "--profile", build.profile, "--target-dir", ROOT / "target"]
+    command += ["--features", "pyo3/extension-module", *build.arguments, *LINKER_OPTIONS]
     bar = {"CARGO_TERM_PROGRESS_WHEN": "always", "CARGO_TERM_PROGRESS_WIDTH": "100", "CARGO_TERM_COLOR": "never"}
     step.run(command, activity, PYO3_NO_PYTHON="1", **bar)
-    for stamp in PROFILE_STAMPS:
+    for stamp in OPTIMIZED_STAMPS if build.profile == "dev" else DEBUG_STAMPS:
         (venv / stamp).unlink(missing_ok=True)
-    for name, place in libraries.items():
-        fresh = place.with_suffix(".fresh")
-        shutil.copy(target / ("debug" if profile == "dev" else profile) / f"lib{name}.{LIBRARY_SUFFIX}", fresh)
-        fresh.replace(place)
-    if not keep:
-        shutil.rmtree(target)
-    if ENGINE not in libraries.values() and engine_is_old():
-        ENGINE.unlink()  # an old engine may not match the current Python code
+    for library in build.libraries:
+        install_library(build.output(library), library)
+    if (
+        ENGINE not in build.libraries
+    ):  # the installed engine may be a debug build, or may not match the current Python code
+        if is_current_engine(engine := BUILDS["engine"].output(ENGINE)):
+            install_library(engine, ENGINE)
+        else:
+            ENGINE.unlink(missing_ok=True)
     step.doing = "ready"
 
 
-def engine_is_old() -> bool:
-    """Return whether the sources of the media engine have changed since its build."""
+def install_library(built: Path, library: Path) -> None:
+    """Replace a library by renaming a copy, so that a running node keeps the previous file."""
+    fresh = library.with_suffix(f".{os.getpid()}.so")
+    shutil.copy(built, fresh)
+    fresh.replace(library)
+
+
+def is_current_engine(built: Path) -> bool:
+    """Return whether a build of the media engine exists, and is not older than its sources."""
     sources = [ROOT / "Cargo.lock", *(each for name in ENGINE_CRATES for each in (ROOT / "rust" / name).rglob("*"))]
-    return ENGINE.exists() and ENGINE.stat().st_mtime < max(each.stat().st_mtime for each in sources)
+    return built.exists() and built.stat().st_mtime >= max(each.stat().st_mtime for each in sources)
 
 
 def run_in_background(venv: Path) -> IO[str]:
@@ -310,7 +322,7 @@ def show(steps: list[InstallationStep], work: list[Future[None]]) -> None:
 
 def check_cargo(kind: str) -> None:
     """Raise Failed unless Rust is recent enough for this kind of core. An old cargo would only complain about the lock file."""
-    if ENGINE in LIBRARIES.get(kind, {}).values():
+    if ENGINE in BUILDS[kind].libraries:
         about, what = tomllib.loads((ROOT / "rust/media/Cargo.toml").read_text()), "its media engine"
     else:
         about, what = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"], "its native core"
@@ -336,9 +348,9 @@ def main() -> None:
     )
     arguments.add_argument(
         "--core",
-        choices=CORE_BUILDS,
-        help="libraries to build: the minimal core (node), the core (quick, or optimized: release), core and engine (whole), "
-        "also the programs of the tests (tested), the engine alone, or optimized core, engine and media clients (callers)",
+        choices=BUILDS,
+        help="libraries to build: the minimal core (node), the engine alone, core and engine (whole), also the media clients "
+        "of the benchmarks (callers), or debug builds with the programs of the tests (tested)",
     )
     arguments.add_argument(
         "--behind",
@@ -353,6 +365,7 @@ def main() -> None:
         if ENGINE.exists():
             return
     progress = ProgressFile(venv / "engine.json") if asked.core == "engine" else None
+    is_new = bool(asked.packages and asked.core) and not BUILDS[asked.core].output(CORE).exists()
     steps, work = [], []
     with ThreadPoolExecutor() as threads:
         try:
@@ -368,7 +381,7 @@ def main() -> None:
                     work.append(threads.submit(install_builder, steps[-1], venv))
                 else:
                     work.append(threads.submit(install_packages, steps[-1], venv, EXTRAS[asked.packages]))
-            if len(work) == 2 and CORE_BUILDS[asked.core][0] != "release":  # make announces the builds of benchmarks
+            if is_new and asked.core != "callers":  # make announces the build of the benchmarks
                 long = "some minutes on two cores, most of them for the media engine"
                 short = "a minute or two on two cores, most of it for the native core"
                 print(f"installing palaver: {short if asked.core == 'node' else long}", flush=True)

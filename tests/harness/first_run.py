@@ -27,7 +27,7 @@ CARGO = """#!/bin/sh
 [ "$1" = --version ] && exec echo cargo {version}
 while read -r line; do
     case "$line" in
-        finish) mkdir -p "$5/$3" && exec ln -s "{engine}" "$5/$3/lib_engine.so";;
+        finish) mkdir -p "$5/$3/examples" && exec ln -s "{engine}" "$5/$3/examples/lib_engine.so";;
         fail) echo "error: linker cc not found"; exit 101;;
         *) echo "$line";;
     esac

@@ -52,10 +52,10 @@ def ensure_complete_core() -> None:
     if is_core_complete() or not INSTALL.exists():
         return
     print_error(
-        "palaver: this command needs the load client and the simulator, which are now built once; this takes about two "
+        "palaver: this command needs the load client and the simulator, which are now built once; this takes some "
         "minutes"
     )
-    built = subprocess.run([sys.executable, INSTALL, sys.prefix, "--core", "quick"], stdout=sys.stderr)
+    built = subprocess.run([sys.executable, INSTALL, sys.prefix, "--core", "whole"], stdout=sys.stderr)
     if built.returncode:
         sys.exit(built.returncode)
     os.execv(sys.executable, [sys.executable, "-m", "palaver", *sys.argv[1:]])

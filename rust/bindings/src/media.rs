@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 const NAME: &str = "palaver.media._engine";
 
 pub(crate) fn register(python: Python<'_>) -> PyResult<()> {
-    let engine = pyo3::wrap_pymodule!(_engine::_engine)(python);
+    let engine = pyo3::wrap_pymodule!(palaver_media::_engine)(python);
     let spec = python.import("importlib.machinery")?.getattr("ModuleSpec")?;
     engine.bind(python).setattr("__spec__", spec.call1((NAME, python.None()))?)?;
     python.import("sys")?.getattr("modules")?.set_item(NAME, engine)

@@ -45,5 +45,5 @@ def test_cli_rebuilds_a_native_extension_that_lacks_the_simulator_and_restarts_t
     ensure_complete_core()
     (build, again) = started
     assert Path(build[1]).is_file()
-    assert build[2:] == [sys.prefix, "--core", "quick"]
+    assert build[2:] == [sys.prefix, "--core", "whole"]
     assert again == (sys.executable, [sys.executable, "-m", "palaver", "simulate", "list"])
