@@ -85,6 +85,7 @@ async def test_prepared_rooms_and_invitations_are_read(written: Any, tmp_path: P
         assert (await node.ask("/v1/rooms/lesson/invitations")).json["invitations"] == expected["invitations"]
 
 
+@pytest.mark.slow
 def test_workers_come_back_as_who_they_were(written: Any, tmp_path: Path) -> None:
     expected = written["workers"]
     (tmp_path / "workers").rename(tmp_path / "state")

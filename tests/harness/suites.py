@@ -75,11 +75,15 @@ BACKGROUND = (
     "tests/integration/test_cli_config.py",
     "tests/integration/test_cli_token.py",
     "tests/integration/test_js_package.py",
+    "tests/properties/test_cluster_injected_bugs.py",
+    "tests/properties/test_remote_media_machine.py",
     "tests/properties/test_remote_room_owner.py",
+    "tests/properties/test_request_costs.py",
     "tests/test_installed_twice.py",
     "tests/test_make_builds.py",
     "tests/test_site.py",
     "tests/test_suites.py",
+    "tests/unit/settings",
     "tests/unit/signaling",
 )
 """Folders and files whose slow tests need much processor time, but depend on no timer and on no scheduling priority."""

@@ -157,6 +157,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", dict.fromkeys(scenario for _, scenario in MISTAKES.values()))
 def test_cluster_fault_scenarios_pass_when_no_bug_is_injected(scenario: Callable[[], None]) -> None:
     scenario()

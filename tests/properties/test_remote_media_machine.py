@@ -113,6 +113,7 @@ class History:
         router.roster.set_status(weight=1, media_capacity=1000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", seeds(4, quick=1))
 def test_video_recovers_for_all_participants_after_random_node_faults(part: int) -> None:
     seen: Counter[str] = Counter()

@@ -12,6 +12,7 @@ import pytest
 from msgspec import inspect
 
 from harness.crowd import CrowdedRoom
+from harness.suites import slow
 from palaver.protocol.methods.table import METHODS
 
 FEW, MANY = 8, 80
@@ -19,10 +20,10 @@ SMALL = 1000
 """Steps of a small request, or a little more: what grows by less may be had for nothing."""
 STEPS_PER_REQUEST = 12_000
 """What a request may take at most for each that it counts as: twenty things of 600 steps, as a consumer that is closed."""
-REQUESTS = CrowdedRoom(1).requests()
+REQUESTS = list(CrowdedRoom(1).requests())
 
 
-@pytest.mark.parametrize("request_", REQUESTS)
+@pytest.mark.parametrize("request_", [*REQUESTS[:4], *slow(*REQUESTS[4:])])
 def test_request_cost_grows_at_most_linearly_and_is_charged_to_the_rate_limit(request_: str) -> None:
     few, paid_for_few = CrowdedRoom(FEW).measure_request(request_)
     many, paid_for_many = CrowdedRoom(MANY).measure_request(request_)

@@ -22,6 +22,7 @@ from palaver.version import VERSION
 ROOT = Path(__file__).parents[3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", cli.COMMANDS)
 def test_every_cli_command_has_help_with_an_example(command: str) -> None:
     shown = CliRunner().invoke(cli.build_app(), [command, "--help"], prog_name="palaver")

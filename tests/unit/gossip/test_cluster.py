@@ -53,6 +53,7 @@ def test_single_node_cluster_sends_no_gossip() -> None:
     assert cluster_of(1)[0].gossip_round(now=0.0) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [0.2, *for_release(0.5, 1.0), 3.0])
 def test_healthy_nodes_are_never_marked_unreachable_during_gossip_rounds(step: float) -> None:
     cluster, _ = cluster_of(12)

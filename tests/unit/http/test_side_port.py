@@ -125,6 +125,7 @@ async def test_meeting_page_files_are_served_with_their_content_type_and_nosniff
         assert await answer.read()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", PAGE_FILES)
 async def test_unchanged_static_file_gets_304_with_the_same_headers(path: str) -> None:
     def lasting(answer: aiohttp.ClientResponse) -> dict[str, str]:

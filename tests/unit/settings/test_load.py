@@ -194,6 +194,7 @@ def test_environment_variable_is_parsed_as_the_type_of_its_setting(
     assert getattr(getattr(load(environ={variable: text}), group), name) == value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("surplus", ["{}", "{}\n", " {}\r\n", '"{}"', "'{}'\n"])
 @pytest.mark.parametrize("setting", all_settings(), ids=lambda setting: setting.path)
 def test_every_default_setting_loads_from_the_environment_despite_stray_quotes_or_whitespace(
@@ -297,6 +298,7 @@ ANY_VALUE = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.text() | TOML_SIGNS | TOML_SIGNS.map(lambda text: f"[gateway]\n{text}"))
 def test_settings_loader_returns_settings_or_problems_for_arbitrary_file_content(
     tmp_path_factory: pytest.TempPathFactory, text: str

@@ -88,6 +88,7 @@ def test_room_replica_avoids_the_owners_machine_and_zone_and_otherwise_stays_nea
     assert [*placement.successor_candidates({id: status(id) for id in others}, owner, same_machine)] == best
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("locations", "count", "is_silent"),
     [(TWO_ZONES, 240, False), (TWO_ZONES, 40, True), (ZONE_PER_REGION, 40, False)],
@@ -198,6 +199,7 @@ def test_new_rooms_avoid_a_full_node_then_a_full_region_and_open_nearby_if_all_a
         assert {*map(cluster.owner, rooms)} == set(owners)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "count"), [("sessions", 600), ("rooms", 120)])
 def test_joins_succeed_when_another_node_reaches_its_limit_between_two_status_updates(limit: str, count: int) -> None:
     cluster, rooms = DelayedCluster("a", "b", "c", settings=CROWD), room_names(count)

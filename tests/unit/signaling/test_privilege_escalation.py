@@ -75,6 +75,7 @@ STEPS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ROLES)
 @pytest.mark.parametrize(
     ("role", "how"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -52,6 +53,7 @@ def test_refused_join_list_keeps_other_entries_during_a_flood_from_one_ipv6_pref
     )
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 200)), max_size=400))
 def test_refused_join_list_is_bounded_and_counts_refusals_exactly(who: list[tuple[int, int]]) -> None:
     away = turned_away()

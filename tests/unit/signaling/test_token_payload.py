@@ -111,6 +111,7 @@ def test_third_party_token_claims_of_an_unexpected_type_are_ignored(claims: dict
 DESCRIBING = ["iat", "orig_iat", "jti", "aud", "name", "attributes", "role", "chaos", "diag", "scope"]
 
 
+@pytest.mark.slow
 @given(claims=st.dictionaries(st.sampled_from(DESCRIBING), values))
 def test_descriptive_claim_of_any_type_leaves_the_token_valid(claims: dict[str, Any]) -> None:
     one = read(**claims)
