@@ -15,12 +15,11 @@ import base64
 import hashlib
 import hmac
 import json
-import re
 import ssl
 import time
+import warnings
 from collections.abc import Mapping
-from difflib import get_close_matches
-from typing import Any, Final
+from typing import Any, Final, Unpack
 from urllib.error import HTTPError
 from urllib.parse import quote, urlencode
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
@@ -29,24 +28,18 @@ from palaver.errors import PalaverError
 from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, through
 from palaver.text.shared_secrets import normalize_secret, secret_variants
 from palaver.text.surrogates import replace_surrogates
+from palaver.token_issuing import ANY_ROOM as ANY_ROOM
+from palaver.token_issuing import RoomScope, encode_json, find_mistakes, issue_token, sign
+from palaver.token_issuing import TokenOptions as TokenOptions
 
 _PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""
 LEEWAY_SECONDS: Final = 60
 """Clock skew tolerated when the validity period of a token is checked, in seconds."""
-_CLAIMS: Final = (
-    *("iss", "sub", "aud", "exp", "nbf", "iat", "jti", "name", "attributes", "role", "call", "chaos", "diag"),
-    *("orig_iat", "orig_exp", "sha256", "room", "metadata", "kind", "roomConfig"),
-)
-_GRANTS: Final = {
-    spelling: grant
-    for grant in (
-        *("roomJoin", "roomAdmin", "roomList", "canPublish", "canSubscribe", "canPublishSources", "canPublishData"),
-        *("hidden", "canUpdateOwnMetadata", "recorder", "roomCreate", "roomRecord", "agent"),
-    )
-    for spelling in (grant, re.sub("[A-Z]", lambda capital: f"_{capital[0].lower()}", grant))
-}
-"""Map from both spellings of a grant, such as `can_publish` and `canPublish`, to the spelling in tokens."""
+
+
+class TokenWarning(UserWarning):
+    """Warning about a call of `make_token` whose token may allow more than intended, or that has an argument without effect."""
 
 
 class BadSignature(PalaverError):
@@ -72,26 +65,28 @@ class AdminUnreachable(AdminError, OSError):
         AdminError.__init__(self, 0, "unreachable", f"no node answers at {url}: {reason}")
 
 
-def make_token(key_id: str, secret: str, identity: str, room: str = "", *, seconds: int = 3600, **claims: Any) -> str:
-    """Return a token that lets a participant join a room (empty: any room).
+def make_token(
+    key_id: str,
+    secret: str,
+    identity: str,
+    room: str | RoomScope = "",
+    *,
+    seconds: int = 3600,
+    **options: Unpack[TokenOptions],
+) -> str:
+    """Return a token that lets a participant join `room` within `seconds`. With `room=ANY_ROOM`, the token opens every room.
 
-    `claims` are those of docs/tokens.md, such as `name`, `role` and `attributes`, and grants by name, such as `can_publish=False`
-    or `recorder=True`. `video` can contain grants as well. Other claims are for your own use.
+    `options` are the claims of docs/tokens.md, such as `name`, `role` and `attributes`, and grants by name, such as
+    `can_publish=False` or `recorder=True`. `video` can contain grants as well. `claims={…}` is for your own use, and `read_token`
+    returns it under "claims".
 
-    Raise ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
+    Issue a TokenWarning if the room is missing, which also opens every room, and for names and values that nodes ignore. Raise
+    ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
     """
-    if not (secret and identity):
-        raise ValueError("a token needs a secret and an identity")
-    now, video = int(time.time()), {"roomJoin": True, **({"room": room} if room else {})}
-    video |= {_GRANTS.get(name, name): value for name, value in claims.pop("video", {}).items()}
-    video |= {_GRANTS[name]: claims.pop(name) for name in [*claims] if name in _GRANTS}
-    names = [*_GRANTS, *_CLAIMS]
-    for name in claims | video:
-        if name not in names and (suggestions := get_close_matches(name, names, 1, 0.8)):
-            raise ValueError(f"there is no claim {name}; did you mean {suggestions[0]}?")
-    known = {"iss": key_id, "sub": identity, "iat": now, "exp": now + seconds, "video": video}
-    signed = ".".join(_encode_base64(_encode_json(part)) for part in ({"alg": "HS256", "typ": "JWT"}, known | claims))
-    return f"{signed}.{_sign(signed, secret_variants(secret)[0])}"
+    token = issue_token(key_id, secret, identity, "" if room is ANY_ROOM else room, seconds, options)
+    for mistake in find_mistakes(room, options, json.loads(_decode_base64(token.split(".")[1]))):
+        warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=2)
+    return token
 
 
 def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
@@ -104,7 +99,7 @@ def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
         expiry, valid_from = claims["exp"] + 0, (claims.get("nbf") or 0) + 0
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadSignature("this is no token of a known key") from error
-    if algorithm != "HS256" or not any(_equals(signature, _sign(signed, key)) for key in secret_variants(secret)):
+    if algorithm != "HS256" or not any(_equals(signature, sign(signed, key)) for key in secret_variants(secret)):
         raise BadSignature("the signature is another key's")
     if not valid_from - LEEWAY_SECONDS <= time.time() <= expiry + LEEWAY_SECONDS:
         raise BadSignature("the token has expired, or does not hold yet: see that both clocks are right")
@@ -158,7 +153,7 @@ class Admin:
         """
         url = f"{self._url}/v1/{path.removeprefix('/').removeprefix('v1/')}{'?' if query else ''}{urlencode(query)}"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
-        data = None if body is None else _encode_json(body)
+        data = None if body is None else encode_json(body)
         try:
             with reach(Request(url, data, headers, method=method), self._timeout, self._trust) as response:
                 result: dict[str, Any] = json.load(response)
@@ -323,21 +318,9 @@ def _parse_error(url: str, status: int, body: bytes) -> AdminError:
         )
 
 
-def _encode_json(value: Mapping[str, Any]) -> bytes:
-    return replace_surrogates(json.dumps(value, ensure_ascii=False)).encode()
-
-
 def _equals(received: str, expected: str) -> bool:
     """Compare two signatures in constant time. `received` is untrusted and may contain any characters."""
     return hmac.compare_digest(received.encode(errors="replace"), expected.encode())
-
-
-def _sign(signed: str, secret: str) -> str:
-    return _encode_base64(hmac.digest(secret.encode(), signed.encode(), "sha256"))
-
-
-def _encode_base64(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def _decode_base64(text: str) -> bytes:

@@ -24,6 +24,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.web_app import serve_application
 from palaver.client import connect
 from palaver.server import (
+    ANY_ROOM,
     Admin,
     AdminError,
     BadSignature,
@@ -75,11 +76,11 @@ def test_javascript_and_python_read_tokens_identically() -> None:
     tokens = [
         good,
         f"Bearer {good}\r\n",
-        make_token(KEY_ID, "another secret", "alice"),
-        make_token("constructor", SECRET, "alice"),
-        make_token("another", SECRET, "alice"),
-        make_token(KEY_ID, SECRET, "alice", seconds=-30),
-        make_token(KEY_ID, SECRET, "alice", seconds=-100),
+        make_token(KEY_ID, "another secret", "alice", "r"),
+        make_token("constructor", SECRET, "alice", "r"),
+        make_token("another", SECRET, "alice", "r"),
+        make_token(KEY_ID, SECRET, "alice", "r", seconds=-30),
+        make_token(KEY_ID, SECRET, "alice", "r", seconds=-100),
         signed(header, {"iss": KEY_ID, "exp": now + 100, "nbf": now + 30}),
         signed(header, {"iss": KEY_ID, "exp": now + 100, "nbf": now + 90}),
         signed(header, {"iss": KEY_ID}),
@@ -120,7 +121,7 @@ def test_javascript_and_python_tokens_have_the_same_claims() -> None:
         make_token(KEY_ID, SECRET, "")
     times = {"iat": 0, "exp": 0}
     for answer, same, seconds in (
-        (plain, make_token(KEY_ID, SECRET, "alice"), 3600),
+        (plain, make_token(KEY_ID, SECRET, "alice", ANY_ROOM), 3600),
         (full, make_token(KEY_ID, SECRET, "älice", "a room/?", seconds=60, **more), 60),
     ):
         claims = read_token(answer["result"], KEYS)
@@ -128,6 +129,7 @@ def test_javascript_and_python_tokens_have_the_same_claims() -> None:
         assert claims["exp"] - claims["iat"] == seconds
 
 
+@pytest.mark.filterwarnings("ignore::palaver.server.TokenWarning")
 def test_javascript_and_python_accept_named_grants_and_refuse_misspelled_ones() -> None:
     given: list[dict[str, Any]] = [
         {"recorder": True, "can_publish": False, "hidden": True, "tenant": 7},

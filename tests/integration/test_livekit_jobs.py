@@ -23,7 +23,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.rooms.jobs import Job
-from palaver.server import make_token
+from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
 
 CONFIG = {"agents": [{"agentName": "helper"}], "metadata": "shop"}
@@ -66,7 +66,7 @@ class Worker:
 async def worker_socket(
     node: RunningNode, identity: str = "worker", **registration: Any
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, identity, agent=True)}"}
+    headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, identity, ANY_ROOM, agent=True)}"}
     async with aiohttp.ClientSession() as http, http.ws_connect(f"{http_url(node)}/agent", headers=headers) as socket:
         await Worker(socket).send(register=agent.RegisterWorkerRequest(agent_name="helper", **registration))
         yield socket

@@ -31,7 +31,7 @@ from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, ask
 from palaver.client import Client, connect
 from palaver.doors.websocket import HEARTBEAT_SECONDS
 from palaver.http.pages import PAGE_FILES, load_page
-from palaver.server import make_token
+from palaver.server import ANY_ROOM, make_token
 from palaver.settings import GatewaySettings
 
 PHONE = "127.0.0.99"
@@ -158,7 +158,7 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
         async with http.ws_connect(f"{url}/rtc/v1", params={"access_token": token}) as socket:
             response = SignalResponse.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS))
             assert response.join.room.name == "garden"
-        headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, 'worker', agent=True)}"}
+        headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, 'worker', ANY_ROOM, agent=True)}"}
         async with http.ws_connect(f"{url}/agent", headers=headers) as socket:
             await socket.send_bytes(WorkerMessage(register=RegisterWorkerRequest()).SerializeToString())
             assert ServerMessage.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS)).register.worker_id

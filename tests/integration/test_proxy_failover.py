@@ -43,7 +43,7 @@ from harness.video_measurements import NATIVE, ROOM, media_node_of
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER
 from palaver.client import connect
-from palaver.server import make_token
+from palaver.server import ANY_ROOM, make_token
 
 pytestmark = pytest.mark.usefixtures("programs")
 
@@ -132,7 +132,7 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
         assert response.WhichOneof("message") in ("join", "leave")
 
     async def agent_worker(url: str, name: str) -> None:
-        headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, name, agent=True)}"}
+        headers = {"Authorization": f"Bearer {make_token(KEY_ID, SECRET, name, ANY_ROOM, agent=True)}"}
         socket = await retry_if_refused(lambda: http.ws_connect(f"{url}/agent", headers=headers), name)
         assert not socket.closed
 

@@ -15,7 +15,7 @@ from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from palaver.client import RequestRefused, connect
-from palaver.server import Admin, AdminError, BadSignature, make_token, read_token, read_webhook
+from palaver.server import ANY_ROOM, Admin, AdminError, BadSignature, make_token, read_token, read_webhook
 from palaver.webhooks.signature import sign
 
 
@@ -79,18 +79,17 @@ def test_admin_client_reports_an_unreachable_address() -> None:
 
 def test_make_token_accepts_grants_as_keyword_arguments_and_refuses_misspelled_ones() -> None:
     keys = {KEY_ID: SECRET}
-    token = make_token(KEY_ID, SECRET, "app", recorder=True, can_publish=False, hidden=True, tenant=7)
+    token = make_token(KEY_ID, SECRET, "app", ANY_ROOM, recorder=True, can_publish=False, hidden=True)
     claims = read_token(token, keys)
     assert claims["video"] == {"roomJoin": True, "recorder": True, "canPublish": False, "hidden": True}
-    assert claims["tenant"] == 7
-    assert read_token(make_token(KEY_ID, SECRET, "x", canPublish=False), keys)["video"]["canPublish"] is False
+    assert read_token(make_token(KEY_ID, SECRET, "x", "r", canPublish=False), keys)["video"]["canPublish"] is False
     with pytest.raises(ValueError, match="no claim can_publsh; did you mean can_publish"):
         make_token(KEY_ID, SECRET, "app", can_publsh=False)
 
 
 def test_read_webhook_verifies_the_signature_of_a_node() -> None:
     body, keys = json.dumps({"event": "room_started"}).encode(), {KEY_ID: SECRET}
-    signature = sign(body, KEY_ID, SECRET, read_token(make_token(KEY_ID, SECRET, "x"), keys)["iat"])
+    signature = sign(body, KEY_ID, SECRET, read_token(make_token(KEY_ID, SECRET, "x", "r"), keys)["iat"])
     assert read_webhook(body, signature, keys) == {"event": "room_started"}
     for wrong in ((body + b" ", signature, keys), (body, signature, {KEY_ID: "other"}), (body, "", keys)):
         with pytest.raises(BadSignature):
@@ -100,7 +99,7 @@ def test_read_webhook_verifies_the_signature_of_a_node() -> None:
 @pytest.mark.parametrize("surplus", ["{}\n", "{}\r\n", ' "{}"'])
 def test_python_server_sdk_accepts_a_signing_secret_with_a_trailing_newline_or_quotes(surplus: str) -> None:
     written = surplus.format(SECRET)
-    assert read_token(make_token(KEY_ID, written, "x"), {KEY_ID: SECRET})["sub"] == "x"
+    assert read_token(make_token(KEY_ID, written, "x", "r"), {KEY_ID: SECRET})["sub"] == "x"
     for signs in (SECRET, written):  # a node that has read the same file may sign with all of it
         signature = sign(b"{}", KEY_ID, signs, time.time())
         assert read_webhook(b"{}", signature, {KEY_ID: written}) == {}
@@ -109,13 +108,13 @@ def test_python_server_sdk_accepts_a_signing_secret_with_a_trailing_newline_or_q
 def test_short_secret_padded_with_whitespace_does_not_verify_a_token() -> None:
     padded = f"{'x':>40}"
     with pytest.raises(BadSignature):
-        read_token(make_token(KEY_ID, "x", "mallory"), {KEY_ID: padded})
+        read_token(make_token(KEY_ID, "x", "mallory", "r"), {KEY_ID: padded})
 
 
 def test_python_server_sdk_refuses_an_expired_token() -> None:
     for seconds in (-61, -3600):
         with pytest.raises(BadSignature, match="expired"):
-            read_token(make_token(KEY_ID, SECRET, "alice", seconds=seconds - 1), {KEY_ID: SECRET})
+            read_token(make_token(KEY_ID, SECRET, "alice", "r", seconds=seconds - 1), {KEY_ID: SECRET})
 
 
 def test_python_server_sdk_imports_only_the_standard_library() -> None:

@@ -44,10 +44,10 @@ from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, WorkerCl
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
-from palaver.server import make_token
 from palaver.settings import AuthSettings, LiveSettings
 from palaver.settings.keys import is_pem, normalize_secret, strip_secret
 from palaver.signaling.keys import Keys, VerificationKey, load_keys
+from palaver.token_issuing import issue_token
 
 _JWS: Final = jwt.PyJWS()
 REFUSED_HEADERS: Final = ("crit", "jku", "jwk", "x5u", "x5c")
@@ -719,7 +719,7 @@ def mint(
         **({"aud": audience} if audience else {}),
         **top_level,
     }
-    return make_token(key_id, secret, identity, room or "", **claims)
+    return issue_token(key_id, secret, identity, room or "", int(ttl_seconds), claims)
 
 
 def signing_key(auth: AuthSettings) -> tuple[str, str]:

@@ -18,7 +18,7 @@ from harness.node import RunningNode
 from harness.settings import KEY_ID, SECRET
 from harness.venvs import python_with
 from harness.waiting import TIMEOUT_SECONDS
-from palaver.server import make_token
+from palaver.server import ANY_ROOM, make_token
 
 SDK = "livekit-agents"
 """Name of the lock file for the SDK, which needs other versions of LiveKit's packages than the tests."""
@@ -70,7 +70,7 @@ class ManualWorker:
 async def manual_worker(
     node: RunningNode, name: str, kind: agent.JobType = agent.JT_ROOM
 ) -> AsyncIterator[ManualWorker]:
-    token = make_token(KEY_ID, SECRET, "worker", agent=True)
+    token = make_token(KEY_ID, SECRET, "worker", ANY_ROOM, agent=True)
     headers = {"Authorization": f"Bearer {token}"}
     async with (
         aiohttp.ClientSession() as session,

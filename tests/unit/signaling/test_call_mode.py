@@ -12,8 +12,8 @@ from harness.nodes import Cluster
 from harness.plane import Client, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.slow_media import SlowMedia
-from palaver.server import make_token
 from palaver.signaling.tokens import TokenVerifier
+from palaver.token_issuing import issue_token
 
 
 def stage(media: bool = True, **rooms: Any) -> Stage:
@@ -36,7 +36,8 @@ def join(
 
 def claimed(stage: Stage, identity: str, claim: str) -> str:
     """A token with a claim `call`, as an issuer writes it."""
-    return make_token(KEY_ID, SECRET, identity, "room", call=claim, iat=0, exp=stage.now + 1_700_003_600)
+    options = {"call": claim, "iat": 0, "exp": stage.now + 1_700_003_600}
+    return issue_token(KEY_ID, SECRET, identity, "room", 3600, options)
 
 
 @pytest.mark.parametrize(

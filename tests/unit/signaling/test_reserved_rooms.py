@@ -11,7 +11,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.rooms.room import PreparedRoomSettings, RoomLock
-from palaver.server import make_token
+from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
 
 REGISTRY = "agents:bot"
@@ -38,7 +38,8 @@ def test_agent_worker_cannot_lock_limit_or_kick_in_the_agent_registry_room(stage
     times = {"iat": now, "nbf": now, "exp": now + 600}
     first = stage.connect()
     first.join(
-        REGISTRY, token=make_token(KEY_ID, SECRET, "first", agent=True, role="owner", roomConfig=config, **times)
+        REGISTRY,
+        token=make_token(KEY_ID, SECRET, "first", ANY_ROOM, agent=True, role="owner", roomConfig=config, **times),
     )
     second = register(stage, "second")
     for method, params in {"lockRoom": {}, "updateRoom": {"maxPeers": 1}, "kickUser": {"peer": second.peer}}.items():
