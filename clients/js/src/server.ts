@@ -84,7 +84,7 @@ export interface Grants {
   agent?: boolean | undefined;
 }
 
-/** Claims of a token, with grants at the top level. Your application may add further claims. */
+/** Claims of a token, with grants at the top level. Allows any name; `TokenOptions` has only those that take effect. */
 export interface Claims extends Grants {
   name?: string | undefined;
   role?: "owner" | "moderator" | "presenter" | "participant" | "observer" | undefined;
@@ -94,6 +94,36 @@ export interface Claims extends Grants {
   video?: Record<string, unknown> | undefined;
   [more: string]: unknown;
 }
+
+/** Options of `makeToken`: the claims and grants of docs/tokens.md. */
+export interface TokenOptions extends Grants, Pick<Claims, "name" | "role" | "attributes"> {
+  /** Lifetime of the token, by default 3600. */
+  seconds?: number | undefined;
+  metadata?: string | undefined;
+  kind?: string | undefined;
+  call?: "node" | "p2p" | undefined;
+  roomConfig?: {
+    maxParticipants?: number | undefined;
+    departureTimeout?: number | undefined;
+    metadata?: string | undefined;
+    agents?: { agentName?: string | undefined; metadata?: string | undefined; restartPolicy?: string | undefined }[] | undefined;
+  } | undefined;
+  chaos?: boolean | undefined;
+  diag?: boolean | undefined;
+  aud?: string | string[] | undefined;
+  exp?: number;
+  nbf?: number | undefined;
+  iat?: number | undefined;
+  jti?: string | undefined;
+  sha256?: string | undefined;
+  /** Grants as one object. Only here, LiveKit's `ingressAdmin` and `destinationRoom` take effect. */
+  video?: (Grants & { ingressAdmin?: boolean | undefined; destinationRoom?: string | undefined }) | undefined;
+  /** Private claims of your application. The token has them in its claim `claims`, which nodes never read. */
+  claims?: object | undefined;
+}
+
+/** Value of `room` for a token that is meant to open every room. No string could serve instead, because even "*" is the name of a room. */
+export const ANY_ROOM: unique symbol = Symbol.for("palaver-rtc.ANY_ROOM");
 
 const CLAIMS = [
   "iss", "sub", "aud", "exp", "nbf", "iat", "jti", "name", "attributes", "role", "call", "chaos", "diag", "orig_iat", "orig_exp",
@@ -106,24 +136,39 @@ const GRANTS = new Map([
 ].flatMap((grant) => [[grant, grant], [grant.replace(/[A-Z]/g, (capital) => `_${capital.toLowerCase()}`), grant]]));
 
 /**
- * Create a token that admits an identity to a room, or to any room if `room` is empty. An example is `makeToken("prod", SECRET, "ada",
- * "demo", { canPublish: false })`. Rejects without a secret or identity, and for a name that looks like a misspelled grant or claim.
+ * Create a token that admits an identity to a room, or with `ANY_ROOM` to every room. An example is `makeToken("prod", SECRET, "ada",
+ * "demo", { canPublish: false })`.
+ *
+ * Warns on the console if the room is empty, which also opens every room, and of names and values that nodes ignore. Rejects without a
+ * secret or identity, and for a name that looks like a misspelled grant or claim.
  */
+export function makeToken(
+  keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM, options?: TokenOptions,
+): Promise<string>;
+/** @deprecated The token may allow more than intended. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
+export function makeToken(
+  keyId: string, secret: string, identity: string, room?: string | typeof ANY_ROOM, options?: Claims & { seconds?: number | undefined },
+): Promise<string>;
 export async function makeToken(
-  keyId: string, secret: string, identity: string, room = "",
-  { seconds = 3600, video: grants = {}, ...more }: Claims & { seconds?: number | undefined } = {},
+  keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM = "",
+  { seconds = 3600, video: grants = {}, ...more }: TokenOptions | (Claims & { seconds?: number | undefined }) = {},
 ): Promise<string> {
   if (!secret || !identity) throw new PalaverError("a token needs a secret and an identity", "invalid_params");
   const now = Math.floor(Date.now() / 1000);
-  const video: Record<string, unknown> = { roomJoin: true, ...(room && { room }) };
+  const given: Grant[] = room ? [["room", room]] : [];
   const claims: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(grants)) video[GRANTS.get(name) ?? name] = value;
-  for (const [name, value] of Object.entries(more)) (GRANTS.has(name) ? video : claims)[GRANTS.get(name) ?? name] = value;
+  for (const [name, value] of Object.entries(grants)) given.push([GRANTS.get(name) ?? name, value]);
+  for (const [name, value] of Object.entries(more)) {
+    if (GRANTS.has(name)) given.push([GRANTS.get(name)!, value]);
+    else claims[name] = value;
+  }
+  const video = { roomJoin: true, ...Object.fromEntries(given.filter(([, value]) => value !== ANY_ROOM)) };
   for (const name of Object.keys({ ...claims, ...video })) {
     const suggestion = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
     if (suggestion) throw new PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
   }
   const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+  for (const mistake of findMistakes(given, JSON.parse(toJson(payload)))) warnCaller(mistake);
   const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf(toJson(part)))).join(".");
   return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
@@ -339,6 +384,148 @@ function toAdminError(url: string, status: number, body: string): AdminError {
       status, "http", `${url} answers with HTTP ${status}: is this the side port of a node with http.admin_token?`,
     );
   }
+}
+
+type Grant = [name: string, value: unknown];
+
+const [TEXT, COUNT, FLAG] = ["a string", "a whole number, 0 or more", "true or false"];
+const unchecked = (names: string[]): Record<string, null> => Object.fromEntries(names.map((name) => [name, null]));
+/**
+ * Claims that have an effect, with the values that nodes read. Mirrors `token_issuing.py`, as do the functions below.
+ *
+ * An object has its fields ("*": any name), an array the shape of its items, and a set the allowed strings. null marks a value that needs
+ * no check, mostly because nodes refuse a token in which the value is invalid.
+ */
+const SHAPE = {
+  ...unchecked(CLAIMS.filter((name) => name !== "room")),
+  name: TEXT, metadata: TEXT, kind: TEXT, jti: TEXT, chaos: FLAG, diag: FLAG,
+  role: new Set(["owner", "moderator", "presenter", "participant", "observer"]),
+  call: new Set(["node", "p2p"]),
+  attributes: { "*": TEXT },
+  video: unchecked([...GRANTS.values(), "room", "ingressAdmin", "destinationRoom"]),
+  roomConfig: {
+    maxParticipants: COUNT,
+    departureTimeout: COUNT,
+    metadata: TEXT,
+    agents: [{ agentName: TEXT, metadata: TEXT, restartPolicy: TEXT, deployment: null }],
+  },
+  claims: null,
+};
+const ARGUMENTS = [...CLAIMS, ...GRANTS.values(), "seconds", "video"];
+/** Words that other libraries, the `palaver` command and the admin API have for an argument. */
+const SYNONYMS = {
+  "room": "roomName roomId roomSid channel meeting meetingId",
+  "identity": "identity participantIdentity",
+  "seconds": "ttl ttlS ttlMs ttlSeconds expires expiresIn expiry expiration validFor lifetime duration maxAge minutes hours",
+  "exp": "expiresAt",
+  "nbf": "notBefore",
+  "aud": "audience",
+  "name": "displayName participantName userName",
+  "metadata": "participantMetadata",
+  "attributes": "participantAttributes",
+  "video": "grants videoGrants permissions",
+  "canPublish": "publish",
+  "canPublishSources": "sources",
+  "canSubscribe": "subscribe",
+  "roomAdmin": "admin isAdmin",
+  "video.ingressAdmin": "ingressAdmin",
+  "video.destinationRoom": "destinationRoom",
+  "roomConfig.maxParticipants": "maxParticipants maxPeers",
+  "roomConfig.departureTimeout": "departureTimeout",
+  "roomConfig.agents": "agentName",
+};
+
+/**
+ * Yield a message for each part of a call to `makeToken` that does not have its apparent effect at a node. `given` has the room and the
+ * grants of the call, and `payload` is the decoded result. Messages quote no free text, which may be personal data.
+ */
+function* findMistakes(given: Grant[], payload: Record<string, any>): Generator<string> {
+  yield* checkValue("", payload, SHAPE);
+  const { video, claims } = payload;
+  for (const name of typeOf(claims) === "an object" ? Object.keys(claims) : [])
+    if (ARGUMENTS.includes(name) || GRANTS.has(name))
+      yield `nodes ignore claims.${name}; use ${describeArgument(name)}, or rename the private claim`;
+  const final = new Map(given);
+  for (const [name, value] of given)
+    if (value != null && value !== final.get(name) && JSON.stringify([value]) !== JSON.stringify([final.get(name)]))
+      yield `${name} is given twice with different values, of which only one counts`;
+  if (video.roomAdmin === false && ["owner", "moderator"].includes(payload.role))
+    yield `the role ${payload.role} includes roomAdmin; to withhold that grant, choose a lower role`;
+  if (video.canPublishSources?.length === 0 && video.canPublish !== false)
+    yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
+  if (!video.room) {
+    if (given[0]?.[1] !== ANY_ROOM)
+      yield `the token opens every room; set ${describeArgument("room")} to a name, or to ANY_ROOM if you mean that`;
+  } else if (typeof video.room !== "string") yield `nodes refuse the token; ${describeArgument("room")} must be a string`;
+}
+
+/** Yield a message for each part of a decoded claim that does not fit its part of SHAPE. */
+function* checkValue(path: string, value: any, shape: any): Generator<string> {
+  const isInConfig = path.startsWith("roomConfig.");
+  if (shape === null || (value === null && !isInConfig)) return;
+  const expected = typeof shape === "string" ? shape : typeOf(shape);
+  if (shape instanceof Set) {
+    if (shape.has(value)) return;
+    const suggestion = typeof value === "string" && closest(value.toLowerCase(), [...shape]);
+    yield `nodes ignore ${path}, which must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
+  } else if (expected !== typeOf(value)) {
+    // One invalid field makes a node drop the whole claim.
+    yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
+  } else if (expected === "a list") {
+    for (const item of value) yield* checkValue(path, item, shape[0]);
+  } else if (expected === "an object") {
+    const prefix = path && `${path}.`;
+    for (const [name, item] of Object.entries(value)) {
+      const field = Object.hasOwn(shape, name) ? shape[name] : shape["*"];
+      if (field !== undefined) yield* checkValue(prefix + name, item, field);
+      else yield `nodes ignore ${prefix}${name}; ${advise(prefix, name, Object.keys(shape))}`;
+    }
+  }
+}
+
+function typeOf(value: unknown): string | undefined {
+  if (typeof value === "string") return TEXT;
+  if (typeof value === "boolean") return FLAG;
+  if (typeof value === "number") return Number.isInteger(value) && value >= 0 ? COUNT : undefined;
+  return Array.isArray(value) ? "a list" : value ? "an object" : undefined;
+}
+
+/** Return what to write instead of an unknown name in the object that has `fields`. */
+function advise(prefix: string, name: string, fields: string[]): string {
+  if (prefix.startsWith("roomConfig.")) {
+    const field = lookUp(name, fields.map((field) => [field, field]));
+    return field ? `use ${prefix}${field}` : `they read only ${fields.join(", ")}`;
+  }
+  const synonyms = Object.entries(SYNONYMS).flatMap(([argument, words]) => words.split(" ").map((word) => [word, argument] as const));
+  const argument = lookUp(name, [...ARGUMENTS.map((argument) => [argument, argument] as const), ...synonyms]);
+  if (argument) return `use ${describeArgument(argument)}, or claims: {…} for a private claim`;
+  return `put private claims into claims: {…}, and read them from the token's "claims"`;
+}
+
+function describeArgument(name: string): string {
+  return { room: "the fourth argument (room)", identity: "the third argument (identity)" }[name] ?? `the option ${name}`;
+}
+
+/** Return the meaning of the word that is closest to `name`, regardless of case and underscores. */
+function lookUp(name: string, meanings: (readonly [word: string, meaning: string])[]): string | undefined {
+  const fold = (word: string): string => word.replaceAll("_", "").toLowerCase();
+  const folded = new Map(meanings.map(([word, meaning]) => [fold(word), meaning]));
+  return folded.get(closest(fold(name), [...folded.keys()]) ?? "");
+}
+
+/** Maximum number of warnings that are remembered as shown. The names in warnings may come from an application's data. */
+const MAX_SHOWN_WARNINGS = 1000;
+const shownWarnings = new Set<string>();
+
+/** Print a warning with the line that called `makeToken`, once for each line. */
+function warnCaller(mistake: string): void {
+  const trace: { stack?: unknown } = {};
+  (Error as { captureStackTrace?(target: object, below: unknown): void }).captureStackTrace?.(trace, makeToken);
+  const warning = [`makeToken: ${mistake}`, ...String(trace.stack).split("\n").slice(1, 2)].join("\n");
+  if (shownWarnings.has(warning)) return;
+  if (shownWarnings.size >= MAX_SHOWN_WARNINGS) shownWarnings.clear();
+  shownWarnings.add(warning);
+  console.warn(warning);
 }
 
 /** Return the closest match for a misspelled name, if any is similar enough. Uses the rule of Python's `difflib.get_close_matches`. */

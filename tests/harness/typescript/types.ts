@@ -1,7 +1,7 @@
 /** What the types of palaver-rtc allow; each line below a mark has to be an error. */
 import { Palaver, RequestRefused, type Producer } from "palaver-rtc";
 import { PalaverCall } from "palaver-rtc/element";
-import { Admin, readWebhook } from "palaver-rtc/server";
+import { Admin, ANY_ROOM, makeToken, readWebhook, type TokenOptions } from "palaver-rtc/server";
 
 const client = new Palaver("ws://localhost/v1");
 const hand: Promise<number> = client.call("updatePeer", { attributes: { hand: null } }).then(({ version }) => version);
@@ -25,4 +25,17 @@ void client.call("createProducer", { transport: "t", kind: "smell", source: "mic
 void client.call("closeProducer");
 // @ts-expect-error: it is a number
 const text: Promise<string> = client.call("updatePeer").then(({ version }) => version);
-export { hand, later, left, named, own, text, words };
+const options: TokenOptions[] = [
+  { seconds: 60, name: maybe, canPublish: false, roomConfig: { maxParticipants: 2 }, claims: { tenant: 7 } },
+  // @ts-expect-error: the option is `seconds`
+  { ttl: 60 },
+  // @ts-expect-error: no such role
+  { role: "observor" },
+  // @ts-expect-error: no such grant
+  { video: { publish: false } },
+];
+void makeToken("prod", "secret", "ada", ANY_ROOM, options[0]);
+// Calls for earlier releases are deprecated, but compile.
+void makeToken("prod", "secret", "ada");
+void makeToken("prod", "secret", "ada", maybe, { tenant: 7, can_publish: false });
+export { hand, later, left, named, options, own, text, words };

@@ -64,7 +64,7 @@ export interface Grants {
     recorder?: boolean | undefined;
     agent?: boolean | undefined;
 }
-/** Claims of a token, with grants at the top level. Your application may add further claims. */
+/** Claims of a token, with grants at the top level. Allows any name; `TokenOptions` has only those that take effect. */
 export interface Claims extends Grants {
     name?: string | undefined;
     role?: "owner" | "moderator" | "presenter" | "participant" | "observer" | undefined;
@@ -74,11 +74,51 @@ export interface Claims extends Grants {
     video?: Record<string, unknown> | undefined;
     [more: string]: unknown;
 }
+/** Options of `makeToken`: the claims and grants of docs/tokens.md. */
+export interface TokenOptions extends Grants, Pick<Claims, "name" | "role" | "attributes"> {
+    /** Lifetime of the token, by default 3600. */
+    seconds?: number | undefined;
+    metadata?: string | undefined;
+    kind?: string | undefined;
+    call?: "node" | "p2p" | undefined;
+    roomConfig?: {
+        maxParticipants?: number | undefined;
+        departureTimeout?: number | undefined;
+        metadata?: string | undefined;
+        agents?: {
+            agentName?: string | undefined;
+            metadata?: string | undefined;
+            restartPolicy?: string | undefined;
+        }[] | undefined;
+    } | undefined;
+    chaos?: boolean | undefined;
+    diag?: boolean | undefined;
+    aud?: string | string[] | undefined;
+    exp?: number;
+    nbf?: number | undefined;
+    iat?: number | undefined;
+    jti?: string | undefined;
+    sha256?: string | undefined;
+    /** Grants as one object. Only here, LiveKit's `ingressAdmin` and `destinationRoom` take effect. */
+    video?: (Grants & {
+        ingressAdmin?: boolean | undefined;
+        destinationRoom?: string | undefined;
+    }) | undefined;
+    /** Private claims of your application. The token has them in its claim `claims`, which nodes never read. */
+    claims?: object | undefined;
+}
+/** Value of `room` for a token that is meant to open every room. No string could serve instead, because even "*" is the name of a room. */
+export declare const ANY_ROOM: unique symbol;
 /**
- * Create a token that admits an identity to a room, or to any room if `room` is empty. An example is `makeToken("prod", SECRET, "ada",
- * "demo", { canPublish: false })`. Rejects without a secret or identity, and for a name that looks like a misspelled grant or claim.
+ * Create a token that admits an identity to a room, or with `ANY_ROOM` to every room. An example is `makeToken("prod", SECRET, "ada",
+ * "demo", { canPublish: false })`.
+ *
+ * Warns on the console if the room is empty, which also opens every room, and of names and values that nodes ignore. Rejects without a
+ * secret or identity, and for a name that looks like a misspelled grant or claim.
  */
-export declare function makeToken(keyId: string, secret: string, identity: string, room?: string, { seconds, video: grants, ...more }?: Claims & {
+export declare function makeToken(keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM, options?: TokenOptions): Promise<string>;
+/** @deprecated The token may allow more than intended. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
+export declare function makeToken(keyId: string, secret: string, identity: string, room?: string | typeof ANY_ROOM, options?: Claims & {
     seconds?: number | undefined;
 }): Promise<string>;
 /** Verify a token and return its claims. `keys` has the secrets by key id. Rejects with BadSignature if the token is invalid or expired. */

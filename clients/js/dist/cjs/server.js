@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Admin = exports.AdminUnreachable = exports.AdminError = exports.BadSignature = exports.LEEWAY_SECONDS = void 0;
+exports.Admin = exports.ANY_ROOM = exports.AdminUnreachable = exports.AdminError = exports.BadSignature = exports.LEEWAY_SECONDS = void 0;
 exports.makeToken = makeToken;
 exports.readToken = readToken;
 exports.readQuestion = readQuestion;
@@ -31,6 +31,7 @@ class AdminUnreachable extends AdminError {
     }
 }
 exports.AdminUnreachable = AdminUnreachable;
+exports.ANY_ROOM = Symbol.for("palaver-rtc.ANY_ROOM");
 const CLAIMS = [
     "iss", "sub", "aud", "exp", "nbf", "iat", "jti", "name", "attributes", "role", "call", "chaos", "diag", "orig_iat", "orig_exp",
     "sha256", "room", "metadata", "kind", "roomConfig",
@@ -43,18 +44,25 @@ async function makeToken(keyId, secret, identity, room = "", { seconds = 3600, v
     if (!secret || !identity)
         throw new palaver_errors_js_1.PalaverError("a token needs a secret and an identity", "invalid_params");
     const now = Math.floor(Date.now() / 1000);
-    const video = { roomJoin: true, ...(room && { room }) };
+    const given = room ? [["room", room]] : [];
     const claims = {};
     for (const [name, value] of Object.entries(grants))
-        video[GRANTS.get(name) ?? name] = value;
-    for (const [name, value] of Object.entries(more))
-        (GRANTS.has(name) ? video : claims)[GRANTS.get(name) ?? name] = value;
+        given.push([GRANTS.get(name) ?? name, value]);
+    for (const [name, value] of Object.entries(more)) {
+        if (GRANTS.has(name))
+            given.push([GRANTS.get(name), value]);
+        else
+            claims[name] = value;
+    }
+    const video = { roomJoin: true, ...Object.fromEntries(given.filter(([, value]) => value !== exports.ANY_ROOM)) };
     for (const name of Object.keys({ ...claims, ...video })) {
         const suggestion = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
         if (suggestion)
             throw new palaver_errors_js_1.PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
     }
     const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+    for (const mistake of findMistakes(given, JSON.parse((0, palaver_text_js_1.toJson)(payload))))
+        warnCaller(mistake);
     const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf((0, palaver_text_js_1.toJson)(part)))).join(".");
     return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
@@ -207,6 +215,136 @@ function toAdminError(url, status, body) {
     catch {
         return new AdminError(status, "http", `${url} answers with HTTP ${status}: is this the side port of a node with http.admin_token?`);
     }
+}
+const [TEXT, COUNT, FLAG] = ["a string", "a whole number, 0 or more", "true or false"];
+const unchecked = (names) => Object.fromEntries(names.map((name) => [name, null]));
+const SHAPE = {
+    ...unchecked(CLAIMS.filter((name) => name !== "room")),
+    name: TEXT, metadata: TEXT, kind: TEXT, jti: TEXT, chaos: FLAG, diag: FLAG,
+    role: new Set(["owner", "moderator", "presenter", "participant", "observer"]),
+    call: new Set(["node", "p2p"]),
+    attributes: { "*": TEXT },
+    video: unchecked([...GRANTS.values(), "room", "ingressAdmin", "destinationRoom"]),
+    roomConfig: {
+        maxParticipants: COUNT,
+        departureTimeout: COUNT,
+        metadata: TEXT,
+        agents: [{ agentName: TEXT, metadata: TEXT, restartPolicy: TEXT, deployment: null }],
+    },
+    claims: null,
+};
+const ARGUMENTS = [...CLAIMS, ...GRANTS.values(), "seconds", "video"];
+const SYNONYMS = {
+    "room": "roomName roomId roomSid channel meeting meetingId",
+    "identity": "identity participantIdentity",
+    "seconds": "ttl ttlS ttlMs ttlSeconds expires expiresIn expiry expiration validFor lifetime duration maxAge minutes hours",
+    "exp": "expiresAt",
+    "nbf": "notBefore",
+    "aud": "audience",
+    "name": "displayName participantName userName",
+    "metadata": "participantMetadata",
+    "attributes": "participantAttributes",
+    "video": "grants videoGrants permissions",
+    "canPublish": "publish",
+    "canPublishSources": "sources",
+    "canSubscribe": "subscribe",
+    "roomAdmin": "admin isAdmin",
+    "video.ingressAdmin": "ingressAdmin",
+    "video.destinationRoom": "destinationRoom",
+    "roomConfig.maxParticipants": "maxParticipants maxPeers",
+    "roomConfig.departureTimeout": "departureTimeout",
+    "roomConfig.agents": "agentName",
+};
+function* findMistakes(given, payload) {
+    yield* checkValue("", payload, SHAPE);
+    const { video, claims } = payload;
+    for (const name of typeOf(claims) === "an object" ? Object.keys(claims) : [])
+        if (ARGUMENTS.includes(name) || GRANTS.has(name))
+            yield `nodes ignore claims.${name}; use ${describeArgument(name)}, or rename the private claim`;
+    const final = new Map(given);
+    for (const [name, value] of given)
+        if (value != null && value !== final.get(name) && JSON.stringify([value]) !== JSON.stringify([final.get(name)]))
+            yield `${name} is given twice with different values, of which only one counts`;
+    if (video.roomAdmin === false && ["owner", "moderator"].includes(payload.role))
+        yield `the role ${payload.role} includes roomAdmin; to withhold that grant, choose a lower role`;
+    if (video.canPublishSources?.length === 0 && video.canPublish !== false)
+        yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
+    if (!video.room) {
+        if (given[0]?.[1] !== exports.ANY_ROOM)
+            yield `the token opens every room; set ${describeArgument("room")} to a name, or to ANY_ROOM if you mean that`;
+    }
+    else if (typeof video.room !== "string")
+        yield `nodes refuse the token; ${describeArgument("room")} must be a string`;
+}
+function* checkValue(path, value, shape) {
+    const isInConfig = path.startsWith("roomConfig.");
+    if (shape === null || (value === null && !isInConfig))
+        return;
+    const expected = typeof shape === "string" ? shape : typeOf(shape);
+    if (shape instanceof Set) {
+        if (shape.has(value))
+            return;
+        const suggestion = typeof value === "string" && closest(value.toLowerCase(), [...shape]);
+        yield `nodes ignore ${path}, which must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
+    }
+    else if (expected !== typeOf(value)) {
+        yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
+    }
+    else if (expected === "a list") {
+        for (const item of value)
+            yield* checkValue(path, item, shape[0]);
+    }
+    else if (expected === "an object") {
+        const prefix = path && `${path}.`;
+        for (const [name, item] of Object.entries(value)) {
+            const field = Object.hasOwn(shape, name) ? shape[name] : shape["*"];
+            if (field !== undefined)
+                yield* checkValue(prefix + name, item, field);
+            else
+                yield `nodes ignore ${prefix}${name}; ${advise(prefix, name, Object.keys(shape))}`;
+        }
+    }
+}
+function typeOf(value) {
+    if (typeof value === "string")
+        return TEXT;
+    if (typeof value === "boolean")
+        return FLAG;
+    if (typeof value === "number")
+        return Number.isInteger(value) && value >= 0 ? COUNT : undefined;
+    return Array.isArray(value) ? "a list" : value ? "an object" : undefined;
+}
+function advise(prefix, name, fields) {
+    if (prefix.startsWith("roomConfig.")) {
+        const field = lookUp(name, fields.map((field) => [field, field]));
+        return field ? `use ${prefix}${field}` : `they read only ${fields.join(", ")}`;
+    }
+    const synonyms = Object.entries(SYNONYMS).flatMap(([argument, words]) => words.split(" ").map((word) => [word, argument]));
+    const argument = lookUp(name, [...ARGUMENTS.map((argument) => [argument, argument]), ...synonyms]);
+    if (argument)
+        return `use ${describeArgument(argument)}, or claims: {…} for a private claim`;
+    return `put private claims into claims: {…}, and read them from the token's "claims"`;
+}
+function describeArgument(name) {
+    return { room: "the fourth argument (room)", identity: "the third argument (identity)" }[name] ?? `the option ${name}`;
+}
+function lookUp(name, meanings) {
+    const fold = (word) => word.replaceAll("_", "").toLowerCase();
+    const folded = new Map(meanings.map(([word, meaning]) => [fold(word), meaning]));
+    return folded.get(closest(fold(name), [...folded.keys()]) ?? "");
+}
+const MAX_SHOWN_WARNINGS = 1000;
+const shownWarnings = new Set();
+function warnCaller(mistake) {
+    const trace = {};
+    Error.captureStackTrace?.(trace, makeToken);
+    const warning = [`makeToken: ${mistake}`, ...String(trace.stack).split("\n").slice(1, 2)].join("\n");
+    if (shownWarnings.has(warning))
+        return;
+    if (shownWarnings.size >= MAX_SHOWN_WARNINGS)
+        shownWarnings.clear();
+    shownWarnings.add(warning);
+    console.warn(warning);
 }
 function closest(name, names) {
     const rated = names.map((candidate) => [(2 * commonLength(candidate, name)) / (candidate.length + name.length), candidate]);
