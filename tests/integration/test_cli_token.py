@@ -73,6 +73,14 @@ def test_token_command_writes_its_grant_flags_into_the_token_claims(tmp_path: Pa
     assert (claims["diag"], claims["name"]) == (True, "Alice A.")
 
 
+def test_token_command_warns_of_grants_that_restrict_nothing(tmp_path: Path) -> None:
+    grants = ("--grant", "canPublishSources=", "--grant", "roomAdmin=false")
+    done = token("--role", "moderator", *grants, PALAVER_STATE_DIR=str(tmp_path))
+    assert jwt.decode(done.stdout.strip(), dev_keys(tmp_path)[1], algorithms=["HS256"])["role"] == "moderator"
+    assert "an empty canPublishSources allows all sources" in done.stderr
+    assert "the role moderator includes roomAdmin" in done.stderr
+
+
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
-from palaver.cli.output import print_result
+from palaver.cli.output import print_error, print_result
 
 if TYPE_CHECKING:
     from palaver.settings import AuthSettings
@@ -50,7 +50,9 @@ def token(
       palaver token --room demo --identity bob --role observer --ttl 15m --json
       palaver token --room demo --identity cam --grant canPublishSources=camera,screen
     """
+    from palaver.server import read_token
     from palaver.signaling.tokens import mint
+    from palaver.token_issuing import find_mistakes
 
     auth, key_id, secret = signing_settings(config, key, state_dir)
     now = time.time()
@@ -67,6 +69,8 @@ def token(
         now=now,
     )
     claims = _verify_token(minted, auth, now)
+    for mistake in find_mistakes(room, {}, read_token(minted, {key_id: secret})):
+        print_error(f"palaver: {mistake}")
     result = {
         "token": minted,
         "identity": claims.identity,
