@@ -51,6 +51,14 @@ def test_config_check_reports_a_missing_referenced_file(tmp_path: Path, more: st
     assert done.stderr.startswith(f"{tmp_path}/palaver.toml: {what}") and done.stderr.count("\n") == 1
 
 
+@pytest.mark.parametrize("command", [("check-config",), ("serve", "--config")])
+def test_missing_file_of_a_secret_fails_the_config_check_and_the_start(tmp_path: Path, command: tuple[str]) -> None:
+    (config := tmp_path / "palaver.toml").write_text(f"[auth.keys]\nprod = 'file:{tmp_path}/key'\n")
+    done = run(*command, str(config))
+    assert (done.returncode, done.stdout) == (2, "")
+    assert f"{config}:2: auth.keys.prod: the file '{tmp_path}/key' cannot be read: No such file" in done.stderr
+
+
 def test_config_check_warns_about_an_expired_tls_certificate(tmp_path: Path) -> None:
     now = datetime.now(UTC)
     times = {"not_before": now - timedelta(days=9), "not_after": now - timedelta(days=2)}

@@ -94,6 +94,20 @@ def test_config_reload_rotates_token_signing_keys_and_keeps_connected_clients(fi
     assert admitted(node, NEW)
 
 
+def test_reload_reads_the_file_of_a_secret_again_and_keeps_the_secret_if_the_file_is_empty(
+    files: Any, tmp_path: Path
+) -> None:
+    (file := tmp_path / "secret").write_text(f"{OLD}\r\n", "utf-8-sig")
+    node = files(keys(f"file:{file}"))
+    file.write_text("")
+    assert f"auth.keys.prod: the file '{file}' is empty" in node.running.reload("the settings were not")["event"]
+    assert admitted(node, OLD)
+    file.write_text(f"{NEW}\n")
+    assert node.running.reload()["changed"] == ["auth.keys"]
+    assert (admitted(node, OLD), admitted(node, NEW)) == (False, True)
+    assert OLD not in str(node.running.logs) and NEW not in str(node.running.logs)
+
+
 def test_reload_of_an_invalid_config_file_keeps_the_old_settings_and_logs_the_faulty_line(files: Any) -> None:
     node = files(keys(OLD))
     entry = node.reload(

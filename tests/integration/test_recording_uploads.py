@@ -20,11 +20,12 @@ from harness.media import LOOPBACK
 from harness.node import RunningNode, running_node
 from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
 from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
+from harness.settings import KEY_ID, SECRET, node_settings
 from harness.waiting import wait_until
 from palaver.client import Client, TestTone, connect
 from palaver.client.upload import CHUNK_BYTES, UploadJob, run_job
 from palaver.protocol.object_store import S3Store
+from palaver.settings import Override, load
 
 pytestmark = needs_store
 PARTS: dict[str, Any] = {
@@ -86,7 +87,7 @@ async def test_interrupted_upload_continues_after_its_confirmed_chunks(store: Ob
     assert store.read(key) == data
 
 
-async def test_restarted_node_uploads_a_recording_and_deletes_its_files_only_then(
+async def test_restarted_node_uploads_a_recording_with_a_secret_from_a_file_and_deletes_its_files_only_then(
     store: ObjectStore, tmp_path: Path
 ) -> None:
     recording = {"folder": str(tmp_path), "delete_uploaded": True, "s3_prefix": "all/"}
@@ -102,7 +103,9 @@ async def test_restarted_node_uploads_a_recording_and_deletes_its_files_only_the
     (file,) = tmp_path.glob("*/alice.webm")
     recorded = file.read_bytes()
 
-    async with running_node(recording=recording | {"s3_secret": SECRET_KEY}, **PARTS) as node:
+    (tmp_path / "secret").write_text(f"{SECRET_KEY}\r\n", "utf-8-sig")
+    flag = Override("--set", "recording.s3_secret", f"file:{tmp_path}/secret")
+    async with running_node(load(overrides=[flag], base=node_settings(recording=recording, **PARTS))) as node:
         await wait_until(lambda: not file.exists(), "the uploaded file is deleted")
         events = (await node.ask("/v1/events")).json["events"]
         (status,) = [event["mix"] for event in events if event["event"] == "recording_finished"]
@@ -137,7 +140,8 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
 
         with pytest.raises(api.TwirpError, match="s3_allowed_endpoints"):
             await record(endpoint=f"{store.url}/another")
-        refused = await record(secret=SECRET_KEY + "!")
+        (tmp_path / "secret").write_text(SECRET_KEY)
+        refused = await record(secret=f"file:{tmp_path}/secret")  # a request must not read the node's files
         uploaded = await record(metadata={"topic": "costs"}, tagging="team=a", content_disposition="attachment")
         replies = [(await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/r")]
 

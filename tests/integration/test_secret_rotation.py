@@ -17,6 +17,7 @@ from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 from palaver.node import reload as node_reload
 from palaver.settings import Source, load
+from palaver.settings.load import secret_files
 from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
@@ -75,7 +76,8 @@ def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounted:
 
 def serving(secrets: Mounted) -> AbstractAsyncContextManager[RunningNode]:
     file = secrets.directory.parent / "palaver.toml"
-    source = Source(lambda: load(file, environ={"CREDENTIALS_DIRECTORY": str(secrets.directory)}), (file,))
+    environ = {"CREDENTIALS_DIRECTORY": str(secrets.directory)}
+    source = Source(lambda: load(file, environ=environ), (file,), lambda: secret_files(file, environ, ()))
     return running_node(source(), source)
 
 
@@ -153,6 +155,27 @@ async def test_changed_settings_are_validated_but_applied_only_by_an_explicit_re
         assert await reloading.needs_reload() is True, "that was asked for"
         assert await node.node.reload()
         assert node.node.settings.gateway.max_connections == 30
+
+
+async def test_node_watches_the_secret_files_of_the_settings_in_use(secrets: Mounted) -> None:
+    files = pair(trustme.CA())
+    secrets.hold(first=OLD.encode(), second=OLD.encode(), **files)
+    config = secrets.directory.parent / "palaver.toml"
+    text = f"{config.read_text()}[auth.keys]\nprod = 'file:{secrets.directory}/first'\n"
+    config.write_text(text)
+    async with serving(secrets) as node:
+        reloader = node.node.reloader
+        assert await reloader.needs_reload() is False
+        secrets.hold(first=NEW.encode(), second=OLD.encode(), **files)
+        assert await reloader.needs_reload() and await reloader.reload()
+        assert node.node.settings.auth.keys == {"prod": NEW}
+
+        config.write_text(text.replace("/first'", "/second'"))
+        assert await reloader.needs_reload() is False, "an edited settings file waits for an explicit reload"
+        assert await reloader.reload()
+        assert await reloader.needs_reload() is False
+        secrets.hold(first=NEW.encode(), second=NEW.encode(), **files)
+        assert await reloader.needs_reload() is True
 
 
 async def test_invalid_startup_only_setting_is_reported_and_does_not_block_certificate_reload(secrets: Mounted) -> None:

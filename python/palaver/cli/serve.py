@@ -66,6 +66,7 @@ def serve(
     from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
     from palaver.cli.workers import end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
+    from palaver.settings.load import secret_files
 
     flags = overrides(
         assign,
@@ -115,7 +116,9 @@ def serve(
             others = "".join(f", {key} {value}" for key, value in cluster.items() if key != "nodeId")
             print_error(f"palaver: clients {gateway}, side port {http}{others}")
 
-    reload_source = sources.Source(load_settings, () if config is None else (config,))
+    reload_source = sources.Source(
+        load_settings, () if config is None else (config,), lambda: secret_files(config, os.environ, flags)
+    )
     run_node(settings, announce, reload_source, this_worker, listeners)
 
 

@@ -58,7 +58,9 @@ class SettingsReloader:
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
         self._node = node
         self._source = source
-        self._files = (*_credentials(), *_certificates(node.live.tree))
+        self._secret_files = self._find_secret_files()
+        """Files that the settings in use name as file:PATH. An edited settings file changes this list only at a reload."""
+        self._files = (*_secrets(self._secret_files), *_certificates(node.live.tree))
         """Contents of the secret and certificate files that are currently in use."""
         self._last_contents: object = None
         """Contents of the settings, secret and certificate files at the last check."""
@@ -106,9 +108,12 @@ class SettingsReloader:
         self.problem = await asyncio.to_thread(_next_start_problem, new)
         return self._has_failed or files != self._files
 
+    def _find_secret_files(self) -> tuple[Path, ...]:
+        return tuple(self._source.secret_files()) if isinstance(self._source, Source) else ()
+
     def _read_files(self) -> tuple[object, object]:
         """Return file contents for detecting changes: the secrets and certificates, and these plus the settings files."""
-        files = (*_credentials(), *_certificates(self._node.live.tree))
+        files = (*_secrets(self._secret_files), *_certificates(self._node.live.tree))
         config_files = self._source.files if isinstance(self._source, Source) else ()
         return files, (files, [_content(file) for file in config_files])
 
@@ -119,7 +124,8 @@ class SettingsReloader:
             log.warning("this node has no source from which to reload its settings")
             return False
         try:
-            secrets = await asyncio.to_thread(_credentials)
+            secret_files = await asyncio.to_thread(self._find_secret_files)
+            secrets = await asyncio.to_thread(_secrets, secret_files)
             new = await asyncio.to_thread(self._source)
             settings, changed, need_restart = reloaded(before, new)
             files = (*secrets, *await asyncio.to_thread(_certificates, settings))
@@ -136,7 +142,7 @@ class SettingsReloader:
         if settings.log != before.log:
             configure_logs(settings.log)
         self._node.live.replace(settings)
-        self._files = files
+        self._secret_files, self._files = secret_files, files
         self.problem, self._rejected, self._has_failed = "", None, False
         await self._node.key_sets.configure(settings.auth)
         log.info("settings reloaded", extra={"changed": changed})
@@ -173,10 +179,11 @@ def _next_start_problem(settings: Settings) -> str:
     return ""
 
 
-def _credentials() -> tuple[object, ...]:
-    """Return the files with settings in systemd's $CREDENTIALS_DIRECTORY, with their content."""
+def _secrets(files: tuple[Path, ...]) -> tuple[object, ...]:
+    """Return the content of `files`, and of the files with settings in systemd's $CREDENTIALS_DIRECTORY."""
     directory = os.environ.get(CREDENTIALS_VARIABLE)
-    return tuple(credentials(Path(directory), Settings.__struct_fields__)) if directory else ()
+    credential_files = tuple(credentials(Path(directory), Settings.__struct_fields__)) if directory else ()
+    return (*map(_content, files), *credential_files)
 
 
 def _certificates(settings: Settings) -> tuple[object, ...]:
@@ -187,7 +194,7 @@ def _certificates(settings: Settings) -> tuple[object, ...]:
 
 def _content(file: Path) -> bytes:
     try:
-        return file.read_bytes()
+        return file.read_bytes() if file.is_file() else b""  # a pipe or a device may never end
     except OSError:
         return b""
 

@@ -149,7 +149,8 @@ def default_config() -> str:
         out += ["", f"[{group}]"]
         tables = []  # written last, because [group.name] ends the keys of the group
         for setting in settings:
-            about = [f"# {setting.description}", f"# Must be {setting.rule}. Environment: {setting.env}"]
+            from_file = ' "file:PATH" reads a secret from a file.' if setting.secret else ""
+            about = [f"# {setting.description}", f"# Must be {setting.rule}.{from_file} Environment: {setting.env}"]
             if setting.is_table:
                 tables += ["", *about, f"[{setting.path}]", '# some-id = "…"']
             else:
@@ -165,7 +166,8 @@ def config_doc() -> str:
         out += [f"## `[{group}]`", "", "| setting | default | values | meaning |", "|---|---|---|---|"]
         for setting in settings:
             meaning = re.sub(r"([|*<])", r"\\\1", setting.description)
-            out.append(f"| `{setting.name}` | `{toml_value(setting.default)}` | {_values(setting.kind)} | {meaning} |")
+            values = "secret or `file:PATH`" if setting.secret else _values(setting.kind)
+            out.append(f"| `{setting.name}` | `{toml_value(setting.default)}` | {values} | {meaning} |")
         out.append("")
     return "\n".join(out)
 

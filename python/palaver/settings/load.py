@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import json
+import os
 import re
 import tomllib
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
@@ -28,6 +29,10 @@ _LIST_SEPARATOR: Final = re.compile(r"[,\n]")
 _BRACKETED: Final = re.compile(r"\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]")
 """IPv6 address in brackets, to distinguish a list that begins with one from a JSON array."""
 _SWITCH: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
+_FILE_PREFIX: Final = "file:"
+"""Prefix of a secret setting's value that names the file with the secret."""
+_INVITATION: Final = "cluster.invitation"
+"""Path of the only secret whose file is read later, because the file may be deleted once the node has used the invitation."""
 
 
 class Source(Struct, frozen=True):
@@ -37,6 +42,8 @@ class Source(Struct, frozen=True):
     """Function that loads the settings. Raises SettingsError."""
     files: tuple[Path, ...] = ()
     """Settings files that `read` loads. The node watches these files, and validates the settings when one changes."""
+    secret_files: Callable[[], Iterable[Path]] = tuple
+    """Function that returns the files that secrets name as file:PATH. The node reloads its settings when one changes."""
 
     def __call__(self) -> Settings:
         return self.read()
@@ -78,7 +85,8 @@ def load(
 
     Without `files`, certificates need not be readable, which is enough to create tokens. `state` is the value of --state-dir: if
     the directory contains cluster credentials, the authorities of this cluster decide about admission, even if the settings do
-    not say so. Raises SettingsError with one line for each problem.
+    not say so. A secret given as file:PATH is replaced by the content of that file. Raises SettingsError with one line for each
+    problem.
     """
     settings, problems = read(path, environ=environ, overrides=overrides, base=base, dev=dev, files=files, state=state)
     if settings is None:
@@ -97,15 +105,9 @@ def read(
     state: str | Path | None = None,
 ) -> tuple[Settings | None, list[Problem]]:
     """Load settings like `load`, but return the problems as data. The settings are None if there are problems."""
-    reader = _SettingsReader(base or Settings())
-    if path is not None:
-        reader.read_file(Path(path))
-    environ = environ or {}
-    if directory := environ.get(CREDENTIALS_VARIABLE):
-        reader.read_credentials(Path(directory))
-    reader.read_environment(environ)
-    for override in overrides:
-        reader.apply_override(override)
+    reader, environ = _SettingsReader(base or Settings()), environ or {}
+    reader.read_sources(path, environ, overrides)
+    reader.read_secret_files()
     if reader.problems:
         return None, reader.problems
     settings = msgspec.convert(reader.values, Settings)
@@ -115,6 +117,13 @@ def read(
         hint = _other_sources_hint(broken.missing, environ) if broken.missing else ""
         reader.report_violation(broken.paths, broken.message + hint)
     return None if reader.problems else settings, reader.problems
+
+
+def secret_files(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> list[Path]:
+    """Return the files from which `load` reads secrets with these arguments. Invalid settings are skipped."""
+    reader = _SettingsReader(Settings())
+    reader.read_sources(path, environ, overrides)
+    return [Path(reference.file) for reference in reader.secret_references()]
 
 
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
@@ -152,6 +161,17 @@ def _other_sources_hint(path: str, environ: Mapping[str, str]) -> str:
     return f"; {path} may also come from {variable}, or from the file {path} in {folder}"
 
 
+class _SecretReference(NamedTuple):
+    """Secret that is given as file:PATH."""
+
+    setting: Setting
+    entry: str | None
+    """Key of the secret, if the setting is a table."""
+    path: str
+    """Path of the setting, including the entry."""
+    file: str
+
+
 class _SettingsReader:
     """Merger of settings from file, credentials, environment and flags. Tracks each value's origin and collects errors."""
 
@@ -160,6 +180,17 @@ class _SettingsReader:
         self.problems: list[Problem] = []
         self._origins: dict[str, tuple[str, int | None]] = {}
         self._settings = {setting.path: setting for setting in all_settings()}
+        self._credential_files: set[str] = set()
+
+    def read_sources(self, path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> None:
+        """Merge all sources, in ascending order of priority."""
+        if path is not None:
+            self.read_file(Path(path))
+        if directory := environ.get(CREDENTIALS_VARIABLE):
+            self.read_credentials(Path(directory))
+        self.read_environment(environ)
+        for override in overrides:
+            self.apply_override(override)
 
     def read_file(self, path: Path) -> None:
         where = str(path)
@@ -189,6 +220,7 @@ class _SettingsReader:
             if file.error:
                 self._add_problem(str(file.path), None, file.error)
             else:
+                self._credential_files.add(str(file.path))
                 self.apply_override(Override(str(file.path), file.setting, file.text))
 
     def read_environment(self, environ: Mapping[str, str]) -> None:
@@ -263,6 +295,33 @@ class _SettingsReader:
         for key, _ in _parts(value):
             self._origins[f"{setting.path}.{key}"] = (where, line_of(lines, (setting.group, setting.name, key)))
 
+    def secret_references(self) -> list[_SecretReference]:
+        """Return the merged secrets that name a file. A value of `base` or of a credential file is always the secret itself."""
+        references = []
+        for setting in self._settings.values():
+            if not setting.secret or setting.path == _INVITATION:
+                continue
+            value = self.values[setting.group][setting.name]
+            for entry, secret in value.items() if setting.is_table else [(None, value)]:
+                path = setting.path if entry is None else f"{setting.path}.{entry}"
+                origin, text = self._origins.get(path), normalize_secret(secret)
+                if origin and origin[0] not in self._credential_files and text.startswith(_FILE_PREFIX):
+                    references.append(_SecretReference(setting, entry, path, text.removeprefix(_FILE_PREFIX)))
+        return references
+
+    def read_secret_files(self) -> None:
+        """Replace each secret that names a file by the file's content. Call this once, after `read_sources`."""
+        for setting, entry, path, file in self.secret_references():
+            try:
+                text = _read_secret(file, may_span_lines=setting.is_table)
+            except ValueError as error:  # a TextFileError, or a null character in the file name
+                self.report_violation((path,), f"{path}: the file {file!r} {error}")
+                continue
+            if entry is None:
+                self.values[setting.group][setting.name] = _strip_value(setting, text)
+            else:  # with its line end, because an application may sign tokens with the whole file (secret_variants)
+                self.values[setting.group][setting.name][entry] = text
+
     def report_violation(self, paths: tuple[str, ...], message: str) -> None:
         """Record an error at the file line, variable or flag that set the first of the settings in `paths`."""
         places = (self._origins[path] for path in paths if path in self._origins)
@@ -296,6 +355,19 @@ def parse_text(setting: Setting, text: str) -> object:
         return getattr(msgspec.convert({setting.name: text}, setting.owner, strict=False), setting.name)
     except msgspec.ValidationError:
         raise ValueError(f"must be {setting.rule}, not {_format_value(text)}") from None
+
+
+def _read_secret(file: str, *, may_span_lines: bool) -> str:
+    """Return the text of a secret's file. Raises TextFileError, whose message never contains that text."""
+    # Workers and reloads read the file again, which a pipe does not allow.
+    if os.path.exists(file) and not os.path.isfile(file):
+        raise TextFileError("is not a regular file")
+    text = read_text(Path(file))
+    if not normalize_secret(text):
+        raise TextFileError("is empty")
+    if not may_span_lines and len(text.strip().splitlines()) > 1:
+        raise TextFileError("has several lines, but must contain only the secret")
+    return text
 
 
 def _strip_value(setting: Setting, text: str) -> str:
