@@ -86,7 +86,7 @@ class BenchSize(NamedTuple):
     watched: tuple[int, int] = (12, 60)
     """Smaller and larger number of the `cameras` that each participant watches."""
     audiences: tuple[int, int] = (100, 1_500)
-    """Smaller and larger number of viewers at which `joins` further viewers are measured."""
+    """Smaller and larger number of viewers at which `joins` further viewers are measured. These viewers receive no media."""
     joins: int = 100
 
 
@@ -370,8 +370,8 @@ async def growth(bench: Bench) -> AsyncIterator[Row]:
     baseline, check = f"{size.watched[0]} cameras: {few:.1f} µs", check_bars(many / few, (1.5, 1.2))
     yield Row(what, f"{many:.1f} µs", baseline, format_ratio(many / few), check)
     early, late = await join_costs(bench.program, size.audiences, size.joins, size.idle)
-    what = f"CPU of the engine for a join among {size.audiences[1]:,} viewers"
-    baseline, check = f"{size.audiences[0]:,} viewers: {early:,.0f} µs", check_bars(late / early, (1.3, 1.1))
+    what = f"CPU of the engine for a join among {size.audiences[1]:,} idle viewers"
+    baseline, check = f"{size.audiences[0]:,} idle viewers: {early:,.0f} µs", check_bars(late / early, (1.3, 1.1))
     yield Row(what, f"{late:,.0f} µs", baseline, format_ratio(late / early), check)
 
 

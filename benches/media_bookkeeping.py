@@ -1,6 +1,7 @@
 """Part of `make bench-media`: whether the engine's work for a packet or a join grows with the size of the room.
 
-The media node runs in this process without signaling, and only the processor time of the engine's threads counts.
+The media node runs in this process without signaling, and only the processor time of the engine's threads counts. Packets are
+measured while all cameras send. Joins are measured while nothing is sent, so they do not show how many viewers a node can serve.
 """
 
 from __future__ import annotations
@@ -100,9 +101,10 @@ async def packet_cost(program: Path, people: int, watched: int, seconds: float) 
 
 
 async def join_costs(program: Path, audiences: Sequence[int], joins: int, idle_seconds: float) -> list[float]:
-    """Return the microseconds for the join of one more viewer of a still picture, at each size of the audience.
+    """Return the microseconds for the join of one more idle viewer, at each size of the audience.
 
-    The time that the engine needs for the earlier viewers anyway is measured before and after the joins, and subtracted.
+    The only camera stops sending once its first viewer has a frame. All later viewers connect and subscribe, but receive no
+    media. The time that the engine needs for the earlier viewers anyway is measured before and after the joins, and subtracted.
     """
 
     async def idle_share() -> float:

@@ -42,9 +42,9 @@ COMPARED: Final = (
     PACKET,
     Headline("memory per media receiver", "media", "memory per receiver"),
     BROADCAST,
-    Headline("time to merge an unsigned gossip record, 10,000 members", "core", "merge of a changed unsigned record"),
+    Headline("time to check an Ed25519 signature of an unknown key", "core", "one signature check, unknown key"),
 )
-"""Figures at the top of the page. All are costs, so that a lower ratio is better throughout the chart."""
+"""Figures at the top of the page: work that a deployed node does. All are costs, so that a lower ratio is always better."""
 IN_README: Final = (
     Headline(
         "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
