@@ -1,4 +1,4 @@
-"""The capacity table and the presets of docs/load-testing.md match the benchmark figures and the documented load."""
+"""The manual's statements on capacity match the benchmark figures, and the presets of load tests match the documented load."""
 
 from __future__ import annotations
 
@@ -9,10 +9,18 @@ import pytest
 
 from harness.program_import import import_program
 from palaver.bench.scenario import HeartbeatStage, JoinsStage, RelayStage, TrickleStage, load_preset
-from palaver.settings import GatewaySettings
+from palaver.settings import ClusterSettings, GatewaySettings
 
 DOCS = Path(__file__).parent.parent / "docs"
 capacity = import_program("capacity", "docs")
+
+
+def measured(row: str, column: int = 1) -> float:
+    return capacity.figure("internals/benchmarks.md", row, column)
+
+
+def sentences(page: str) -> str:
+    return " ".join((DOCS / page).read_text().split())
 
 
 def numbers(table: str) -> list[float]:
@@ -25,6 +33,35 @@ def test_the_capacity_table_matches_the_current_benchmark_figures() -> None:
     shown = numbers(page.split("<!-- table -->\n")[1].split("\n<!-- /table -->")[0])
     assert len(shown) == 6 * len(capacity.PEOPLE)
     assert shown == pytest.approx(numbers(capacity.table()), rel=0.25)
+
+
+def test_documented_audience_with_media_is_the_largest_that_received_packets() -> None:
+    audiences = re.findall(r"\| CPU per packet, ([\d,]+) receivers", sentences("internals/benchmarks.md"))
+    largest = max(int(audience.replace(",", "")) for audience in audiences)
+    assert f"with {largest:,} who receive" in sentences("../README.md")
+    assert f"is {largest:,} receivers of one video" in sentences("webinars.md")
+
+
+@pytest.mark.parametrize("page", ["../README.md", "clusters.md", "settings.md"])
+def test_documented_saving_of_workers_without_replicas_matches_the_benchmark_ratios(page: str) -> None:
+    def share(work: str) -> float:
+        return measured(f"{work} at 2 workers, without", 3) / measured(f"{work} at 2 workers, with replicas", 3)
+
+    assert "saves a third of the cost of a relay, but nothing on a join" in sentences(page)
+    shares = [share("relay"), share("join of a new room"), share("join of a reopened room")]
+    assert shares == pytest.approx([2 / 3, 1, 1], abs=0.12)
+
+
+def test_documented_pause_after_a_media_node_failure_matches_the_benchmark_and_the_link_timeout() -> None:
+    text = sentences("guarantees.md")
+    (freeze,) = re.findall(r"froze for ([\d.]+) s", text)
+    assert float(freeze) == pytest.approx(measured("media node killed: longest freeze"), abs=0.1)
+    assert f"after `cluster.link_timeout_seconds` ({ClusterSettings().link_timeout_seconds:g} s)" in text
+
+
+def test_headline_figures_include_no_unsigned_record_which_a_node_would_refuse() -> None:
+    headlines = import_program("headlines", "docs")
+    assert [headline for headline in (*headlines.COMPARED, *headlines.IN_README) if "unsigned" in headline.label] == []
 
 
 @pytest.mark.parametrize(("name", "people"), [("people-1k", 1_000), ("people-15k", 15_000)])

@@ -16,7 +16,9 @@ import typer
 
 from compat.surface import PACKAGES, exported
 from palaver.cli.app import build_app
-from palaver.settings import read
+from palaver.client import placement
+from palaver.doors.livekit.section_map import NegotiationPacer
+from palaver.settings import LimitSettings, LiveSettings, Settings, read
 from palaver.settings.describe import all_settings
 
 ROOT = Path(__file__).parent.parent
@@ -125,6 +127,45 @@ def test_every_documented_toml_snippet_is_valid_configuration(page: Path, tmp_pa
             (tmp_path / "palaver.toml").write_text(shown.replace("…", "0123456789" * 4))
             _, problems = read(tmp_path / "palaver.toml")
             assert [each for each in map(str, problems) if re.search("unknown|is not TOML|must be an? ", each)] == []
+
+
+def description(path: str) -> str:
+    return next(setting.description for setting in all_settings() if setting.path == path)
+
+
+@pytest.mark.parametrize(
+    ("transports", "words"),
+    [(LimitSettings().media_transports_per_peer, "tracks by default"), (3, "with a value of 3")],
+)
+def test_documented_number_of_received_tracks_is_what_a_client_places(transports: int, words: str) -> None:
+    tracks = [placement.Track(str(number), "audio", None) for number in range(300)]
+    plan = placement.place(tracks, {}, placement.Limits(media_transports=transports), sends=True)
+    assert f" {len(plan.connections)} {words}" in description("limits.media_transports_per_peer")
+
+
+def test_documented_sdp_sizes_are_those_that_the_clients_plan() -> None:
+    def sizes(rest: int, audio: int, video: int) -> str:
+        return (
+            f"{rest / 1000:g} KB, plus {audio / 1000:g} KB for each audio track and {video / 1000:g} KB for each video"
+        )
+
+    source = (ROOT / "clients/js/src/palaver-subscriptions.ts").read_text("utf-8")
+    (constant,) = re.findall(r"const OFFER_BYTES = \{(.+)\}", source)
+    browser = sizes(**{name: int(size) for name, size in re.findall(r"(\w+): (\d+)", constant)})
+    assert browser in description("limits.sdp_bytes")
+    assert browser in (ROOT / "docs/browser-client.md").read_text("utf-8")
+    assert sizes(placement.OTHER_BYTES, **placement.SECTION_BYTES) in (ROOT / "docs/python-client.md").read_text(
+        "utf-8"
+    )
+
+
+def test_livekit_negotiations_are_paced_at_the_documented_share_of_the_byte_rate() -> None:
+    pacer, limits = NegotiationPacer(LiveSettings(Settings())), LimitSettings()
+    pacer.record(limits.received_burst_bytes, now=0)
+    before = pacer.delay(0, now=0)
+    pacer.record(limits.received_bytes_per_second // 2, now=0)
+    assert pacer.delay(0, now=0) - before == pytest.approx(1)
+    assert "at most half of this rate" in description("limits.received_bytes_per_second")
 
 
 @EVERY_PAGE

@@ -134,7 +134,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     workers: Annotated[
         Workers,
         "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). How much "
-        "capacity they add depends on gateway.worker_replicas.",
+        "capacity they add for relays depends on gateway.worker_replicas.",
     ] = 1
     worker_url: Annotated[
         str,
@@ -159,8 +159,8 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 64
     worker_replicas: Annotated[
         bool,
-        "Whether workers keep replicas of each other's rooms while the cluster has no other node. With false, joins and relays "
-        "cost less CPU, but the rooms of a worker that crashes start again empty.",
+        "Whether workers keep replicas of each other's rooms while the cluster has no other node. Turning replicas off saves a "
+        "third of the cost of a relay, but nothing on a join. The rooms of a worker that crashes then start again empty.",
     ] = True
 
     def url_at(self, place: str) -> str:
@@ -270,13 +270,14 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 256
     media_transports_per_peer: Annotated[
         Count,
-        "Maximum number of transports between one participant and the media node: one to send, one to receive, and some spare "
-        "ones for restarts.",
+        "Maximum number of transports between one participant and the media node. Palaver's clients keep one for sending, and "
+        "receive up to 32 tracks on each other one: 224 tracks by default, and 64 with a value of 3.",
     ] = 8
     sdp_bytes: Annotated[
         Bytes,
-        "Maximum size of an SDP, below gateway.max_message_bytes. A browser's SDP has 5 to 10 KiB, plus 2 to 3 KiB for each "
-        "further track. A LiveKit client receives all tracks on one connection, and may send eight times as much.",
+        "Maximum size of an SDP, below gateway.max_message_bytes. The browser client plans for each connection 3 KB, plus "
+        "1.5 KB for each audio track and 5.5 KB for each video. A LiveKit client receives all tracks on one connection, and may "
+        "send eight times this limit.",
     ] = 200 * 1024
     log_events: Annotated[
         Count,
@@ -315,7 +316,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     received_bytes_per_second: Annotated[
         Bytes,
         "Sustained bytes per second that one identity may send in messages above 4 KiB, before its connection is closed with "
-        "code 4013. The event loop can read about 25 MiB/s in total. Calls need a hundredth of the default.",
+        "code 4013. The event loop can read about 25 MiB/s in total. The node delays the negotiations of a LiveKit client so "
+        "that its SDP takes at most half of this rate. With a lower value, new tracks in large meetings therefore arrive later.",
     ] = 1024 * 1024
     received_burst_bytes: Annotated[
         Bytes,
