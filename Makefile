@@ -10,7 +10,7 @@ export PYTHONDONTWRITEBYTECODE :=
 
 SIGNALING_BENCHES := $(filter-out benches/test_core.py benches/test_media.py,$(wildcard benches/test_*.py))
 PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
-RUST_LOG := target/rust-tests.log
+RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
 .PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-small-calls bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
@@ -90,15 +90,16 @@ PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 --junit-xml=targe
 test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about five minutes (ARGS=tests/… runs only those)
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
-.PHONY: .test-python .test-rust
+.PHONY: .test-python .test-rust .test-simulations
 .test-python:
 	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark
-.test-rust: # the output goes to a file, so that it does not mix with that of pytest
-	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
+.test-simulations: RUST_TESTS := --test simulations
+.test-rust .test-simulations: # the output goes to a file, so that it does not mix with that of pytest
+	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module $(RUST_TESTS) >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
-test-slow: $(VENV)/.tools ## run the other tests: real processes, networks and browsers (about 30 minutes; some need root)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
+test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, networks and browsers (about 30 minutes; some need root)
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser
 
 .PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
 .test-packages .test-programs:
@@ -137,7 +138,7 @@ CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 	$(BIN)/python -m mypy.stubtest palaver.core._native palaver.media._engine
 .lint-rust:
 	cargo fmt --all --check
-	$(CLIPPY) --workspace --all-targets --features palaver-bindings/media -- -D warnings
+	$(CLIPPY) --workspace --all-targets --test simulations --features palaver-bindings/media -- -D warnings
 	$(CLIPPY) --package palaver-bindings --no-default-features -- -D warnings
 
 cluster: $(VENV)/.node ## start a cluster on this machine and show its members (NODES=5)
