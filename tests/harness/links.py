@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
+import pytest
+
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 
 
@@ -231,6 +233,24 @@ class LinkContractTests:
         assert b.links_seen == [before, a.links.me]
         assert b.unlinked_from == [before]
         assert not b.links.send(before, b"to nobody")
+
+    @pytest.mark.parametrize("dials", [False, True])
+    async def test_refused_process_gets_no_inter_node_link_until_its_node_restarts(
+        self, world: LinkTestbed, dials: bool
+    ) -> None:
+        pair = zip("ab", await linked_pair(world), strict=True)
+        (name, refused), (_, strict) = sorted(pair, key=lambda named: named[1].links.me, reverse=not dials)
+        strict.links.refuse(refused.links.me, "a test")
+        assert not strict.unlinked_from
+        await world.until(lambda: strict.unlinked_from and refused.unlinked_from)
+        other = await world.start("c")
+        for count in range(1, 4):  # the refused process has as much time to reconnect as this one
+            await world.until(lambda count=count: other.links_seen.count(strict.links.me) == count)
+            other.links.close(strict.links.me, "a test")
+        assert strict.links.me not in refused.linked_with
+        assert strict.links_seen.count(refused.links.me) == 1
+        restarted = await world.start(name)
+        await world.until(lambda: restarted.links.me in strict.linked_with)
 
     async def test_inter_node_links_form_a_full_mesh(self, world: LinkTestbed) -> None:
         witnesses = [await world.start(name) for name in "abcd"]

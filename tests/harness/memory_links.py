@@ -153,6 +153,8 @@ class MemoryNetwork:
         def begin() -> None:
             if not (a.is_awake and b.is_awake) or a.me.node in b.ways or b.me.node in a.ways:
                 return
+            if a.me in b.refused or b.me in a.refused:
+                return
             there, back = _Direction(a, b), _Direction(b, a)
             if self._is_cut(there) or self._is_cut(back):
                 return
@@ -289,6 +291,7 @@ class MemoryLinks:
         self._network = network
         self.ways: dict[str, _Direction] = {}
         """Outgoing direction by node, from before `linked` until `unlinked`."""
+        self.refused: set[NodeIncarnation] = set()
         self.runs = True
         self.is_stalled = False
         self.is_lost = False
@@ -334,6 +337,10 @@ class MemoryLinks:
         if way is not None and way.is_linked:
             self._network.push(way)
             self._network.end(way)
+
+    def refuse(self, member: NodeIncarnation, why: str) -> None:
+        self.refused.add(member)
+        self.close(member, why)
 
     def _way(self, to: NodeIncarnation) -> _Direction | None:
         """Return the direction to a member between its `linked` and `unlinked`, otherwise None."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from typing import Final, TypeVar
 
 from msgspec import DecodeError, Struct
@@ -74,10 +74,14 @@ class LinkConnection(Struct):
 class Handshaker:
     """Both sides of the handshake that authenticates a TCP connection for a link."""
 
-    def __init__(self, keys: KeyManager, cluster: str, me: NodeIncarnation) -> None:
+    def __init__(
+        self, keys: KeyManager, cluster: str, me: NodeIncarnation, refused: Container[NodeIncarnation] = ()
+    ) -> None:
+        """Create a handshaker. Handshakes with the processes in `refused` fail before either side has a link."""
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
         self._cluster = cluster
         self._me = me
+        self._refused = refused
 
     async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
         """Run the handshake on a connection that this process has opened to a node. Raises OSError and CoreError."""
@@ -114,13 +118,22 @@ class Handshaker:
         )
 
     def _sender_of(self, greeting: Greeting) -> str:
-        return node_id_of(PairwiseLinks.greeter(greeting.hello, cluster=self._cluster))
+        sender = sender_of_hello(greeting.hello, self._cluster)
+        if sender in self._refused:
+            raise HandshakeError("this process of the node is refused")
+        return sender.node
 
     async def _receive_proof(self, connection: socket.socket, node: str) -> HandshakeProof:
         packet = self.pairwise.open(await _receive_frame(connection))
         if packet is None or packet.sender_id != node:
             raise HandshakeError("the introduction was replayed, or comes from another node")
         return _decode(packet.payload, HandshakeProof)
+
+
+def sender_of_hello(hello: bytes, cluster: str) -> NodeIncarnation:
+    """Return the claimed sender of a key exchange message, without verification. Raise CoreError for another cluster's."""
+    public_key = PairwiseLinks.greeter(hello, cluster=cluster)
+    return NodeIncarnation(node_id_of(public_key), int.from_bytes(hello[16:24], "little"))
 
 
 def configure_socket(connection: socket.socket) -> None:

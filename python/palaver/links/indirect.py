@@ -107,6 +107,7 @@ class IndirectLinks:
         self._pending_routes: dict[NodeIncarnation, _Route] = {}
         """Indirect links that other members are opening while this side still has to close the direct link."""
         self._missing_since: dict[str, float] = {}
+        self._refused: set[NodeIncarnation] = set()
         self._unflushed: dict[str, set[NodeIncarnation]] = {}
         """Destinations whose relayed messages are still queued on the link to the relay, by the relay's node id."""
         self._listener: LinkListener
@@ -160,6 +161,12 @@ class IndirectLinks:
         elif self._linked.get(to.node) == to:
             self._send_relayed(route, to.node, "lost")
             self._later(0.0, lambda: self._lose_route(to.node, route))
+
+    def refuse(self, member: NodeIncarnation, why: str) -> None:
+        self._refused.add(member)
+        self._links.refuse(member, why)
+        if member.node in self._routes:
+            self.close(member, why)
 
     def search_relays(self, nodes: Iterable[str]) -> None:
         """Search for relays to nodes that should have a link but have none. Must be called regularly."""
@@ -247,9 +254,10 @@ class IndirectLinks:
 
     def _handle_loss(self, node: str, is_complete: bool) -> None:
         """Search for a relay after a link was lost. If the member's process has exited, report the end of the link first."""
-        if is_complete or not self._direct:
+        may_relay = bool(self._direct) and self._linked.get(node) not in self._refused
+        if is_complete or not may_relay:
             self._report_unlinked(node, is_complete)
-        if self._direct:
+        if may_relay:
             self._search(node)
 
     def _lose_route(self, node: str, route: _Route, is_complete: bool = False) -> None:
@@ -359,6 +367,8 @@ class IndirectLinks:
 
     def _handle_message(self, relay: NodeIncarnation, message: RelayedMessage) -> None:
         remote, number = message.sender, message.number
+        if remote in self._refused:
+            return
         if message.kind == "hello":
             self._handle_hello(relay, remote, number)
             return

@@ -39,6 +39,8 @@ class OpenLinks(Generic[L]):
         self._listener: LinkListener
         self._links: dict[str, L] = {}
         """Open links by node id. A link is removed when the listener has been notified of its end."""
+        self.refused: set[NodeIncarnation] = set()
+        """Processes that get no link, because they were passed to `refuse`."""
         self._closed_totals: Counter[str] = Counter()
         self._heartbeat_timer: asyncio.TimerHandle | None = None
         self._is_stopped = False

@@ -92,6 +92,9 @@ class Links(Protocol):
     def close(self, to: NodeIncarnation, why: str) -> None:
         """End a link from this side. `unlinked` follows. A new link may be opened soon after."""
 
+    def refuse(self, member: NodeIncarnation, why: str) -> None:
+        """End a link like `close`, and open no other with this process. The node's next process gets a link again."""
+
 
 CallLater = Callable[[float, Callable[[], None]], object]
 """Function that schedules a callback after a delay in seconds."""

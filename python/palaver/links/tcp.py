@@ -50,7 +50,7 @@ class ClusterLinks(OpenLinks[Link]):
     def __init__(self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES) -> None:
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
-        self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me)
+        self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me, self.refused)
         self._unpaired: dict[tuple[NodeIncarnation, int], LinkConnection] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
@@ -91,6 +91,10 @@ class ClusterLinks(OpenLinks[Link]):
         if link is not None:
             link.flush()
             link.close(why)
+
+    def refuse(self, member: NodeIncarnation, why: str) -> None:
+        self.refused.add(member)
+        self.close(member, why)
 
     async def stop(self) -> None:
         """End all links and accept no more. Data that the kernel has accepted is still delivered."""

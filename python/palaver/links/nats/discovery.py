@@ -131,7 +131,7 @@ class NatsDiscovery:
         if self._greeting_count > GREETINGS_PER_HEARTBEAT:
             return None
         member = self.admission.sender_of(greeting)
-        if member.node == self._me.node:
+        if member.node == self._me.node or self._links.refuses_greeting(member):
             return None
         refusal = self.admission.refusal_reason(greeting)
         if refusal is not None:

@@ -19,6 +19,7 @@ from msgspec import Struct
 from palaver.core import PairwiseLinks, node_id_of
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.invitation import TICKET_BYTES, is_signed
+from palaver.links.handshake import sender_of_hello
 from palaver.links.port import NodeIncarnation
 
 VERSION: Final = 1
@@ -81,8 +82,7 @@ class MemberAdmission:
 
     def sender_of(self, greeting: Greeting) -> NodeIncarnation:
         """Return the claimed sender of a greeting, without verification. Raises CoreError for a greeting of another cluster."""
-        public_key = PairwiseLinks.greeter(greeting.hello, cluster=self._keeper.cluster)
-        return NodeIncarnation(node_id_of(public_key), int.from_bytes(greeting.hello[16:24], "little"))
+        return sender_of_hello(greeting.hello, self._keeper.cluster)
 
     def refusal_reason(self, greeting: Greeting) -> str | None:
         """Return why the sender of a greeting is not admitted, or None if it is."""

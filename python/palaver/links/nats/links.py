@@ -121,6 +121,11 @@ class NatsLinks(OpenLinks[NatsLink]):
         if link is not None:
             self._end_link(link, why, LINK_CLOSED)
 
+    def refuse(self, member: NodeIncarnation, why: str) -> None:
+        self.refused.add(member)
+        self._roster.refused(member)
+        self.close(member, why)
+
     def _send_queued(self) -> None:
         links, self._unsent = self._unsent, {}
         for link in links.values():
@@ -173,6 +178,13 @@ class NatsLinks(OpenLinks[NatsLink]):
 
     def link_with(self, node: str) -> NatsLink | None:
         return self._links.get(node)
+
+    def refuses_greeting(self, member: NodeIncarnation) -> bool:
+        """Return whether the sender of a greeting is refused. If so, record that the sender still runs."""
+        if member not in self.refused:
+            return False
+        self._roster.refused(member)
+        return True
 
     def end_replaced_link(self, link: NatsLink, reason: str) -> None:
         """End a link because the other side has opened a new one. Must not be called from within a call of the listener."""

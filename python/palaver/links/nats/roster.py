@@ -22,6 +22,8 @@ FIRST_REPORT_HEARTBEATS: Final = round(1.0 / HEARTBEAT_SECONDS)
 members reply within a few round trips."""
 FORGET_HEARTBEATS: Final = round(60.0 / HEARTBEAT_SECONDS)
 """Time until a missing member is forgotten, in heartbeats. Applies only while more than half of the members are present."""
+REFUSED_HEARTBEATS: Final = round(15.0 / HEARTBEAT_SECONDS)
+"""Time for which a refused member counts as alive after its last greeting, in heartbeats. Members greet every 5 s."""
 
 
 class _KnownMember(Struct):
@@ -30,6 +32,11 @@ class _KnownMember(Struct):
     machine: str
     is_linked: bool = True
     missing_heartbeats: int = 0
+    is_refused: bool = False
+
+    @property
+    def is_alive(self) -> bool:
+        return self.is_linked or (self.is_refused and self.missing_heartbeats <= REFUSED_HEARTBEATS)
 
 
 class NatsMemberList:
@@ -47,7 +54,7 @@ class NatsMemberList:
 
     def members(self) -> list[events.Member]:
         """Return all members except this node."""
-        return [as_gossip_member(known.member, known.name, known.is_linked) for known in self._known.values()]
+        return [as_gossip_member(known.member, known.name, known.is_alive) for known in self._known.values()]
 
     def machines(self) -> dict[str, str]:
         """Return the machine of each other member, by node id. A member that names none counts as a machine of its own."""
@@ -67,6 +74,12 @@ class NatsMemberList:
         if known is not None:
             known.is_linked = False
             self._report()
+
+    def refused(self, member: NodeIncarnation) -> None:
+        """Record a sign of life from a process that gets no link, so that the member stays listed until it is stopped."""
+        known = self._known.get(member.node)
+        if known is not None and known.member == member:
+            known.is_refused, known.missing_heartbeats = True, 0
 
     def departed(self, member: NodeIncarnation) -> None:
         self._known.pop(member.node, None)
@@ -89,9 +102,9 @@ class NatsMemberList:
             self._changed(events.ViewChanged(()) if self._known else events.Alone())
 
 
-def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> events.Member:
+def as_gossip_member(member: NodeIncarnation, name: str, is_alive: bool) -> events.Member:
     """Convert a member of a NATS cluster to the gossip driver's `events.Member`, with default values for unknown fields."""
-    status: Status = "alive" if is_linked else "unreachable"
+    status: Status = "alive" if is_alive else "unreachable"
     return events.Member(
         node_id=member.node,
         status=status,
@@ -104,7 +117,7 @@ def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> eve
         load=0,
         sessions=0,
         draining=False,
-        last_heartbeat=time.monotonic() if is_linked else 0.0,
+        last_heartbeat=time.monotonic() if is_alive else 0.0,
         rtt=None,
         takes_links=True,
         proven_status=status,
