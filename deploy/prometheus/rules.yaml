@@ -185,7 +185,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has links to only {{ $value }} members"
-          runbook: "Gossip arrives, but links cannot be opened: allow TCP on cluster.port between all nodes. This node cannot reach rooms of the members without a link."
+          runbook: "Gossip arrives, but links cannot be opened: allow TCP on cluster.port between all nodes, or upgrade the nodes that palaver doctor reports as too old. This node cannot reach rooms of the members without a link."
 
   - name: palaver-events
     rules:

@@ -311,7 +311,7 @@ sharing.roster: routing.roster Roster=NodeRoster
 sharing.router: routing.early routing.router Early=DeferredRoomRouter
 sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
     Reunions=PartitionMerger
-sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
+sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaBatch Claim=OwnershipClaim
     Close=CloseClient EventsCopy=ReplicatedEvents Give=ReplicaRequest Given=ReplicaTransferEnd Gone=ClientDetached
     Known=RoomOwnershipInfo LinkCopy=ReplicatedPeerConnection Mark=ReplicationAckRequest Marked=ReplicationAck
     Mine=OwnedRooms Over=NotOwner Pace=ClientBackpressure Parted=MergeOffer Piece=MessageFragment

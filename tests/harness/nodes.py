@@ -448,7 +448,7 @@ class MediaCluster(Cluster):
 
     without: tuple[str, ...] = ()
     without_pipes: tuple[str, ...] = ()
-    """Nodes whose engines support no pipes, like those of release 0.2."""
+    """Nodes whose engines support no pipes, as with `media.pipes = false`."""
     firewalled: frozenset[str] = frozenset()
     """Nodes whose engines exchange no datagrams with other nodes."""
 

@@ -39,6 +39,8 @@ async def test_room_joins_do_not_wait_for_an_inter_node_link_to_a_node_of_an_ear
             client = await stack.enter_async_context(joined_client(node, f"guest {number}", "room"))
             there = {each["identity"] for each in (await client.call("roomInfo"))["peers"]}
             assert there == {f"guest {each}" for each in range(number + 1)}
+        (issue,) = (issue for issue, _ in node.node.health.current_issues() if issue.kind == "release")
+        assert f"stop old ({old.node_id})" in issue.advice
 
 
 @pytest.mark.parametrize(

@@ -63,6 +63,7 @@ ALERTS = {
     "parted": "PalaverNotReady",
     "name": "PalaverSameName",
     "members": "PalaverUnreachable",
+    "release": "PalaverLinksMissing",
     "links": "PalaverLinksMissing",
     "media": "PalaverMediaHindered",
     "joins": "PalaverJoinsUndecided",
@@ -319,6 +320,19 @@ def members(directory: Path) -> Scene:
 def parted(directory: Path) -> Scene:
     """To the last of three it looks as if it were on the smaller side of a cut."""
     return bereaved(directory, 2, rooms={"partition": "refuse"})
+
+
+@asynccontextmanager
+async def release(directory: Path) -> AsyncIterator[RunningNode]:
+    """Another node announces no features, as release 0.2 does."""
+    async with watched(cluster={"enabled": True}) as node:
+        cluster = {"enabled": True, "seeds": (node.node.cluster.address,)}
+        async with watched(node={"name": "old"}, cluster=cluster) as old:
+            old.node.rooms.router.roster.set_status(features=frozenset())
+            await troubled(node, "release")
+            (told,) = (each for each in await diagnosis(node, directory) if "old" in each.split())
+            assert "start it with this release" in told
+            yield node
 
 
 @asynccontextmanager

@@ -1,7 +1,7 @@
 """Random histories of a room with an audience at three nodes, which are killed and drained while batches are on their way.
 
 Every client must get each message once and in order, and must know each peer that an event names. The harness's clients check
-the chain of `prev` and `seq` themselves. In half of the histories one node announces no features, like release 0.2.0.
+the chain of `prev` and `seq` themselves.
 """
 
 from __future__ import annotations
@@ -30,17 +30,12 @@ class HallCluster(Cluster):
 
     client = WaitingClient
 
-    def __init__(self, seed: int = 1, earlier: str = "") -> None:
-        self.earlier = earlier
-        """Name of the node that announces no features."""
+    def __init__(self, seed: int = 1) -> None:
         super().__init__(*NAMES, seed=seed, settings=node_settings(rooms={"listed_peers": 2}))
 
     def start(self, name: str) -> Node:
         node = super().start(name)
         node.plane.sessions.delivery.max_immediate, node.plane.sessions.delivery.slice_size = 3, 20
-        if name == self.earlier:
-            node.router.roster._own_status = replace(node.router.roster._own_status, features=frozenset())
-            node.router._handlers[wire.FramesToClients] = lambda member, message: None
         return node
 
     def record_messages(self, name: str) -> list[bytes]:
@@ -79,7 +74,7 @@ class Person:
 class History:
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
-        self.cluster = HallCluster(seed, earlier="c" if seed % 2 else "")
+        self.cluster = HallCluster(seed)
         self.people: list[Person] = []
         self.numbers = iter(range(10**6))
         self.seen: Counter[str] = Counter()
@@ -240,16 +235,3 @@ def test_room_owner_sends_a_chat_message_for_90_participants_to_other_nodes_at_m
     cluster.advance(1.0)
     assert all(len(client.take("message")) == 1 for client in clients[1:])
     assert 3 <= sum(b"a message for everybody" in message for message in sent) <= 5
-
-
-def test_a_large_room_lists_its_audience_individually_while_its_replica_node_runs_an_older_release() -> None:
-    cluster = HallCluster()
-    clients = [cluster.enter_at("a", f"person-{number}") for number in range(3)]
-    owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]
-    cluster.advance(1.0)
-    assert clients[0].take("audienceSize")
-    kinds = {event.kind for event in successor.router.replicas["room"].snapshot().events}
-    assert kinds <= replica.EVENTS.keys() - {"audienceSize"}, "that release discards the log up to an unknown event"
-    owner.router.roster.update_status(successor.member, wire.NodeStatus(1, reads_answers=True))
-    cluster.enter_at("a", "late")
-    assert [event["identity"] for event in clients[0].take("peerJoined")] == ["person-1", "late"]

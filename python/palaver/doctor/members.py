@@ -65,7 +65,11 @@ async def check(target: CheckTarget) -> list[Finding]:
             )
         )
     if not cluster.nats:
-        findings += check_links(name for node, name in unlinked.items() if node not in reachability["unreachable"])
+        # The health issue about a refused member names its id and the real cause.
+        refusals = " ".join(issue.message for issue in running.report.attention or () if issue.kind == "release")
+        findings += check_links(
+            name for node, name in unlinked.items() if node not in reachability["unreachable"] and node not in refusals
+        )
     older_nodes = [node["name"] for node in nodes.get("silent", ()) if node["id"] not in unlinked]
     findings += check_versions(nodes["about"], older_nodes)
     findings += check_clocks(nodes["about"], view["nodeId"], target.settings.auth.leeway_seconds)

@@ -94,7 +94,7 @@ class LinkedClusterAdminClient:
         return [(self._ref(node), response) for node, response in zip(others, responses, strict=True)]
 
     async def _ask(self, member: NodeIncarnation | None, request: bytes) -> AdminResponse | None:
-        if member is None:  # unreachable, or a release without links
+        if member is None:  # unreachable or refused
             return None
         future: asyncio.Future[wire.ForwardedApiReply | None] = asyncio.Future()
         self._rooms.router.owner_requests.send(member, request, lambda reply: resolve_future(future, reply))

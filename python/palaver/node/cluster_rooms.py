@@ -19,7 +19,6 @@ from palaver.observe.load import Load
 from palaver.settings import GatewaySettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
-from palaver.sharing.media.media_placement import media_capacity
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.sharing.wire import NodeStatus
@@ -129,7 +128,7 @@ class RoomRouterDriver:
         self.router.rooms.replicates_to_siblings = self._replicates_to_siblings
         self.router.roster.set_status(
             weight=0 if self._is_draining else self._weight,
-            media_capacity=media_capacity(load.percent, load.is_full) if takes_media else 0,
+            media_capacity=int(takes_media),
             load=load.percent,
             is_full=load.is_full,
             scarcest_resource=load.resource,
@@ -203,7 +202,7 @@ class RoomRouterDriver:
         self.router.rooms.set_machines(machines, machines[self._cluster.node_id])
         if not self._knows_all_members:
             return
-        others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]
+        others = [member for member in members if member.node_id != self._cluster.node_id and may_link(member)]
         # A node that has just started also waits for "unreachable" members before it owns rooms: they may have returned.
         awaited = ("alive", "suspect") if self.router.roster.is_settled else ("alive", "suspect", "unreachable")
         expected = {member.node_id for member in others if member.proven_status in awaited}
@@ -224,8 +223,8 @@ def _call_soon(call: Callable[[], object]) -> None:
     asyncio.get_running_loop().call_soon(call)
 
 
-def _may_link(member: events.Member) -> bool:
-    """Return whether a member supports links. Nodes of release 0.1 do not; they keep their rooms and are ignored here."""
+def may_link(member: events.Member) -> bool:
+    """Return whether a member supports links. Programs with `AsyncCluster` and the first nodes of release 0.1 do not."""
     return member.takes_links or member.address is None  # unknown until its record arrives
 
 

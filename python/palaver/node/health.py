@@ -48,6 +48,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "alone": HealthIssuePolicy(),
     "parted": HealthIssuePolicy(refuses_clients=True),
     "name": HealthIssuePolicy(report_after_seconds=30),
+    "release": HealthIssuePolicy(log_after_seconds=0),
     "links": HealthIssuePolicy(report_after_seconds=60),
     "members": HealthIssuePolicy(report_after_seconds=600),
     "media": HealthIssuePolicy(),

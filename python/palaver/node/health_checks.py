@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
+from palaver.node.cluster_rooms import may_link
 from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
@@ -141,14 +142,28 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
         if not any(member.suspected for member in unreachable):  # other members cannot reach these nodes either
             advice += "; to remove a node permanently, use palaver force-leave"
         yield HealthIssue("members", "some members of the cluster are unreachable", advice)
+    refused = rooms.router.roster.refused if rooms.has_started else ()
+    outdated = [member for member in alive if member.node_id in refused or not may_link(member)]
+    yield from map(_release_issue, outdated)
     if rooms.links is not None and why_alone is None:
         linked = {traffic.member.node for traffic in rooms.links.figures()}
-        if unlinked := [member for member in alive if member.node_id not in linked]:
+        if unlinked := [member for member in alive if member.node_id not in linked and member not in outdated]:
             advice = (
                 f"allow TCP on cluster.port, in addition to UDP, to and from {_names(unlinked)}; until then, their "
                 "rooms are unreachable"
             )
             yield HealthIssue("links", "there is no link to some members of the cluster", advice)
+
+
+def _release_issue(member: Member) -> HealthIssue:
+    summary = "a member is refused because it runs a release before 0.3"
+    if not member.takes_links:
+        summary = "a member is refused because it runs release 0.1, or is a program without rooms"
+    advice = (
+        f"stop {member.name or 'the node'} ({member.node_id}) and start it with this release; until then, it shares no "
+        "rooms and no bans with this node. To keep its calls, first bring all nodes to release 0.4 (docs/upgrading.md)"
+    )
+    return HealthIssue("release", summary, advice, subject=member.node_id)
 
 
 def _names(members: Iterable[Member]) -> str:

@@ -33,8 +33,6 @@ class Capacity:
     faults: FaultInjector
     has_successor: Callable[[str], bool]
     """Function that returns whether another node can take a room over, so that joins are accepted during a drain."""
-    may_unlist: Callable[[str], bool]
-    """Function that returns False if a room's successor is of a release without audiences, and would list everybody."""
     is_draining: bool = False
     """Whether new participants are refused. Existing ones remain and may resume."""
 
@@ -82,7 +80,7 @@ class Capacity:
         if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
             return False
         has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
-        return (grants.hidden or not has_place) and self.may_unlist(room.id)
+        return grants.hidden or not has_place
 
     def _listing_limit(self, by_moderator: bool) -> int:
         """Return the number of places outside an audience. A tenth is kept for moderators and promotions."""

@@ -118,8 +118,7 @@ class ProducerRecord(Record, frozen=True):
     creation_number: int
     encrypted: bool = False
     encrypted_allow: frozenset[str] | None = None
-    """Allow-list of an encrypted producer, whose `allow` is empty in the record. A successor of release 0.2, which knows no
-    encrypted producers, therefore hides the producer instead of announcing it as unencrypted."""
+    """Allow-list of an encrypted producer, whose `allow` is empty in the record. Releases 0.3 and 0.4 read the list here."""
     codec: str = ""
     backup_codec: str = ""
     backup_mid: str | None = None
@@ -253,7 +252,7 @@ class RoomRecord(Record, frozen=True):
     plan: PreparedRoomSettings | None = None
     recording: str = ""
     media_at: str = ""
-    """Id of the media node with the most participants. A successor of release 0.2 makes the others reconnect to that node."""
+    """Id of the media node with the most participants."""
     jobs: dict[str, Job] = {}
     listed_peers: int | None = None
     mix: Mix | None = None
@@ -372,16 +371,7 @@ def relayed_event(to: str, frame: bytes) -> EventRecord:
     return EventRecord("", to, None, "", frame)
 
 
-_EVENT_FOR_NOBODY: Final = EventRecord(
-    ActiveSpeakers.method, frozenset(), None, JSON.name, JSON.body(ActiveSpeakers([]))
-)
-"""Record that takes the place of an `audienceSize` event. An earlier release would discard the log up to an unknown event, and a
-new owner announces the size anyway."""
-
-
 def _event_record(entry: LogEntry) -> EventRecord:
-    if entry.kind is AudienceSize:
-        return _EVENT_FOR_NOBODY
     return EventRecord(entry.kind.method, entry.to, entry.but, entry.codec.name, entry.body)
 
 

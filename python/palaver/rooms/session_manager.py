@@ -294,7 +294,6 @@ class SessionManager:
         observer: Observer | None = None,
         closed: Callable[[str], None] = lambda room: None,
         has_successor: Callable[[str], bool] = lambda room: False,
-        may_unlist: Callable[[str], bool] = lambda room: True,
         apply_plan: Callable[[Room], None] = lambda room: None,
         saved_demotions: Callable[[str], RoleDemotions | None] = lambda room: None,
         failure_detection_seconds: Callable[[], float] = lambda: 0.0,
@@ -303,7 +302,7 @@ class SessionManager:
         """Create the manager of a node without rooms.
 
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
-        `has_successor` and `may_unlist` are described in `Capacity`.
+        `has_successor` is described in `Capacity`.
         `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` returns the demotions among
         them. `failure_detection_seconds()` is the time that a client may need to detect that its node no longer responds.
         """
@@ -346,7 +345,6 @@ class SessionManager:
             settings=settings,
             faults=self.faults,
             has_successor=has_successor,
-            may_unlist=may_unlist,
         )
         self._apply_plan = apply_plan
         self._saved_demotions = saved_demotions

@@ -48,7 +48,7 @@ class SpeakerTracker(
     heard_by_node: set[str] = set()
     """Peers that the media node has detected as speakers before. The audio levels that they report themselves are ignored."""
     detected_levels: dict[str, float] = {}
-    """Audio levels that the media node has measured, by peer id. Empty with a media node of release 0.2.0."""
+    """Audio levels that the media node has measured, by peer id."""
     announced_levels: list[float] = []
     """Audio levels in the latest event."""
     levels_updated_at: float | None = None

@@ -207,7 +207,7 @@ class LocalRooms:
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
         refuses = self.plane.sessions.settings.rooms.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
-        self.replica_sender.set_members(members, self._successor_candidates(), self.roster.legacy_members)
+        self.replica_sender.set_members(members, self._successor_candidates())
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)

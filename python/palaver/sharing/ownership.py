@@ -5,9 +5,8 @@ The asked member *claims* the room: it asks all others, and becomes the owner if
 unsuitable *passes* the room on to a node that claims it in turn. Of two simultaneous claimants one yields, so nodes need not
 agree on whom to ask. An owner keeps the room whoever joins the cluster, so participants never move because of a new node.
 
-The *first member* for a room is the first of all nodes in the order of `rendezvous`, whatever their region and load. Earlier
-releases ask only the first member, and claim only as the first member. The first member knows from the `census` which of its
-names are unused, so the claim of a new room asks no other member.
+The *first member* for a room is the first of all nodes in the order of `rendezvous`, whatever their region and load. The
+first member knows from the `census` which of its names are unused, so the claim of a new room asks no other member.
 
 tests/soak/rooms.py checks the rules with thousands of random histories of nodes that are killed, frozen or isolated.
 """
@@ -263,9 +262,6 @@ class Ownership:
             self.rooms.merge(replica.snapshot(), replica.clock_offset)
         else:
             self._become_owner(room, replica)
-        if self._is_legacy(first := self._first_member(room)):
-            # An earlier release may complete a claim that has overtaken the handover. The announcement reveals two owners.
-            self.later(FIND_TIMEOUT_SECONDS, lambda: self._announce_rooms(first, [room] if self.owns(room) else []))
 
     def forget_owner(self, room: str, owner: NodeIncarnation) -> None:
         """Remove a member from the cache of owners after it turned out not to own the room."""
@@ -436,13 +432,9 @@ class Ownership:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self.replicas.pop(room, None)
         if replica is not None:
-            in_slices = bool(replica.participants) and self.roster.supports(member, wire.REPLICA_SLICES)
-            for participants in replica.slices(room) if in_slices else ():
+            for participants in replica.slices(room):
                 wire.send(self.links, member, participants)
-            messages = replica.transfer_messages(room, self.clock(), follows_slices=in_slices)
-            wire.send_change(
-                self.links, member, [*messages], as_batch=self.roster.supports(member, wire.REPLICA_BATCHES)
-            )
+            wire.send_change(self.links, member, [*replica.transfer_messages(room, self.clock())])
         self._send(member, wire.ReplicaTransferEnd(room))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:
@@ -500,12 +492,9 @@ class Ownership:
             self._candidates = nodes, region, placement.owner_candidates(nodes, region)
         return self._candidates[2]
 
-    def _is_legacy(self, member: NodeIncarnation) -> bool:
-        return member != self._me and not self.roster.supports(member, wire.PLACEMENT)
-
     def _preferred_owner(self, room: str, region: str, first: NodeIncarnation) -> NodeIncarnation:
         """Return the member that should get a new room that somebody in `region` asks for. `first` is the room's first member."""
-        node = None if self._is_legacy(first) else placement.choose(room, self._owner_candidates(region), first.node)
+        node = placement.choose(room, self._owner_candidates(region), first.node)
         return first if node is None else self._members_by_node[node]
 
     def _is_reachable(self, member: NodeIncarnation) -> bool:
@@ -531,9 +520,6 @@ class Ownership:
         return True
 
     def _choose_claimant(self, room: str, search: _Search, first: NodeIncarnation) -> NodeIncarnation:
-        # A first member of an earlier release would yield to a rival even while it fetches the replica, so it gets no rivals.
-        if self._is_legacy(first):
-            return first
         replica = self.replicas.get(room)
         has_orphan = replica is not None and replica.owner not in self._members and self._me.node in self._weights
         return self._me if search.is_claimant or has_orphan else self._preferred_owner(room, search.region, first)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 
 from palaver.core import rendezvous
-from palaver.sharing.wire import PLACEMENT, NodeStatus
+from palaver.sharing.wire import NodeStatus
 
 Statuses = Mapping[str, NodeStatus]
 """Statuses of the nodes that may own rooms, by node id."""
@@ -27,7 +27,7 @@ def choose(room: str, candidates: Candidates, *preferred: str) -> str | None:
 
 def owner_candidates(nodes: Statuses, region: str) -> Candidates:
     """Return the best nodes for a new room that somebody in `region` asks for. A distant node is better than a full one."""
-    return _best(_placeable(nodes), lambda _, node: (not node.spare_sessions, node.is_full, node.region != region))
+    return _best(nodes, lambda _, node: (not node.spare_sessions, node.is_full, node.region != region))
 
 
 def takeover_candidates(nodes: Statuses, region: str) -> Candidates:
@@ -35,7 +35,7 @@ def takeover_candidates(nodes: Statuses, region: str) -> Candidates:
 
     A high load does not move the room abroad, because a takeover raises the load of the remaining nodes only briefly.
     """
-    return _best(_placeable(nodes), lambda _, node: (not node.spare_sessions, node.region != region))
+    return _best(nodes, lambda _, node: (not node.spare_sessions, node.region != region))
 
 
 def relocation_candidates(others: Statuses, region: str, sessions: int) -> Candidates:
@@ -69,11 +69,6 @@ def _zone_risk(owner: NodeStatus, node: NodeStatus) -> int:
     if not node.zone:
         return 1
     return 2 if node.zone == owner.zone else 0
-
-
-def _placeable(nodes: Statuses) -> Statuses:
-    """Return the nodes that can be asked to claim a room. Earlier releases only claim rooms for which they rank first."""
-    return {id: node for id, node in nodes.items() if PLACEMENT in node.features}
 
 
 def _best(nodes: Statuses, rank: Callable[[str, NodeStatus], tuple[int, ...]]) -> Candidates:

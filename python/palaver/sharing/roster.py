@@ -23,7 +23,7 @@ DRAIN_SECONDS: Final = 30.0
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"
-"""Default of `node.region`. It is announced as no region, so that such nodes are in one region with nodes of release 0.2."""
+"""Default of `node.region`. It is announced as no region, as by all earlier releases."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -49,9 +49,11 @@ class NodeRoster:
 
     def __post_init__(self) -> None:
         self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
-        self._own_status = wire.NodeStatus(
-            1, self.client_url, name=self.name, reads_answers=True, features=wire.FEATURES
-        )
+        self._own_status = wire.NodeStatus(1, self.client_url, name=self.name, features=wire.FEATURES)
+        self.refused: set[str] = set()
+        """Ids of the nodes whose latest process this node has refused because of its release.
+
+        They count as the other side of a partition: nothing waits for them, but they belong to the size of the cluster."""
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
         self.is_settled = False
@@ -152,11 +154,6 @@ class NodeRoster:
         near = {status.client_url for status in statuses if status.region == region} if distant else ()
         return [url for url in distant if url not in near]
 
-    @property
-    def legacy_members(self) -> frozenset[NodeIncarnation]:
-        """Members of an older release, which accept the deduplication records of `sendMessage` only in a participant's record."""
-        return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
-
     def supports(self, member: NodeIncarnation, feature: str) -> bool:
         """Return whether a member has announced one of `wire.FEATURES`. A member announces none until it is settled."""
         status = self._statuses.get(member)
@@ -164,10 +161,10 @@ class NodeRoster:
 
     @property
     def missing(self) -> frozenset[str]:
-        """Ids of nodes that are alive according to gossip, but have no link with this node."""
+        """Ids of nodes that are alive according to gossip and not refused, but have no link with this node."""
         if self._expected is None:
             return frozenset()
-        return self._expected - {member.node for member in self._statuses}
+        return self._expected.difference(self.refused, (member.node for member in self._statuses))
 
     @property
     def is_minority(self) -> bool:
@@ -213,6 +210,7 @@ class NodeRoster:
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = wire.NodeStatus(0)
         self.lost_at.pop(member.node, None)
+        self.refused.discard(member.node)
         if self.is_settled:
             self.links.send(member, wire.encode(self._own_status))
         else:  # The member sends the list of its rooms before its answer.
@@ -231,7 +229,7 @@ class NodeRoster:
         self._status_changed(before, status)
 
     def _status_changed(self, before: wire.NodeStatus, after: wire.NodeStatus) -> None:
-        """Apply a changed status. Figures of load and capacity change often, so they must cause no walk over the rooms."""
+        """Apply a changed status. Figures of load change often, so they must cause no walk over the rooms."""
         if before.weight and not after.weight:
             self.disconnects_until = self.clock() + DRAIN_SECONDS
         figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}

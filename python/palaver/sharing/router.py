@@ -125,7 +125,6 @@ class RoomRouter:
             clock=clock,
             soon=soon,
             term_of=self.ownership.term,
-            supports=self.roster.supports,
             is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(
@@ -135,7 +134,6 @@ class RoomRouter:
             soon=soon,
             next_id=next_id,
             write=self.may_write,
-            reads_shared_frames=lambda home: self.roster.supports(home, wire.SHARED_FRAMES),
         )
         caches = HeartbeatReplyContext(
             lambda: self.roster.client_urls,
@@ -314,6 +312,8 @@ class RoomRouter:
                 self._dispatch(member, wire.decode(message))
 
     def _dispatch(self, member: NodeIncarnation, message: wire.Message | None) -> None:
+        if member.node in self.roster.refused:  # the rest of what arrived together with its status
+            return
         if message is None:
             log.debug("a message from a newer release was ignored", extra={"member": member.node})
         elif self._buffered is not None and isinstance(message, CLIENT_MESSAGES):
@@ -373,7 +373,7 @@ class RoomRouter:
             wire.RoomSetupChecksums: self.room_setup.compare_sums,
             wire.RoomSetupRecordsRequest: self.room_setup.send_missing,
             wire.RoomSetupRecords: self.room_setup.handle_records,
-            **dict.fromkeys((wire.ReplicaChange, *get_args(wire.ReplicaUpdate)), self.replicas.apply),
+            **dict.fromkeys(get_args(wire.ReplicaUpdate), self.replicas.apply),
         }
 
     def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:
@@ -386,8 +386,22 @@ class RoomRouter:
         self.remote_clients.attach(member, message)
 
     def _update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
-        self.media.update_status(member, status)
-        self.roster.update_status(member, status)
+        if status.features >= wire.REQUIRED_FEATURES:
+            self.media.update_status(member, status)
+            self.roster.update_status(member, status)
+        else:
+            self._refuse(member)
+
+    def _refuse(self, member: NodeIncarnation) -> None:
+        """End all exchange with a process of a release before 0.3.
+
+        Only the status reveals the release. Without an accepted status the member has no weight and no media engine, so this node
+        has chosen it for nothing.
+        """
+        self.roster.refused.add(member.node)
+        for room in self.replicas.rooms_of(member):  # the member continues these rooms, so they must not be taken over
+            del self.replicas[room]
+        self.links.refuse(member, "the other node runs a release before 0.3")
 
     def _handle_confirmation(self, member: NodeIncarnation, message: wire.ReplicationAck) -> None:
         if message.number == PROBE_NUMBER:
@@ -468,10 +482,6 @@ class DeferredRoomRouter:
         home = client.home if isinstance(client, RemoteClient) else self.router.links.me
         distant = {url.replace("{host}", client.host) for url in self.router.roster.distant_urls(home)}
         return sorted(urls, key=distant.__contains__)
-
-    def may_unlist(self, room: str) -> bool:
-        successor = None if self.router is None else self.router.replica_sender.successor(room)
-        return self.router is None or successor is None or self.router.roster.supports(successor, wire.AUDIENCE)
 
     @property
     def is_minority(self) -> bool:

@@ -17,21 +17,14 @@ from palaver.rooms.peer_to_peer import Key
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
-REPLICA_BATCHES: Final = "replica-batches"
-"""Feature of nodes that understand `ReplicaBatch`."""
-REPLICA_SLICES: Final = "replica-slices"
-"""Feature of nodes that understand `ReplicaSlice`."""
-AUDIENCE: Final = "audience"
-"""Feature of a node that keeps unlisted participants unlisted when it takes over their room."""
-SHARED_FRAMES: Final = "shared-frames"
-"""Feature of a node that understands `FramesToClients`."""
-PLACEMENT: Final = "placement"
-"""Feature of a node that obeys `OwnerQuery.may_claim`, and announces `NodeStatus.spare_sessions`."""
+REQUIRED_FEATURES: Final = frozenset({"audience", "placement", "replica-batches", "replica-slices", "shared-frames"})
+"""Features of every release since 0.3. A member that lacks one is refused. This node must still announce them, because
+releases 0.3 and 0.4 would otherwise use the protocol of release 0.2."""
 CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
-FEATURES: Final = frozenset({AUDIENCE, CENSUS, PLACEMENT, REPLICA_BATCHES, REPLICA_SLICES, SHARED_FRAMES})
-"""Additions to this protocol that this release understands. A node must use one only with members that announce it, because
-earlier releases skip unknown messages silently."""
+FEATURES: Final = REQUIRED_FEATURES | {CENSUS}
+"""Additions to this protocol that this release understands. A node must use one that is not required only with members that
+announce it, because earlier releases skip unknown messages silently."""
 
 RoundNumber = tuple[int, int]
 """Number of a round of the census: a generation, which increases when any member's view changes, and the number of earlier rounds
@@ -145,27 +138,27 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     client_url: str = ""
     """WebSocket URL at which the sender accepts clients. `{host}` stands for the host by which clients know its machine."""
     media_capacity: int = 0
-    """Free capacity of the sender's media engine in thousandths, at least one; 0: no engine, or draining."""
+    """1 if the sender's media engine accepts participants, or any greater number from earlier releases; 0: no engine, or
+    draining."""
     name: str = ""
-    reads_answers: bool = False
-    """Whether the sender accepts the deduplication records of `sendMessage` requests in `ReplicatedEvents.answers`. Older
-    releases need a complete `ReplicatedParticipant` instead."""
+    reads_answers: bool = True
+    """Always true. Releases 0.3 and 0.4 otherwise replicate a complete participant for each `sendMessage`."""
     engine_generation: int = 0
     """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
     features: frozenset[str] = frozenset()
     """Additions to this protocol that the sender understands: its FEATURES."""
     region: str = ""
-    """Sender's `node.region`; empty if that has its default, and from releases that announce none."""
+    """Sender's `node.region`; empty if that has its default."""
     zone: str = ""
     """Sender's `cluster.zone`, which only has a meaning within its region."""
     load: int = 50
-    """Use of the sender's scarcest resource, in percent. Releases that report no load count as half loaded."""
+    """Use of the sender's scarcest resource, in percent."""
     is_full: bool = False
     """Whether the sender's load is so high that new rooms and calls should go to other nodes."""
     pipe_addresses: tuple[str, ...] = ()
     """`MediaNode.pipe_addresses` of the sender's media engine."""
     scarcest_resource: str = ""
-    """Name of the resource that `load` refers to, for operators; empty from releases that report no load."""
+    """Name of the resource that `load` refers to, for operators."""
     spare_sessions: int = 0
     """Lower bound of the sessions that the sender can still accept; 0 only at `limits.sessions` or `limits.rooms`."""
 
@@ -284,7 +277,7 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     epoch: int
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
     number: int = 0
-    """`OwnershipClaim.number` of the claim; 0 from earlier releases."""
+    """`OwnershipClaim.number` of the claim; 0 from a starting node of release 0.2, which is refused once it sends its status."""
     is_unused: bool = False
     """Whether the sender, as the first member, confirms that no member uses the claimed name."""
 
@@ -350,16 +343,6 @@ class MergeDone(Message, frozen=True, tag="Taken"):
 
     route = "owner", "former owner"
     room: str
-
-
-class ReplicaChange(Message, frozen=True, tag="Change"):
-    """Start of an atomic change of a replica, for a receiver that does not understand `ReplicaBatch`.
-
-    The receiver applies the following `count` messages together, or none of them.
-    """
-
-    route = "owner", "successor"
-    count: int
 
 
 class ReplicaBatch(Message, frozen=True, tag="Batch"):
@@ -583,18 +566,10 @@ def send(links: Links, to: NodeIncarnation, message: Message) -> None:
         links.send(to, encode(MessageFragment(encoded[end - PIECE_BYTES : end], end >= len(encoded))))
 
 
-def send_change(links: Links, to: NodeIncarnation, messages: list[ReplicaUpdate], *, as_batch: bool = False) -> None:
-    """Send changes of a replica that must be applied together, such as a room's state and the events about it.
-
-    `as_batch` requires the feature REPLICA_BATCHES at the receiver.
-    """
-    if len(messages) > 1:
-        if as_batch:
-            send(links, to, ReplicaBatch(messages))
-            return
-        links.send(to, encode(ReplicaChange(len(messages))))
-    for message in messages:
-        send(links, to, message)
+def send_change(links: Links, to: NodeIncarnation, messages: list[ReplicaUpdate]) -> None:
+    """Send changes of a replica that must be applied together, such as a room's state and the events about it."""
+    if messages:
+        send(links, to, ReplicaBatch(messages) if len(messages) > 1 else messages[0])
 
 
 def decode(message: bytes) -> Message | None:

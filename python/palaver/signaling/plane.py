@@ -113,7 +113,6 @@ class SignalingPlane:
             observer=observer,
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
-            may_unlist=(lambda room: True) if forwarding is None else forwarding.may_unlist,
             apply_plan=self._set_up_room,
             saved_demotions=lambda room: self.saved_rooms.find_demotions(room),
             failure_detection_seconds=lambda: SILENT_PINGS * live.gateway.ping_ms / 1000,

@@ -149,7 +149,7 @@ class MediaEventListener(Protocol):
     def speakers(self, room: str, peers: Sequence[str], levels: Sequence[float] = ()) -> None:
         """Report the active speakers among the node's own publishers, loudest first, and their audio levels from 0 to 1.
 
-        Repeated while somebody speaks. A media node of release 0.2.0 reports only changes of the speakers, and no levels.
+        Repeated while somebody speaks.
         """
 
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
@@ -398,9 +398,6 @@ class ClientForwarder(Protocol):
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Return the result of `RoomDirectory.nodes` with the nodes of the client's own region first."""
-
-    def may_unlist(self, room: str) -> bool:
-        """Return whether a room may have an audience, which is not so if its successor is of a release without audiences."""
 
     @property
     def is_minority(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from palaver.core import events as told
-from palaver.links.nats.roster import FIRST_REPORT_HEARTBEATS, FORGET_HEARTBEATS, NatsMemberList
+from palaver.links.nats.roster import FIRST_REPORT_HEARTBEATS, FORGET_HEARTBEATS, REFUSED_HEARTBEATS, NatsMemberList
 from palaver.links.port import NodeIncarnation
 
 
@@ -69,3 +69,14 @@ def test_nats_member_of_an_earlier_release_counts_as_a_machine_of_its_own() -> N
     roll = roll_with("ab")
     roll.linked(NodeIncarnation("c", 1), "c", "machine")
     assert roll.machines() == {"a": "a", "b": "b", "c": "machine"}
+
+
+def test_refused_nats_member_is_listed_as_alive_while_it_greets() -> None:
+    roll, old = roll_with("abc"), NodeIncarnation("c", 1)
+    roll.unlinked(old)
+    for _ in range(2 * FORGET_HEARTBEATS // REFUSED_HEARTBEATS):
+        roll.refused(old)
+        roll.wait(REFUSED_HEARTBEATS)
+        assert roll.standing()["c"] == "alive"
+    roll.wait(1)
+    assert roll.standing()["c"] == "unreachable"

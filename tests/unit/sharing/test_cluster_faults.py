@@ -161,29 +161,6 @@ def test_room_handover_delivers_no_event_to_clients_before_it_is_replicated() ->
     assert people["third"].closed is None
 
 
-def test_partly_replicated_request_is_retried_and_announced_once_after_a_room_takeover(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Whatever part of it the link had taken when the owner was killed: others hear of the change once."""
-    taken, is_answered = 1, False
-    while not is_answered:
-        monkeypatch.undo()
-        monkeypatch.setattr(wire, "FEATURES", wire.FEATURES - {wire.REPLICA_BATCHES})  # a batch has no parts
-        cluster, people = with_a_stalled_successor()
-        monkeypatch.setattr(memory_links, "SYSTEM_BYTES", taken)
-        camera = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}
-        request = people["third"].request("createProducer", **camera)
-        cluster.advance(0.1)
-        is_answered = request in people["third"].replies
-        cluster.kill(people["owner"].node.name)
-        cluster.network.resume(people["successor"].node.member)
-        cluster.advance(0.5)
-        assert people["third"].result(request)["id"] == "cam"
-        assert [each["event"] for each in people["successor"].take()] == ["producerAdded"], taken
-        taken += 200
-    assert taken > 401, "there was a part"
-
-
 @pytest.mark.parametrize(("with_machine", "reason"), [(False, "not_found"), (True, "unavailable")])
 def test_resume_is_retryable_only_if_the_session_may_exist_behind_a_partition(
     cluster: Cluster, with_machine: bool, reason: str

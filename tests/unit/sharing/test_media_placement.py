@@ -14,15 +14,14 @@ from palaver.sharing import wire
 from palaver.sharing.media.media_placement import (
     LARGE_ROOM_PARTICIPANTS,
     RECENT_SECONDS,
-    MediaPlacement,
-    media_capacity,
+    MediaPlacement
 )
 
 SEEDS = range(20)
 
 
 def status(load: int = 0, weight: int = 1, media_capacity: int = 1000, **fields: Any) -> wire.NodeStatus:
-    return wire.NodeStatus(weight, media_capacity=media_capacity, features=wire.FEATURES, load=load, **fields)
+    return wire.NodeStatus(weight, media_capacity=media_capacity, load=load, **fields)
 
 
 def placement(statuses: dict[str, wire.NodeStatus], seed: int = 0) -> MediaPlacement:
@@ -106,17 +105,6 @@ def test_media_placement_spreads_a_burst_of_viewers_before_any_node_announces_it
 def test_media_placement_prefers_a_full_node_to_a_draining_one() -> None:
     statuses = {"home": status(media_capacity=0), "b": status(100, is_full=True), "c": status(80, is_full=True)}
     assert placement(statuses).choose("home", statuses, {}) == "c"
-
-
-def test_media_placement_derives_the_load_of_an_older_release_from_its_free_capacity() -> None:
-    assert choices({"home": wire.NodeStatus(1, media_capacity=900), "b": status()}) == {"home"}
-    assert choices({"home": wire.NodeStatus(1, media_capacity=500), "b": status()}) == {"b"}
-    assert choices({"home": wire.NodeStatus(1, media_capacity=200), "b": status(70)}, used={"home": 1}) == {"b"}
-
-
-def test_full_media_node_reports_a_small_but_nonzero_capacity_to_older_releases() -> None:
-    assert [media_capacity(load, False) for load in (0, 30, 80)] == [1000, 700, 200]
-    assert [media_capacity(load, True) for load in (70, 100)] == [30, 1]
 
 
 def test_media_placement_stops_counting_its_recent_placements_as_load_after_ten_seconds() -> None:

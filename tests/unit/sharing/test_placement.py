@@ -176,16 +176,6 @@ def test_rooms_stay_in_their_region_when_their_owner_node_fails_or_drains(
     assert all(client.closed is None for client in visitors)
 
 
-def test_room_placement_picks_a_node_of_an_earlier_release_only_where_its_own_ranking_agrees() -> None:
-    cluster, rooms = cluster_of(TWO_REGIONS), room_names(40)
-    earlier = cluster.nodes["d"].router
-    earlier.roster.set_status(features=wire.FEATURES - {wire.PLACEMENT}, region="")
-    cluster.pump()
-    ownership = cluster.nodes["c"].router.ownership
-    for room in rooms:
-        assert ownership.likely_owner(room) == cluster.nodes["d" if earlier.ownership.is_first(room) else "c"].member
-
-
 # --- full nodes ---
 
 

@@ -50,15 +50,13 @@ def test_node_that_the_first_participant_connects_to_becomes_the_rooms_media_nod
     assert call.video_pairs == {(call.alice.peer, call.bob.peer)}
 
 
-def test_audio_levels_reach_clients_from_the_media_node_of_this_and_the_previous_release(call: Call) -> None:
+def test_audio_levels_reach_clients_from_a_remote_media_node(call: Call) -> None:
     call.begin()
     reports = call.cluster.nodes[call.home].router.hosted_media
     reports.speakers("room", [call.alice.peer], [0.25])
-    previous = wire.MediaEvent("speakers", wire.encode(["room", [call.bob.peer]]))
-    wire.send(reports._links, reports._rooms["room"].owner, previous)
     call.run(0.1)
     announced = [(event["peers"], event.get("levels")) for event in call.bob.client.take("activeSpeakers")]
-    assert announced == [([call.alice.peer], [0.25]), ([call.bob.peer], None)]
+    assert announced == [([call.alice.peer], [0.25])]
 
 
 def test_call_started_at_a_full_node_gets_a_media_node_that_is_not_full(call: Call) -> None:

@@ -170,14 +170,6 @@ def test_room_handed_over_during_a_replica_transfer_keeps_all_participants(room:
     assert len(room.cluster.nodes[room.cluster.owner()].plane.sessions.rooms["room"].participants) == PEOPLE + 1
 
 
-def test_successor_node_of_an_earlier_release_gets_the_room_replica_in_one_piece(room: LargeRoom) -> None:
-    (earlier,) = room.cluster.others("home", room.owner, room.successor)
-    room.cluster.nodes[room.owner].router.roster.update_status(room.cluster.nodes[earlier].member, wire.NodeStatus(1))
-    room.cluster.kill(room.successor)
-    room.cluster.pump()
-    copy_is_whole(room.cluster)
-
-
 def test_new_room_owner_fetches_the_replica_from_another_node_in_slices(room: LargeRoom) -> None:
     answer = room.people[0].call("sendMessage", topic="chat", data="hello", id="m1")
     holder, home = room.cluster.nodes[room.successor], room.cluster.nodes["home"]

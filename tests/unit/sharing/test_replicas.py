@@ -261,20 +261,11 @@ def test_transferred_room_replica_includes_the_ids_that_deduplicate_chat_message
     copies = cluster.nodes[cluster.successor()].router.replicas
     copy = copies["room"]
     another = ReplicaStore(copies._links, copies._limits, copies._clock)
+    for participants in copy.slices("room"):
+        another.add_slice(copy.owner, participants)
     for message in copy.transfer_messages("room", cluster.now):
         another.apply(copy.owner, message)
     assert [*another["room"].snapshot().participants[0].sent_messages] == ["m1"]
-
-
-def test_replica_node_of_an_older_release_gets_chat_message_ids_in_the_participant_record() -> None:
-    cluster = Cluster("a", "b")
-    alice = cluster.enter_at("a", "alice")
-    successor = cluster.nodes[cluster.successor()]
-    older = wire.NodeStatus(1, reads_answers=False)
-    cluster.nodes[cluster.owner()].router.roster.update_status(successor.member, older)
-    alice.call("sendMessage", topic="chat", data="hello", id="m1")
-    record = successor.router.replicas["room"].participants[alice.peer]
-    assert [*msgspec.msgpack.decode(record, type=replica.ParticipantRecord).sent_messages] == ["m1"]
 
 
 @pytest.mark.parametrize("method", LOOKS)
@@ -312,15 +303,10 @@ def replication_of_a_join(
     return [message for message in map(wire.decode, sent) if message and message.route == ("owner", "successor")]
 
 
-@pytest.mark.parametrize(("features", "first"), [(wire.FEATURES, wire.ReplicaBatch), (frozenset(), wire.ReplicaChange)])
-def test_room_change_is_replicated_in_one_message_if_the_successor_node_supports_batches(
-    monkeypatch: pytest.MonkeyPatch, features: frozenset[str], first: type[wire.Message]
-) -> None:
-    monkeypatch.setattr(wire, "FEATURES", features)
+def test_room_change_is_replicated_in_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
-    change, *rest, request = replication_of_a_join(cluster, monkeypatch)
-    assert (type(change), len(rest), type(request)) == (first, getattr(change, "count", 0), wire.ReplicationAckRequest)
+    assert [*map(type, replication_of_a_join(cluster, monkeypatch))] == [wire.ReplicaBatch, wire.ReplicationAckRequest]
     copy_is_whole(cluster)
 
 

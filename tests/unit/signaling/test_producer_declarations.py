@@ -36,7 +36,7 @@ def test_update_producer_refuses_a_backup_mid_if_the_producer_has_no_backup_code
 
 
 @pytest.mark.parametrize("allow", [None, ["bob"]])
-def test_room_snapshot_restores_an_encrypted_producer_and_hides_it_from_release_0_2(
+def test_room_snapshot_restores_an_encrypted_producer_from_the_fields_of_release_0_4(
     stage: Stage, allow: list[str] | None
 ) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
@@ -48,7 +48,7 @@ def test_room_snapshot_restores_an_encrypted_producer_and_hides_it_from_release_
     encoded = msgspec.msgpack.encode(take_snapshot(room))
     snapshot, successor = msgspec.msgpack.decode(encoded, type=Snapshot), Stage()
     (record,) = (producer for participant in snapshot.participants for producer in participant.producers)
-    assert record.allow == frozenset()
+    assert record.encrypted_allow == (allow and frozenset(allow))
 
     successor.plane.continue_room(snapshot, successor.now - stage.now)
     (original,), (restored,) = room.media.producers, successor.plane.sessions.rooms[room.id].media.producers

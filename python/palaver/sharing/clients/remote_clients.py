@@ -140,14 +140,12 @@ class RemoteClients:
         soon: CallSoon,
         next_id: Callable[[], int],
         write: Callable[[], object],
-        reads_shared_frames: Callable[[NodeIncarnation], bool],
     ) -> None:
         """Create an empty registry. `write` runs at the end of a loop iteration that has queued frames, and must call `flush`."""
         self._links = links
         self._client_links = client_links
         self._signaling = signaling
         self._next_id = next_id
-        self._reads_shared_frames = reads_shared_frames
         self._outboxes: Outboxes[RemoteClient] = Outboxes(lambda: soon(write), LONG_QUEUE_BYTES, PIECE_BYTES)
 
     def __len__(self) -> int:
@@ -218,11 +216,10 @@ class RemoteClients:
                 client.flush()
 
     def _flush_shared(self, home: NodeIncarnation, clients: list[RemoteClient]) -> None:
-        is_understood = self._reads_shared_frames(home)
         numbers_by_frames: dict[bytes, list[int]] = {}
         previous_frames, numbers = b"", list[int]()
         for client in clients:
-            if not (is_understood and client.may_share_frames):
+            if not client.may_share_frames:
                 client.flush()
                 continue
             frames = client.take_frames()

@@ -17,26 +17,10 @@ LIGHT_LOAD: Final = 30
 RECENT_SECONDS: Final = 10.0
 """Time for which a placement counts as load, in seconds. After that, the node's announced load includes the participant."""
 FULL_LOAD: Final = 80
-"""Load from which a node counts as full if its own verdict is missing or may be out of date, in percent."""
+"""Load from which a node counts as full where its own verdict may be out of date, in percent."""
 
-_UNKNOWN: Final = wire.NodeStatus(0)
+_UNKNOWN: Final = wire.NodeStatus(0, load=100)
 """Status of a node that has announced none, or whose link is down."""
-
-
-def media_load(status: wire.NodeStatus) -> tuple[int, bool]:
-    """Return a media node's load in percent, and whether the node is full.
-
-    Release 0.2.0 announces no features and no load, only the unused part of one CPU core.
-    """
-    if status.features:
-        return status.load, status.is_full
-    load = 100 - status.media_capacity // 10
-    return load, load >= FULL_LOAD
-
-
-def media_capacity(load: int, is_full: bool) -> int:
-    """Return `NodeStatus.media_capacity` for an engine with this load. Release 0.2.0 avoids nodes with less than 100."""
-    return max(1, 100 - load) if is_full else 1000 - 10 * load
 
 
 class MediaPlacement:
@@ -85,10 +69,10 @@ class MediaPlacement:
         statuses = self._statuses()
         known = {node: statuses.get(node, _UNKNOWN) for node in candidates}
         loads = {
-            node: max(media_load(status)[0], LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()
+            node: max(status.load, LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()
         }
         serving = [node for node, status in known.items() if status.media_capacity]
-        not_full = [node for node in serving if not media_load(known[node])[1]]
+        not_full = [node for node in serving if not known[node].is_full]
         nodes = not_full or serving or [*known]
         nodes.sort(
             key=lambda _: self._random()

@@ -168,8 +168,7 @@ class _Transfer(Struct):
 class ReplicaSender:
     """Sender of the changes of this node's rooms to their successors.
 
-    `term_of(room)` returns the room's ownership term, and `supports(member, feature)` is `NodeRoster.supports`. `is_sibling`
-    tells whether a member is a worker on this machine.
+    `term_of(room)` returns the room's ownership term. `is_sibling` tells whether a member is a worker on this machine.
     """
 
     def __init__(
@@ -181,7 +180,6 @@ class ReplicaSender:
         clock: Callable[[], float],
         soon: CallSoon,
         term_of: Callable[[str], int],
-        supports: Callable[[NodeIncarnation, str], bool],
         is_sibling: Callable[[NodeIncarnation], bool],
     ) -> None:
         self._links = links
@@ -190,13 +188,11 @@ class ReplicaSender:
         self._clock = clock
         self._soon = soon
         self._term_of = term_of
-        self._supports = supports
         self._is_sibling = is_sibling
         self.confirmations = PendingReplicationAcks(links, lambda: soon(self.send_changes))
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._candidates: placement.Candidates = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
-        self._legacy_members: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
         self._transfers: dict[str, _Transfer] = {}
@@ -212,14 +208,9 @@ class ReplicaSender:
 
     # --- successors ---
 
-    def set_members(
-        self,
-        members: frozenset[NodeIncarnation],
-        candidates: placement.Candidates,
-        legacy_members: frozenset[NodeIncarnation],
-    ) -> None:
-        """Choose each room's successor among the `candidates`, which must be members. See `NodeRoster.legacy_members`."""
-        self._members, self._legacy_members = members, legacy_members
+    def set_members(self, members: frozenset[NodeIncarnation], candidates: placement.Candidates) -> None:
+        """Choose each room's successor among the `candidates`, which must be members."""
+        self._members = members
         self._members_by_node = {member.node: member for member in members}
         self._candidates = candidates
         self.blocked &= members
@@ -250,7 +241,7 @@ class ReplicaSender:
         elif successor == state.successor:  # the target of the transfer has left
             if not state.is_accepted:
                 self.send_complete(room)
-        elif is_linked and state.room and self._needs_slices(room, successor):
+        elif is_linked and state.room and is_large(room):
             self._start_transfer(room, successor)
         else:
             holders = state.holders if state.room or transfer is None else state.former_successors
@@ -265,7 +256,7 @@ class ReplicaSender:
         room.log.follow(None, room.id)
         room.log.stir()
         self._states[room.id] = _ReplicationState(successor, holders - {successor})
-        if may_slice and self._needs_slices(room, successor):
+        if may_slice and is_large(room):
             self._start_transfer(room, successor)
 
     def send_complete(self, room: Room) -> None:
@@ -273,7 +264,7 @@ class ReplicaSender:
         state = self._states.get(room.id)
         if state is None:
             return
-        if room.id not in self._transfers and self._needs_slices(room, state.successor):
+        if room.id not in self._transfers and is_large(room):
             self._start_transfer(room, state.successor)
         state.is_accepted = room.id not in self._transfers
         if state.is_accepted:
@@ -350,9 +341,6 @@ class ReplicaSender:
         """Send all remaining slices of a room now, for a caller that cannot wait."""
         while room in self._transfers:
             self._send_slice(room)
-
-    def _needs_slices(self, room: Room, target: NodeIncarnation) -> bool:
-        return is_large(room) and self._supports(target, wire.REPLICA_SLICES)
 
     def _lacks_replica(self, room: str) -> bool:
         """Return whether the room's successor cannot take over before the end of a transfer."""
@@ -498,8 +486,6 @@ class ReplicaSender:
             transfer.mark_changed([*peers, *(peer for peer, _, _ in replies)])
             if not state.room:
                 return
-        if replies and state.successor in self._legacy_members:
-            peers = [*dict.fromkeys([*peers, *(peer for peer, _, _ in replies)])]
         retained = room.messages.retained.messages
         is_new = log.copied is None
         if is_new:
@@ -530,8 +516,7 @@ class ReplicaSender:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
             events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
             messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=replies))
-        as_batch = self._supports(state.successor, wire.REPLICA_BATCHES)
-        wire.send_change(self._links, state.successor, messages, as_batch=as_batch)
+        wire.send_change(self._links, state.successor, messages)
         relays = self._relays.get(state.successor)
         if relays is None:
             relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])

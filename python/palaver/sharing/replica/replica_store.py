@@ -127,15 +127,14 @@ class Replica:
             yield wire.ReplicaSlice(room, is_first, participants)
             is_first = False
 
-    def transfer_messages(self, room: str, now: float, *, follows_slices: bool = False) -> Iterator[wire.ReplicaUpdate]:
-        """Yield the messages that recreate this replica at another member: of any release, or one that has got the `slices`.
+    def transfer_messages(self, room: str, now: float) -> Iterator[wire.ReplicaUpdate]:
+        """Yield the messages that recreate this replica at a member that has got the `slices`.
 
         `now` is this node's monotonic time.
         """
-        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room, follows_slices)
-        for peer in filter(self.participants.__contains__, self.replies) if follows_slices else self.participants:
-            record = wire.encode(self._participant(peer)) if peer in self.replies else self.participants[peer]
-            yield wire.ReplicatedParticipant(room, peer, record)
+        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room, bool(self.participants))
+        for peer in filter(self.participants.__contains__, self.replies):
+            yield wire.ReplicatedParticipant(room, peer, wire.encode(self._participant(peer)))
         for number, message in self.messages.items():
             yield wire.ReplicatedMessage(room, number, message)
         for connection in self._peer_connections():
@@ -191,9 +190,6 @@ class ReplicaStore(dict[str, Replica]):
         self._links = links
         self._limits = limits
         self._clock = clock
-        self._changes: dict[NodeIncarnation, tuple[int, list[wire.ReplicaUpdate]]] = {}
-        """Atomic changes that have arrived in part, by sender: the expected number of messages, and the messages received so
-        far."""
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
 
@@ -213,7 +209,6 @@ class ReplicaStore(dict[str, Replica]):
 
     def unlinked(self, owner: NodeIncarnation, has_ended: bool, region: str) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
-        self._changes.pop(owner, None)
         self._slices.pop(owner, None)
         for room in self.rooms_of(owner) if region else ():
             self[room].region = region
@@ -225,21 +220,9 @@ class ReplicaStore(dict[str, Replica]):
         for room in self.rooms_of(owner):
             self[room].skip_sequence_numbers(self._links.me)
 
-    def apply(self, owner: NodeIncarnation, message: wire.ReplicaChange | wire.ReplicaUpdate) -> None:
-        """Apply a message from a room's owner. Changes that consist of several messages are applied once complete."""
-        if isinstance(message, wire.ReplicaChange):
-            self._changes[owner] = message.count, []
-            return
-        count, change = self._changes.get(owner, (1, []))
-        change.append(message)
-        if len(change) == count:
-            self._changes.pop(owner, None)
-            for part in change:
-                self._apply(owner, part)
-
     def apply_batch(self, owner: NodeIncarnation, batch: wire.ReplicaBatch) -> None:
         for update in batch.updates:
-            self._apply(owner, update)
+            self.apply(owner, update)
 
     def add_slice(self, owner: NodeIncarnation, message: wire.ReplicaSlice) -> None:
         rooms = self._slices.setdefault(owner, {})
@@ -250,7 +233,7 @@ class ReplicaStore(dict[str, Replica]):
             for peer, record in message.participants.items():
                 _put(participants, peer, record)
 
-    def _apply(self, owner: NodeIncarnation, message: wire.ReplicaUpdate) -> None:
+    def apply(self, owner: NodeIncarnation, message: wire.ReplicaUpdate) -> None:
         if isinstance(message, wire.ReplicatedRoom) and message.is_new:
             self._start_replica(owner, message)
         replica = self.get(message.room)
