@@ -101,32 +101,6 @@ async def test_livekit_track_is_marked_as_encrypted_in_either_order_of_sdp_offer
         assert update.update.participants[0].tracks[0].encryption == encryption
 
 
-async def test_encrypted_livekit_track_is_refused_if_the_room_owner_node_does_not_support_e2ee(
-    node: RunningNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    call = InProcessClient.call
-
-    async def call_release_0_2(client: InProcessClient, method: str, *arguments: Any) -> Any:
-        return await call(client, "unknownMethod" if method == "updateProducer" else method, *arguments)
-
-    monkeypatch.setattr(InProcessClient, "call", call_release_0_2)
-    async with connect(node.url, node.token("bob", ROOM)) as bob:
-        added: list[object] = []
-        bob.on("producerAdded", added.append)
-        await bob.join(ROOM)
-        async with joined(node, node.token("ann", ROOM)) as ann:
-            await wait_until(lambda: bob.room.peers)
-            await send_offer(ann, "secret")
-            await send(ann, add_track={"cid": "secret", "encryption": Encryption.GCM})
-            refusal = (await receive(ann, "request_response")).request_response
-            assert (refusal.reason, refusal.add_track.cid) == (RequestResponse.UNSUPPORTED_TYPE, "secret")
-            assert "encryption" in refusal.message
-            leave = (await receive(ann, "leave")).leave
-            assert (leave.reason, leave.action) == (DisconnectReason.MEDIA_FAILURE, LeaveRequest.DISCONNECT)
-            await wait_until(lambda: not bob.room.peers)  # although Ann ignores the request to leave
-        assert not added
-
-
 async def test_livekit_track_without_add_track_is_not_matched_to_the_add_track_request_of_another(
     node: RunningNode,
 ) -> None:

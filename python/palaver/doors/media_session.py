@@ -256,7 +256,7 @@ class MediaSession(ClientEventListener):
     # --- the record at the room's owner ---
 
     async def _save(self) -> None:
-        """Give the record to the room's owner. Keep trying in the background if the owner is unreachable or of release 0.2."""
+        """Give the record to the room's owner. Keep trying in the background if the owner is unreachable."""
         if not await self._store(self) and self._store_retry is None and self.client.is_open:
             self._store_retry = self._tasks.start(self._save_later())
 

@@ -62,8 +62,6 @@ class MediaSessionTable:
 
     A session begins at the node that answers its POST, which stores the session's record in the room. The room's owner adopts
     the session when its participant has lost the connection, because that node has stopped or the room has moved.
-
-    A node of release 0.2 keeps no records, so the sessions in its rooms end with the node that has answered their POST.
     """
 
     def __init__(

@@ -87,7 +87,7 @@ class LiveKitAdapter:
         client = request.connect(ClientEventListener(), can_resume=False)
         try:
             await client.call("auth", Auth(request.token), AuthResult)
-            verdict = await _validate_join(client, room)
+            verdict = await client.call("validateToken", ValidateToken(room=room, action="enter"), ValidateTokenResult)
         finally:
             client.disconnect()
         if not verdict.would_allow:
@@ -121,17 +121,6 @@ async def _fail_attempt(request: AdmittedRequest, room: str) -> None:
         client.disconnect()
     # The SDK would retry after any other status.
     raise HttpError(HTTPStatus.UNAUTHORIZED, "the first connection has failed, so the job needs a new process")
-
-
-async def _validate_join(client: InProcessClient, room: str) -> ValidateTokenResult:
-    """Ask the owner of a room whether an authenticated client could join now. Raise RequestRefused."""
-    try:
-        return await client.call("validateToken", ValidateToken(room=room, action="enter"), ValidateTokenResult)
-    except RequestRefused as error:
-        if error.reason != "invalid_params":
-            raise
-        # An owner of release 0.2 checks only the token and bans.
-        return await client.call("validateToken", ValidateToken(room=room, action="join"), ValidateTokenResult)
 
 
 def _room_of(request: AdmittedRequest) -> str:

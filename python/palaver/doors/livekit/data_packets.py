@@ -105,7 +105,7 @@ class DataPacketRouter:
         plane.sessions.message_listeners.append(self.send)
 
     def opened(self, room: Room, participant: Participant, label: str) -> None:
-        if participant.data_client is None:  # the client has joined through a node of release 0.2
+        if participant.data_client is None:  # the client has not announced the channel when it joined
             room.expect_data_channel(participant)
         if label == RELIABLE:
             self.delivery.opened(room, participant.peer)

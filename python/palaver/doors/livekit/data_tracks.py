@@ -145,8 +145,6 @@ class DataTracks:
                     self._confirm_unpublishing(info)
 
     def _check(self, info: DataTrackInfo) -> Refusal | None:
-        if not self.view.participants[self.view.own_peer].joined_at:  # an owner of release 0.2 would drop all frames
-            return RequestResponse.UNSUPPORTED_TYPE, "the node that owns the room has a release without data tracks"
         if not 0 < info.pub_handle <= MAX_HANDLE:
             return RequestResponse.INVALID_HANDLE, f"the handle must be between 1 and {MAX_HANDLE}"
         if not 0 < len(info.name.encode()) <= MAX_NAME_BYTES:

@@ -60,7 +60,6 @@ TRANSPORT: Final = "livekit"
 """Id of the transport on which clients publish. Clients with one peer connection also receive on it."""
 MAX_ANNOUNCEMENT_BYTES: Final = 4096
 """Maximum size of an `add_track` request, in bytes. The node stores such requests, which usually have about 200 bytes."""
-NO_ENCRYPTION: Final = "the room's owner runs a release without end-to-end encryption"
 REFUSALS: Final = {
     "forbidden": RequestResponse.NOT_ALLOWED,
     "not_found": RequestResponse.NOT_FOUND,
@@ -159,9 +158,6 @@ class Publications:
         except ProtocolError as error:
             self._refuse(RequestResponse(add_track=request), error)
             return
-        if track.is_encrypted and not await self._owner_knows_encryption(track):
-            await self._refuse_encryption(request)
-            return
         mid = next((mid for mid in self._unannounced if self._sent[mid].id == announced.sdp_id), None)
         if mid is None:
             if len(self._announced) >= MAX_ANNOUNCED:
@@ -205,33 +201,6 @@ class Publications:
 
     def _pending_request(self, sid: str) -> rtc.AddTrackRequest | None:
         return next((request for id, request in self._announced.values() if id == producer_of(sid)), None)
-
-    async def _owner_knows_encryption(self, track: Track) -> bool:
-        """Return whether the room's owner can mark a producer as encrypted, without creating the producer.
-
-        Release 0.2 would ignore the field `encrypted`. It also lacks `updateProducer`, which came with that field.
-        """
-        try:
-            await self.client.call("updateProducer", UpdateProducer(track.id), ChangedFlagResult)
-        except RequestRefused as error:
-            return error.reason != "method_not_found"
-        return True
-
-    async def _refuse_encryption(self, request: rtc.AddTrackRequest) -> None:
-        """Refuse an end-to-end encrypted track, and remove the client from the room.
-
-        SDKs send media in the clear if the node describes their track as unencrypted. A refusal alone is not enough, because
-        the Python and Go SDKs ignore it and report only a timeout.
-        """
-        identity = self.view.participants[self.view.own_peer].identity
-        log.warning(
-            "disconnecting the LiveKit client %r from room %r: %s", identity, self.view.room.name, NO_ENCRYPTION
-        )
-        refusal = RequestResponse(reason=RequestResponse.UNSUPPORTED_TYPE, message=NO_ENCRYPTION, add_track=request)
-        self.send(SignalResponse(request_response=refusal))
-        leave = LeaveRequest(reason=DisconnectReason.MEDIA_FAILURE, action=LeaveRequest.DISCONNECT)
-        self.send(SignalResponse(leave=leave))
-        await self.client.leave()
 
     async def update_audio_track(self, update: rtc.UpdateLocalAudioTrack) -> None:
         """Replace the audio features of an announced or published track."""

@@ -162,10 +162,7 @@ class RoomService:
         for job in jobs:
             if job["agent"] not in requested:
                 await self._call("requestAgent", room=request.name, body=job, caller=caller)
-        room = describe_room(view)  # the owner may have an earlier release, which reports no timeouts
-        room.empty_timeout = room.empty_timeout or request.empty_timeout
-        room.departure_timeout = room.departure_timeout or request.departure_timeout
-        return room
+        return describe_room(view)
 
     async def list_rooms(self, request: api.ListRoomsRequest, claims: Claims) -> api.ListRoomsResponse:
         _require(claims.grants.room_list, "roomList")
@@ -300,7 +297,7 @@ class RoomService:
         except TwirpError as error:
             if error.code != "unimplemented" or claims.identity:
                 raise
-            # The room's owner has an earlier release or no LiveKit clients, and only knows messages.
+            # The room's owner has no LiveKit clients, and only knows messages.
             await self._call("sendMessage", room=request.room, body=body | {"data": data_of(request.data)})
         return api.SendDataResponse()
 
