@@ -5,22 +5,18 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator
-from typing import Any
 
 import pytest
 from aiohttp import ClientWebSocketResponse
-from livekit.protocol.models import DisconnectReason, Encryption
-from livekit.protocol.rtc import LeaveRequest, RequestResponse
+from livekit.protocol.models import Encryption
 
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.node import RunningNode, running_node
 from harness.offers import media, offer
-from harness.waiting import wait_until
 from harness.whip import endpoint_url, player
-from palaver.client import MediaEnded, connect
-from palaver.doors.client import InProcessClient
+from palaver.client import MediaEnded
 
 
 @pytest.fixture

@@ -12,14 +12,12 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from harness.nodes import Cluster, ClusterClient, ConnectionBroken, Node, WaitingClient
 from harness.plane import Refusal
 from harness.settings import node_settings
 from harness.suites import seeds
-from palaver.rooms import replica, turns
-from palaver.sharing import wire
+from palaver.rooms import turns
 
 NAMES = ("a", "b", "c")
 STEPS = 80

@@ -107,7 +107,8 @@ class IndirectLinks:
         self._pending_routes: dict[NodeIncarnation, _Route] = {}
         """Indirect links that other members are opening while this side still has to close the direct link."""
         self._missing_since: dict[str, float] = {}
-        self._refused: set[NodeIncarnation] = set()
+        self._refused: dict[str, NodeIncarnation] = {}
+        """Refused processes by node id, until the node links again. Its next process must ask for a relay itself."""
         self._unflushed: dict[str, set[NodeIncarnation]] = {}
         """Destinations whose relayed messages are still queued on the link to the relay, by the relay's node id."""
         self._listener: LinkListener
@@ -163,7 +164,7 @@ class IndirectLinks:
             self._later(0.0, lambda: self._lose_route(to.node, route))
 
     def refuse(self, member: NodeIncarnation, why: str) -> None:
-        self._refused.add(member)
+        self._refused[member.node] = member
         self._links.refuse(member, why)
         if member.node in self._routes:
             self.close(member, why)
@@ -171,7 +172,7 @@ class IndirectLinks:
     def search_relays(self, nodes: Iterable[str]) -> None:
         """Search for relays to nodes that should have a link but have none. Must be called regularly."""
         now = self._clock()
-        self._missing_since = {node: self._missing_since.get(node, now) for node in nodes}
+        self._missing_since = {node: self._missing_since.get(node, now) for node in nodes if node not in self._refused}
         for node, since in self._missing_since.items():
             if now - since > MISSING_SECONDS and node not in self._linked and node not in self._searches:
                 self._missing_since[node] = now
@@ -254,7 +255,7 @@ class IndirectLinks:
 
     def _handle_loss(self, node: str, is_complete: bool) -> None:
         """Search for a relay after a link was lost. If the member's process has exited, report the end of the link first."""
-        may_relay = bool(self._direct) and self._linked.get(node) not in self._refused
+        may_relay = bool(self._direct) and node not in self._refused
         if is_complete or not may_relay:
             self._report_unlinked(node, is_complete)
         if may_relay:
@@ -310,6 +311,7 @@ class IndirectLinks:
     def _report_linked(self, member: NodeIncarnation) -> None:
         self._report_unlinked(member.node, False)
         self._linked[member.node] = member
+        self._refused.pop(member.node, None)
         if (pipe := self.pipe(member)) is not None:
             self._pipes[member] = pipe
         self._listener.linked(member)
@@ -367,7 +369,7 @@ class IndirectLinks:
 
     def _handle_message(self, relay: NodeIncarnation, message: RelayedMessage) -> None:
         remote, number = message.sender, message.number
-        if remote in self._refused:
+        if self._refused.get(remote.node) == remote:
             return
         if message.kind == "hello":
             self._handle_hello(relay, remote, number)

@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, TypeVar
 from msgspec import Struct, field
 
 from palaver.protocol.codec import JSON, MSGPACK
-from palaver.protocol.events import ActiveSpeakers, AudienceSize, Event, Message
+from palaver.protocol.events import Event, Message
 from palaver.protocol.methods.consumer import CreateConsumerResult
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProducerResult

@@ -6,12 +6,10 @@ import logging
 
 import pytest
 
-from harness import memory_links
 from harness.nodes import Cluster, ClusterClient
 from harness.plane import SDP, Refusal
 from harness.settings import KEY_ID, SECRET
 from palaver.settings import AuthSettings
-from palaver.sharing import wire
 from palaver.signaling.handlers.auth import NODES_DIFFER
 from palaver.signaling.keys import load_keys
 from palaver.signaling.tokens import mint

@@ -217,9 +217,7 @@ def test_whip_encoder_keeps_its_connection_when_a_firewall_separates_the_media_n
 
 
 @pytest.mark.parametrize(("old", "nodes"), [("eu", {"eu"}), ("asia", {"eu", "us"})])
-def test_media_node_without_pipes_shares_no_room_with_another_media_node(
-    old: str, nodes: set[str]
-) -> None:
+def test_media_node_without_pipes_shares_no_room_with_another_media_node(old: str, nodes: set[str]) -> None:
     meeting = Meeting(type("PartlyUpgraded", (ThreeRegions,), {"without_pipes": (old,)})).begin()
     assert meeting.media_nodes == nodes
     assert (meeting.video_pairs, meeting.cuts) == (meeting.all_pairs, 0)

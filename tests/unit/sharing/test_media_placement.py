@@ -11,11 +11,7 @@ import pytest
 from harness.clock import Clock
 from harness.nodes import MediaCluster
 from palaver.sharing import wire
-from palaver.sharing.media.media_placement import (
-    LARGE_ROOM_PARTICIPANTS,
-    RECENT_SECONDS,
-    MediaPlacement
-)
+from palaver.sharing.media.media_placement import LARGE_ROOM_PARTICIPANTS, RECENT_SECONDS, MediaPlacement
 
 SEEDS = range(20)
 

@@ -38,16 +38,16 @@ def test_starting_node_does_not_wait_for_a_node_of_an_old_release() -> None:
 
 
 def test_node_of_an_old_release_does_not_win_a_room_that_both_nodes_own() -> None:
-    cluster = Cluster("a", "z")
-    cluster.partition(["a"], ["z"])
+    cluster = Cluster("a", "b")
+    new, old = sorted(cluster.nodes.values(), key=lambda node: node.member)  # the greater id would win
+    cluster.partition(["a"], ["b"])
     cluster.advance(10.0)
-    cluster.nodes["z"].router.roster.set_status(features=frozenset())
-    cluster.enter_at("a", "alice").call("leave")
-    cluster.enter_at("z", "bob")
-    assert cluster.nodes["a"].router.ownership.owns("room")
+    old.router.roster.set_status(features=frozenset())
+    cluster.enter_at("a", "alice")
+    cluster.enter_at("b", "bob")
     cluster.heal_partition()
     cluster.advance(1.0)
-    assert cluster.nodes["a"].router.ownership.owns("room")
+    assert new.router.ownership.term("room") == 1
 
 
 def test_replicas_from_a_refused_node_are_not_taken_over() -> None:

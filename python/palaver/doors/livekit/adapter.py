@@ -14,7 +14,7 @@ from aiohttp import web
 from livekit.protocol.models import ClientInfo
 from livekit.protocol.rtc import ConnectionSettings, JoinRequest, WrappedJoinRequest
 
-from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.client import ClientEventListener, RequestRefused
 from palaver.doors.entrance import Entrance, HttpError
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_worker import report_agent

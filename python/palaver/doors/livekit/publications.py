@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from google.protobuf.message import DecodeError
 from livekit.protocol import rtc
-from livekit.protocol.models import DisconnectReason, TrackType
-from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
+from livekit.protocol.models import TrackType
+from livekit.protocol.rtc import RequestResponse, SignalResponse
 from msgspec import Struct
 from msgspec.structs import replace
 

@@ -68,9 +68,7 @@ class MediaPlacement:
             return next(iter(candidates))
         statuses = self._statuses()
         known = {node: statuses.get(node, _UNKNOWN) for node in candidates}
-        loads = {
-            node: max(status.load, LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()
-        }
+        loads = {node: max(status.load, LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()}
         serving = [node for node, status in known.items() if status.media_capacity]
         not_full = [node for node in serving if not known[node].is_full]
         nodes = not_full or serving or [*known]
