@@ -3,7 +3,7 @@
     make bench-regions                       # some minutes; prints the table
     make bench-regions ARGS="--write"        # and puts it into docs/internals/benchmarks.md
     make bench-regions ARGS="--only delay"   # one part
-    make bench-regions ARGS="--earlier"      # with a node of release 0.2.0 in each cluster
+    make bench-regions ARGS="--earlier"      # with a node of the last release in each cluster
 
 Nodes and clients run on hosts of their own (network namespaces). The program needs root, `ip`, `nft`, a C compiler and Chromium.
 """
@@ -32,7 +32,7 @@ sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
 from harness.browser import Participant, join_link, participant
 from harness.cluster import wait_until_clients_know_all_nodes
-from harness.earlier_release import RELEASE_0_2, earlier_python
+from harness.earlier_release import chosen_release, earlier_python
 from harness.host_cluster import HostCluster, HostNode
 from harness.host_network import HostNetwork
 from harness.shaped_call import chromium_on_host, missing_requirement, video
@@ -114,7 +114,7 @@ class Setup(NamedTuple):
     callers: Path
     """Program of the native media clients."""
     earlier: Path | None
-    """Interpreter of release 0.2.0, if a node of that release joins the cluster."""
+    """Interpreter of the last release, if a node of that release joins the cluster."""
     seconds: float
     """Duration of one measurement."""
 
@@ -123,7 +123,7 @@ class Setup(NamedTuple):
 async def regional_cluster(setup: Setup, regions: Mapping[int, str]) -> AsyncIterator[HostCluster]:
     """Run a node on each of these existing hosts. New sockets and processes of this thread are on `CLIENT_HOST`.
 
-    A node of release 0.2.0 is in the region of host 1.
+    A node of the last release is in the region of host 1.
     """
     network = setup.network
     with ExitStack() as stack:
@@ -159,22 +159,9 @@ async def joined(node: HostNode, room: str, identity: str) -> AsyncIterator[Clie
         yield client
 
 
-async def room_owned_by(node: HostNode, prefix: str) -> str:
-    """Return the name of a room that this node owns when one of its clients opens the room.
-
-    That is any name, except in a cluster with a node of release 0.2.0, which claims some rooms regardless of regions.
-    """
-    for number in range(20):
-        room = f"{prefix}-{number}"
-        async with joined(node, room, "opener"):
-            if room in node.rooms():
-                return room
-    raise AssertionError(f"{node.name} owns none of the rooms that its clients open")
-
-
 @asynccontextmanager
 async def chat_with_earlier_node(cluster: HostCluster, room: str, rows: Rows) -> AsyncIterator[None]:
-    """Send numbered messages to a client of the node of release 0.2.0 during the block, and add a row with the result.
+    """Send numbered messages to a client of the node of the last release during the block, and add a row with the result.
 
     Do nothing in a cluster without such a node.
     """
@@ -202,7 +189,7 @@ async def chat_with_earlier_node(cluster: HostCluster, room: str, rows: Rows) ->
             ended.set()
         await reader.call("roomInfo")  # the reply follows all earlier events
         rows.append(
-            Row("… messages that a client of release 0.2.0 misses", f"{len({*sent} - {*received})} of {len(sent)}")
+            Row("… messages that a client of the last release misses", f"{len({*sent} - {*received})} of {len(sent)}")
         )
 
 
@@ -256,13 +243,12 @@ class Broadcast:
 @asynccontextmanager
 async def broadcast(setup: Setup, cluster: HostCluster, kind: str, owner: int) -> AsyncIterator[Broadcast]:
     """Run a broadcast of one track in a room that is opened at the node on host `owner`."""
-    room = await room_owned_by(cluster.nodes[owner], kind)
     async with AsyncExitStack() as stack:
-        await stack.enter_async_context(joined(cluster.nodes[owner], room, "opener"))
+        await stack.enter_async_context(joined(cluster.nodes[owner], kind, "opener"))
         viewers = stack.enter_context(Callers(setup.callers, setup.network.address(CLIENT_HOST)))
         with setup.network.inside(CAMERA_HOST):
             camera = stack.enter_context(Callers(setup.callers, setup.network.address(CAMERA_HOST)))
-        running = Broadcast(cluster, viewers, room)
+        running = Broadcast(cluster, viewers, kind)
         await running.start(stack, camera, kind)
         yield running
 
@@ -326,10 +312,6 @@ async def measure_killed_node(setup: Setup, *, kills_owner: bool) -> Rows:
             Row("… frames that their viewers lose", f"{missed} of {missed + shown:,}"),
             Row("… longest freeze", f"{max(video.freeze for video in videos):.2f} s"),
         ]
-        if kills_owner and setup.earlier is not None:
-            # An owner of release 0.2.0 keeps only one media node, so the transports at the other one fail.
-            is_earlier = running.room in cluster.nodes[EARLIER_HOST].rooms()
-            rows.append(Row("… the node of release 0.2.0 has taken over", "yes" if is_earlier else "no"))
     return rows
 
 
@@ -381,7 +363,7 @@ async def measure_delay(setup: Setup) -> Rows:
         near_node, distant_node = cluster.nodes[NEAR_HOST], cluster.nodes[DISTANT_HOST]
         near = await start_browser(CLIENT_HOST, near_node)
         distant = await start_browser(DISTANT_CLIENT_HOST, distant_node)
-        regional, spanning = await room_owned_by(near_node, "regional"), await room_owned_by(distant_node, "spanning")
+        regional, spanning = "regional", "spanning"
         async with meeting(regional, {"ada": near, "ben": near, "cleo": near}) as cleo:
             baseline, _ = await asyncio.gather(watch(cleo, "ben", setup.seconds), watch(cleo, "ada", setup.seconds))
         async with (
@@ -435,7 +417,7 @@ def main() -> int:
     parser = options("Measure rooms whose media use nodes in several regions.")
     parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
     parser.add_argument(
-        "--earlier", action="store_true", help="add a node of release 0.2.0, which the first run builds"
+        "--earlier", action="store_true", help="add a node of the last release, which the first run builds"
     )
     parser.add_argument(
         "--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="program of the media clients"
@@ -445,7 +427,7 @@ def main() -> int:
         parser.error("--write needs the whole table of the current release, without --only and --earlier")
     if missing := missing_requirement():
         sys.exit(f"bench-regions: {missing}")
-    earlier = earlier_python(RELEASE_0_2) if chosen.earlier else None
+    earlier = earlier_python(chosen_release()) if chosen.earlier else None
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
         for row in measure(part, chosen.callers, earlier, QUICK_MEASURE_SECONDS if chosen.quick else MEASURE_SECONDS):

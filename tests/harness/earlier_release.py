@@ -10,18 +10,17 @@ from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-RELEASE_0_1, RELEASE_0_2, RELEASE_0_3 = "4f86923", "f638f1e6", "94be713f"
+RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "f638f1e6", "94be713f", "6966b8de"
 
 
 def chosen_release() -> str:
-    """Return the commit from which the upgrade tests start: the environment variable `FROM`, or release 0.1."""
-    return os.environ.get("FROM") or RELEASE_0_1
+    """Return the commit from which the upgrade tests start: the environment variable `FROM`, or release 0.4."""
+    return os.environ.get("FROM") or RELEASE_0_4
 
 
-def release_with_shared_rooms() -> str:
-    """Return the commit for tests that need at least release 0.2: the chosen one from release 0.3 on, and otherwise 0.2."""
-    command = ("git", "merge-base", "--is-ancestor", RELEASE_0_3, chosen_release())
-    return chosen_release() if subprocess.run(command, cwd=ROOT).returncode == 0 else RELEASE_0_2
+def is_refused(release: str) -> bool:
+    """Return whether a commit is older than release 0.3, so that today's nodes refuse its nodes."""
+    return subprocess.run(("git", "merge-base", "--is-ancestor", RELEASE_0_3, release), cwd=ROOT).returncode == 1
 
 
 def earlier_python(release: str) -> Path:

@@ -1,7 +1,8 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
-    make upgrade-test                       # from release 0.1
-    make upgrade-test FROM=94be713f         # from release 0.3, as in `make release-check`
+    make upgrade-test                       # from release 0.4, as in `make release-check`
+    make upgrade-test FROM=94be713f         # from release 0.3
+    make upgrade-test FROM=f638f1e6         # release 0.2, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
 The test is not part of `make test-all`, because building the earlier release takes minutes.
@@ -24,7 +25,7 @@ import pytest
 from harness import caller
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, run
-from harness.earlier_release import chosen_release, earlier_python, has_file
+from harness.earlier_release import chosen_release, earlier_python, has_file, is_refused
 from harness.operator import ADMIN_TOKEN
 from harness.video_measurements import joined_client, longest_freeze, send_video
 from harness.waiting import poll_until
@@ -41,6 +42,7 @@ COMMANDS = (
     *("invite call", "invite call --list", "leave"),
 )
 pytestmark = pytest.mark.timeout(1_800)
+needs_shared_rooms = pytest.mark.skipif(is_refused(FROM), reason="nodes of that release are refused")
 
 
 @pytest.fixture(scope="module")
@@ -114,6 +116,7 @@ def banned(node: ClusterNode) -> set[str]:
     return {ban["identity"] for ban in node.get("/v1/bans")["bans"]}
 
 
+@needs_shared_rooms
 def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> None:
     cluster = site.cluster
     a, b, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
@@ -158,9 +161,8 @@ def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site
     process.terminate()
 
 
+@needs_shared_rooms
 async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
-    if not has_file(FROM, "python/palaver/sharing/router.py"):
-        pytest.skip("nodes of that release keep their rooms to themselves")
     a, _, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
     await asyncio.to_thread(poll_until, site.cluster.is_settled)
     async with joined_client(a, "alice") as alice, joined_client(c, "bob") as bob:
@@ -173,6 +175,7 @@ async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site,
         assert site.said == []
 
 
+@needs_shared_rooms
 def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, earlier: Path) -> None:
     a = site.invite("a", TODAY)
     site.invite("b", TODAY)
@@ -181,3 +184,20 @@ def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, ear
     assert banned(site.replace("a", earlier)) == {"mallory"}
     assert banned(site.replace("a", TODAY)) == {"mallory"}
     assert site.said == []
+
+
+@pytest.mark.skipif(not is_refused(FROM), reason="nodes of that release are accepted")
+def test_a_node_before_release_0_3_is_refused_until_it_is_upgraded(site: Site, earlier: Path) -> None:
+    new, old = site.invite("new", TODAY), site.invite("old", earlier)
+    advice = f"stop old ({old.node_id}) and start it with this release"
+    poll_until(lambda: any(advice in entry["event"] for entry in new.running.logs))
+    diagnosis = run("doctor", "--state-dir", str(site.cluster.directory / "new" / "state")).stdout
+    assert advice in " ".join(diagnosis.split())
+    assert "firewall" not in diagnosis
+    site.call(new, "alice", TODAY)
+    assert site.cluster.owners("call") == [new]
+    assert sum(entry["event"] == "opened a link to a member" for entry in new.running.logs) <= 1
+
+    site.call(site.replace("old", TODAY), "bob", TODAY)
+    assert len(new.get("/v1/rooms/call/participants")["participants"]) == 2
+    assert "release" not in {issue["kind"] for issue in new.get("/v1/node")["attention"]}

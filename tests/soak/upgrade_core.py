@@ -1,7 +1,7 @@
 """A `ClusterDriver` of an earlier release, in its own process, in one cluster with drivers of this release.
 
-    pytest tests/soak/upgrade_core.py                 # release 0.2
-    FROM=94be713f pytest tests/soak/upgrade_core.py   # release 0.3, or any later commit
+    pytest tests/soak/upgrade_core.py                 # release 0.4
+    FROM=f638f1e6 pytest tests/soak/upgrade_core.py   # release 0.2, which the gossip core still accepts
 
 The test is not part of `make test-all`, because building the earlier release takes minutes. `EARLIER_CORE=…/bin/python` names
 an existing build instead.
@@ -20,13 +20,13 @@ from typing import Any
 import pytest
 
 from harness import core_member
-from harness.earlier_release import RELEASE_0_2, earlier_python, release_with_shared_rooms
+from harness.earlier_release import RELEASE_0_2, chosen_release, earlier_python, is_refused
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import Make, Node, cluster_of
 from unit.core.conftest import node as node
 
-RELEASE = release_with_shared_rooms()
+RELEASE = RELEASE_0_2 if is_refused(chosen_release()) else chosen_release()
 IS_0_2 = RELEASE == RELEASE_0_2
 """Whether the earlier member lacks ordered broadcasts, large broadcasts and direct messages."""
 TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]

@@ -1,6 +1,6 @@
 """Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
-    pytest tests/soak/upgrade_rooms.py                 # release 0.2
+    pytest tests/soak/upgrade_rooms.py                 # release 0.4
     FROM=94be713f pytest tests/soak/upgrade_rooms.py   # release 0.3, or any later commit
 
 The test is not part of `make test-all`, because building the earlier release takes minutes.
@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
-from harness.earlier_release import RELEASE_0_2, earlier_python, release_with_shared_rooms
+from harness.earlier_release import chosen_release, earlier_python, is_refused
 from harness.media import LOOPBACK
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
@@ -25,16 +25,17 @@ from harness.waiting import poll_until, wait_until
 from palaver.client import Client, connect
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
-RELEASE = release_with_shared_rooms()
-IS_0_2 = RELEASE == RELEASE_0_2
-"""Whether the earlier node lacks audiences, placement by region, and media across nodes."""
+RELEASE = chosen_release()
 PEOPLE = 240
 """Number of participants besides the host, enough for an audience that gets batches."""
 LISTED = 5
 MESSAGES = 40
 SETTINGS = "[limits]\naddress_factor = 1000\n"
 
-pytestmark = pytest.mark.timeout(1_800)
+pytestmark = [
+    pytest.mark.timeout(1_800),
+    pytest.mark.skipif(is_refused(RELEASE), reason="nodes of that release are refused"),
+]
 
 
 def open_room(cluster: ProcessCluster, owner: str, successor: str) -> str:
@@ -48,18 +49,16 @@ def open_room(cluster: ProcessCluster, owner: str, successor: str) -> str:
     raise AssertionError("the names never end")
 
 
-@pytest.mark.parametrize(
-    ("owner", "successor", "has_audience"), [("a", "b", True), ("a", "c", not IS_0_2), ("c", "a", not IS_0_2)]
-)
+@pytest.mark.parametrize(("owner", "successor"), [("a", "b"), ("a", "c"), ("c", "a")])
 async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
-    tmp_path: Path, owner: str, successor: str, has_audience: bool
+    tmp_path: Path, owner: str, successor: str
 ) -> None:
     earlier = earlier_python(RELEASE)
     with process_cluster(tmp_path) as cluster:
         listed = ("--set", f"rooms.listed_peers={LISTED}")
         for name in "ab":
             cluster.start(name, *listed, more=SETTINGS)
-        cluster.start("c", *() if IS_0_2 else listed, more=SETTINGS, python=earlier)
+        cluster.start("c", *listed, more=SETTINGS, python=earlier)
         await wait_until_clients_know_all_nodes(cluster)
         room = open_room(cluster, owner, successor)
         async with AsyncExitStack() as stack:
@@ -76,7 +75,7 @@ async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
                 received.append(numbers := [])
                 guest = await join("abc"[number % 3], f"guest-{number}")
                 guest.on("message", lambda event, numbers=numbers: numbers.append(event["data"]))
-            assert len(guest.room.peers) == (LISTED if has_audience else PEOPLE)
+            assert len(guest.room.peers) == LISTED
 
             for number in range(MESSAGES):
                 await host.say(number, topic="chat")
@@ -129,7 +128,6 @@ def owner_names(cluster: ProcessCluster) -> dict[str, str]:
 
 
 async def test_240_rooms_survive_the_loss_of_one_of_two_zones_in_a_mixed_version_cluster(tmp_path: Path) -> None:
-    """Release 0.2 ignores zones when it replicates its own rooms, so that node is in the zone that survives."""
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/west", "c": "eu/east", "d": "eu/east"}, earlier="d")
         await wait_until_clients_know_all_nodes(cluster)
@@ -150,9 +148,7 @@ async def test_240_rooms_survive_the_loss_of_one_of_two_zones_in_a_mixed_version
             assert seats == {client.room.you.id for clients in calls.clients.values() for client in clients}
 
 
-async def test_rooms_stay_in_their_region_unless_placement_ranks_a_node_of_an_earlier_release_first(
-    tmp_path: Path,
-) -> None:
+async def test_rooms_stay_in_their_region_in_a_mixed_version_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/east", "c": "us/west", "d": "us/east"}, earlier="d")
         await wait_until_clients_know_all_nodes(cluster)
@@ -163,9 +159,8 @@ async def test_rooms_stay_in_their_region_unless_placement_ranks_a_node_of_an_ea
                 await calls.join(f"eu-{number}", a, b)
                 await calls.join(f"us-{number}", c, d)
             owners = Counter((room[:2], owner) for room, owner in owner_names(cluster).items())
-            print(owners)
-            assert owners["eu", "c"] + owners["us", "a"] + owners["us", "b"] == 0
-            assert IS_0_2 or owners["eu", "d"] == 0
+            assert owners.keys() <= {("eu", "a"), ("eu", "b"), ("us", "c"), ("us", "d")}
+            assert owners["us", "d"], "the node of the earlier release gets rooms, too"
             await calls.say(0)
             await calls.check_received(1)
 
@@ -195,7 +190,7 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
     with process_cluster(tmp_path, "", *NATIVE) as cluster:
         # The replica stays in the owner's region.
         successor, region = ("c", ()) if role == "successor" else ("x", ("--set", "node.region=region-x"))
-        earlier_region = () if IS_0_2 or role == "successor" else ("--set", "node.region=region-c")
+        earlier_region = () if role == "successor" else ("--set", "node.region=region-c")
         cluster.start("a", "--set", "media.embedded=false", *region)
         await asyncio.gather(
             *(asyncio.to_thread(cluster.start, name, "--set", f"node.region=region-{name}") for name in "xy"),
@@ -214,12 +209,7 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
                 clients[name] = client
             sinks = await exchange_video(clients)
             placed = await media_nodes(cluster.nodes["a"], room)
-            if not IS_0_2:
-                assert placed == {name: name for name in clients}
-            elif role == "media node":
-                assert placed == {"c": "c", "x": "c", "y": "c"}
-            else:
-                assert placed in ({"x": "x", "y": "y", "c": node} for node in "xy")
+            assert placed == {name: name for name in clients}
 
             for number in range(MESSAGES):
                 await clients["x"].say(number, topic="chat")
