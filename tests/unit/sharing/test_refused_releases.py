@@ -45,9 +45,10 @@ def test_node_of_an_old_release_does_not_win_a_room_that_both_nodes_own() -> Non
     old.router.roster.set_status(features=frozenset())
     cluster.enter_at("a", "alice")
     cluster.enter_at("b", "bob")
+    room = new.plane.sessions.rooms["room"]
     cluster.heal_partition()
     cluster.advance(1.0)
-    assert new.router.ownership.term("room") == 1
+    assert new.plane.sessions.rooms.get("room") is room
 
 
 def test_replicas_from_a_refused_node_are_not_taken_over() -> None:
