@@ -15,6 +15,8 @@ _STREAM_ID = "urn:ietf:params:rtp-hdrext:sdes:rtp-stream-id"
 """RTP header extension that identifies the encoding of a packet (RFC 8852)."""
 _NAME = re.compile(r"[A-Za-z0-9]{1,8}")
 """Pattern of a valid simulcast stream id (rid)."""
+SENT_RIDS = re.compile(r"(?<![^\s:])send\s+(\S+)")
+"""Pattern of the direction `send` and its list of rids in an a=simulcast line, which may begin with the direction `recv`."""
 MAX_ENCODINGS = 8
 """Maximum number of encodings per video. Browsers send up to three."""
 
@@ -37,11 +39,11 @@ def best_encoding(offered: ParsedMediaSection) -> Iterator[str]:
 
 def _offered_rids(offered: ParsedMediaSection) -> list[str]:
     """Return the offered simulcast rids in order, with "~" before paused ones. Of alternatives ("a,b"), keep only the first."""
-    stated = offered.values("simulcast")
-    if not stated or not _extension(offered):
+    if not _extension(offered):
         return []
-    words = stated[0].split()
-    streams = dict(zip(words[::2], words[1::2], strict=False)).get("send", "")
+    # RFC 8853 § 5.2 allows one line, but Pion's later offers have one for each direction.
+    sent = (match[1] for value in offered.values("simulcast") if (match := SENT_RIDS.search(value)))
+    streams = next(sent, "")
     return [stream.partition(",")[0] for stream in streams.split(";") if stream.strip("~,")]
 
 

@@ -75,8 +75,9 @@ def test_published_tracks_are_read_only_from_the_sending_media_sections_of_a_liv
     ("offered", "forwarded"), [("f;h;q", "q;h;f"), ("~h;q", "q;~h"), ("q;h;f", "q;h;f"), ("h;q1", "h;q1")]
 )
 def test_simulcast_layers_with_livekits_rids_are_sorted_by_size(offered: str, forwarded: str) -> None:
-    before, after = (section("video", "0", "sendonly", f"a=simulcast:send {rids}") for rids in (offered, forwarded))
-    assert sort_layers(sdp(before)).text == sdp(after).text
+    for start in ("a=simulcast:send", "a=simulcast:recv f;q send", "a=simulcast:recv f;q\r\na=simulcast:send"):
+        before, after = (section("video", "0", "sendonly", f"{start} {rids}") for rids in (offered, forwarded))
+        assert sort_layers(sdp(before)).text == sdp(after).text
 
 
 def test_sdp_answer_for_livekit_has_track_ids_in_msid_and_deactivates_unused_media_sections() -> None:

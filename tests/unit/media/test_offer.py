@@ -178,6 +178,8 @@ def test_red_audio_is_accepted_in_the_order_that_the_client_prefers(offered: str
         ("send q;h;f", "f", "q;h;f"),
         ("recv x send 1;2,3;~4", "2", "1;2;4"),
         ("send ~q;h,g recv x", "h", "q;h"),  # who pauses an encoding may go on with it without an offer
+        pytest.param("recv q;h;f\r\na=simulcast:send q;h;f", "f", "q;h;f", id="two lines, as in Pion's later offers"),
+        pytest.param("send q;f\r\na=simulcast:recv x", "f", "q;f", id="two lines, send first"),
         ("send ~q", "", "q"),
         ("send low;a-much-longer-name", "a-much-longer-name", "a-much-longer-name"),
         ("send q;q", "q", "q"),

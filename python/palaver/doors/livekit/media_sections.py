@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.track import CODECS, RIDS
 from palaver.sdp.codecs import add_parameter, codec_names, prefer_codec, without_codecs
+from palaver.sdp.simulcast import SENT_RIDS
 from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedMediaSection, ParsedSdp, SdpError, split_lines
 
 _SENDING: Final = ("sendonly", "sendrecv")
 _RECEIVING: Final = ("recvonly", "sendrecv")
-_SIMULCAST: Final = "a=simulcast:send "
 _LAYERS: Final = {prefix + rid: index for index, rid in enumerate(RIDS) for prefix in ("", "~")}
 """Position by size of each of LiveKit's rids, also if the layer is paused."""
 
@@ -109,13 +109,12 @@ def sort_layers(offer: ParsedSdp) -> ParsedSdp:
 
 
 def _sort_rids(line: str) -> str:
-    if not line.startswith(_SIMULCAST):
+    if not line.startswith("a=simulcast:") or (sent := SENT_RIDS.search(line)) is None:
         return line
-    listed, space, rest = line.removeprefix(_SIMULCAST).partition(" ")
-    rids = listed.split(";")
+    rids = sent[1].split(";")
     if not _LAYERS.keys() >= set(rids):
         return line
-    return _SIMULCAST + ";".join(sorted(rids, key=_LAYERS.__getitem__)) + space + rest
+    return line[: sent.start(1)] + ";".join(sorted(rids, key=_LAYERS.__getitem__)) + line[sent.end(1) :]
 
 
 def sent_tracks(offer: ParsedSdp) -> dict[str, PublishedTrack]:
