@@ -7,12 +7,17 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser
 
+from harness.browser import KEPT
+from harness.limited_udp_proxy import limited_udp_proxy
 from harness.livekit.client import javascript_client
-from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, survive_the_loss_of_a_node
+from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, join, survive_the_loss_of_a_node
 from harness.node import running_node
+from harness.restored_audio import wait_for_restored_audio
 from harness.suites import for_release
 
 SCENARIOS = FEATURES | BROWSER_FEATURES
+SENT_CODECS = """() => kept.flatMap((pc) => pc.getSenders())
+    .filter(({ track }) => track).map((sender) => sender.getParameters().codecs[0].mimeType)"""
 
 NEGOTIATING = (
     "audio and video",
@@ -40,6 +45,25 @@ async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
 ) -> None:
     async with running_node(doors={"livekit": True}) as node:
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
+
+
+@pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])
+async def test_livekit_js_sdk_restores_lost_audio_from_redundant_copies(
+    browser: Browser, has_two_connections: bool
+) -> None:
+    async with (
+        running_node(doors={"livekit": True}, media={"engine": "native"}) as node,
+        limited_udp_proxy(node.node.media.port) as line,
+        javascript_client(browser, has_two_connections, [KEPT]) as lena,
+        javascript_client(browser, has_two_connections, [KEPT, line.script]) as mike,
+    ):
+        await join(lena, node, "lena")
+        await lena.run("speak")
+        await join(mike, node, "mike")
+        await mike.receives("lena", "audio")
+        assert await lena.page.evaluate(SENT_CODECS) == ["audio/red"]
+        line.lost_every = 7
+        await wait_for_restored_audio(mike.page, losses=12)
 
 
 @pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])

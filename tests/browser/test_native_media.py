@@ -164,7 +164,7 @@ async def test_lost_audio_packets_are_recovered_at_5_percent_packet_loss(meeting
     await anna.wait_until_connected(2)
     await ben.wait_for_audio("anna")
     line.lost_every = 20
-    await wait_for_restored_audio(ben, losses=12)
+    await wait_for_restored_audio(ben.page, losses=12)
 
 
 async def test_a_guest_whose_network_blocks_media_sees_a_notice_and_can_chat(meeting: Meeting) -> None:

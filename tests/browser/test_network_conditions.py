@@ -33,7 +33,7 @@ async def test_a_call_adapts_to_changing_delay_loss_and_bandwidth(tmp_path: Path
         await wait_until_higher(viewer, camera, CAMERA_LINES)
 
         call.link.shape(round_trip_ms=40, loss=5)
-        await wait_for_restored_audio(viewer, losses=20)
+        await wait_for_restored_audio(viewer.page, losses=20)
         await viewer.wait_for_video("ada")
 
         call.link.shape(round_trip_ms=40, kbit=500)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from harness.browser import Participant
+from playwright.async_api import Page
+
 from harness.waiting import TIMEOUT_SECONDS
 
 # Each packet holds 20 ms, so the jitter buffer emits more packets than have arrived only if it has restored some. Concealed
@@ -27,10 +28,10 @@ _RESTORED: Final = """async (least) => {
 }"""
 
 
-async def wait_for_restored_audio(listener: Participant, losses: int) -> None:
+async def wait_for_restored_audio(listener: Page, losses: int) -> None:
     """Wait until at least `losses` more audio packets are lost, and three quarters of the lost packets have been restored.
 
     The listener's page needs the script `KEPT`.
     """
     async with asyncio.timeout(TIMEOUT_SECONDS):
-        await listener.page.evaluate(_RESTORED, losses)
+        await listener.evaluate(_RESTORED, losses)

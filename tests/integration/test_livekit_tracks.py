@@ -9,7 +9,15 @@ from typing import Any
 
 import pytest
 from aiohttp import ClientWebSocketResponse
-from livekit.protocol.models import AudioTrackFeature, TrackInfo, TrackSource, TrackType, VideoLayer, VideoQuality
+from livekit.protocol.models import (
+    AudioTrackFeature,
+    Encryption,
+    TrackInfo,
+    TrackSource,
+    TrackType,
+    VideoLayer,
+    VideoQuality,
+)
 from livekit.protocol.rtc import RequestResponse, SignalResponse
 
 from harness.livekit.client import python_client
@@ -200,6 +208,25 @@ async def test_livekit_backup_audio_codec_is_requested_on_demand(node: RunningNo
         for expected in (["pcmu"], ["pcmu", "opus"]):
             update = (await receive(ann, "subscribed_audio_codec_update")).subscribed_audio_codec_update
             assert [entry.codec for entry in update.subscribed_audio_codecs if entry.enabled] == expected
+
+
+async def test_livekit_answer_prefers_redundant_audio_unless_the_track_disables_it_or_is_encrypted(ann: Socket) -> None:
+    def with_red(id: str) -> list[str]:
+        line, *lines = section(id, "opus", "PCMU")
+        return [f"{line} 63", *lines, "a=rtpmap:63 red/48000/2", "a=fmtp:63 111/111"]
+
+    tracks = {
+        "default": ({}, "red"),
+        "stereo": ({"audio_features": [AudioTrackFeature.TF_STEREO]}, "red"),
+        "disabled": ({"disable_red": True}, "opus"),
+        "encrypted": ({"encryption": Encryption.GCM}, "opus"),
+        "phone": ({"simulcast_codecs": [{"codec": "audio/PCMU"}]}, "PCMU"),
+    }
+    for id, (fields, _) in tracks.items():
+        await announce(ann, {"cid": id, **fields})
+    await announce(ann, {"cid": "plain"})
+    answer = await negotiate(ann, *map(with_red, tracks), with_red("unannounced"), section("plain", "opus"))
+    assert first_codecs(answer) == [*(codec for _, codec in tracks.values()), "opus", "opus"]
 
 
 async def test_invalid_livekit_add_track_and_update_track_requests_are_refused(ann: Socket) -> None:

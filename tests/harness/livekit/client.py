@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
 
-from playwright.async_api import Browser
+from playwright.async_api import Browser, Page
 
 from harness.browser import SMALL_CAMERA
 from harness.npm import installed
@@ -69,6 +69,16 @@ class LiveKitClient:
         await self.until(lambda state: state["heights"].get(identity) == height, f"sees {identity} with {height} lines")
 
 
+class PageClient(LiveKitClient):
+    """Participant with livekit-client in a page."""
+
+    def __init__(self, page: Page, has_two_connections: bool) -> None:
+        super().__init__(
+            lambda command: page.evaluate("(command) => participant(command)", command), has_two_connections
+        )
+        self.page = page
+
+
 Sdk = Callable[[], AbstractAsyncContextManager[LiveKitClient]]
 """Function that starts a participant with one of the SDKs, who has not joined yet."""
 
@@ -107,12 +117,15 @@ async def process_client(program: Sequence[str | Path], has_two_connections: boo
 
 
 @contextlib.asynccontextmanager
-async def javascript_client(browser: Browser, has_two_connections: bool = False) -> AsyncIterator[LiveKitClient]:
-    """Open a page with livekit-client. Its origin is served by the browser's driver."""
+async def javascript_client(
+    browser: Browser, has_two_connections: bool = False, scripts: Sequence[str] = ()
+) -> AsyncIterator[PageClient]:
+    """Open a page with livekit-client, after `scripts`. Its origin is served by the browser's driver."""
     context = await browser.new_context(permissions=["local-network-access"])
     try:
         page = await context.new_page()
-        await page.add_init_script(SMALL_CAMERA)
+        for script in (SMALL_CAMERA, *scripts):
+            await page.add_init_script(script)
         await page.route(
             "http://localhost/", lambda route: route.fulfill(body="<!doctype html>", content_type="text/html")
         )
@@ -120,8 +133,6 @@ async def javascript_client(browser: Browser, has_two_connections: bool = False)
         sdk = installed("livekit-client/dist/livekit-client.umd.js", HERE)
         await page.add_script_tag(path=sdk)
         await page.add_script_tag(path=HERE / "page.js")
-        yield LiveKitClient(
-            lambda command: page.evaluate("(command) => participant(command)", command), has_two_connections
-        )
+        yield PageClient(page, has_two_connections)
     finally:
         await context.close()

@@ -32,8 +32,10 @@ class SendingFormat(NamedTuple):
     """Format in which the node's answer asks a client to send a media section."""
 
     codec: str
-    """Codec to list first. Empty keeps the order."""
+    """Codec to list first."""
     is_stereo: bool = False
+    is_redundant: bool = False
+    """Whether redundant audio (RED, RFC 2198) comes before the codec, if the client has offered RED."""
 
 
 class SubscribedTrack(NamedTuple):
@@ -144,6 +146,8 @@ def request_formats(answer: ParsedSdp, formats: Mapping[str, SendingFormat]) -> 
     for mid, section in _track_sections(answer):
         if format := formats.get(mid):
             capabilities = prefer_codec(section.capabilities, format.codec)
+            if format.is_redundant:
+                capabilities = prefer_codec(capabilities, "red")
             if format.is_stereo:
                 capabilities = add_parameter(capabilities, "opus", "stereo=1")
             changed[mid] = replace(section, capabilities=capabilities)

@@ -306,8 +306,7 @@ class Publications:
             if self._sent[mid].kind == "video"
         }
         for track in self.view.tracks_of(self.view.own_peer):
-            may_be_redundant = track.codec == "opus" and not track.details.disable_red  # if the offer prefers RED
-            formats[track.mid or ""] = SendingFormat("" if may_be_redundant else track.codec, track.is_stereo)
+            formats[track.mid or ""] = SendingFormat(track.codec, track.is_stereo, track.wants_redundancy)
             if track.backup_mid is not None:
                 formats[track.backup_mid] = SendingFormat(track.backup_codec)
         formats.pop("", None)

@@ -219,6 +219,14 @@ class Track(Struct):
         return AudioTrackFeature.TF_STEREO in self.details.audio_features
 
     @property
+    def wants_redundancy(self) -> bool:
+        """Whether the publisher should send redundant audio (RED). LiveKit's SDKs leave this choice to the answer.
+
+        End-to-end encryption can cover the RED headers, which the engine needs to serve listeners without RED.
+        """
+        return self.codec == "opus" and not (self.details.disable_red or self.is_encrypted)
+
+    @property
     def sync_group(self) -> str:
         """Name of the track's lip-sync group. Without a stream name, the group is "camera", or "screen" for a shared screen."""
         if self.details.stream:  # the name may have characters that SDP forbids
