@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import json
 import logging
 import random
 from collections.abc import AsyncIterator, Iterator
@@ -42,9 +43,9 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ObjectStore]:
 
 
 @contextlib.asynccontextmanager
-async def speaker(node: RunningNode) -> AsyncIterator[Client]:
-    async with connect(node.url, node.token("alice", "r", role="owner"), addresses=LOOPBACK) as alice:
-        await alice.join("r")
+async def speaker(node: RunningNode, room: str = "r") -> AsyncIterator[Client]:
+    async with connect(node.url, node.token("alice", room, role="owner"), addresses=LOOPBACK) as alice:
+        await alice.join(room)
         await alice.publish(TestTone())
         yield alice
 
@@ -123,14 +124,14 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
     recording = {"folder": str(tmp_path), "s3_allowed_endpoints": (store.url,), "delete_uploaded": True}
     async with (
         running_node(recording=recording, **PARTS) as node,
-        speaker(node),
+        speaker(node, "../r"),
         api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
     ):
 
         async def record(**fields: Any) -> api.EgressInfo:
             s3 = {"bucket": BUCKET, "endpoint": store.url, "access_key": ACCESS_KEY, "secret": SECRET_KEY} | fields
-            output = api.EncodedFileOutput(filepath="talks/{room_name}.mp4", s3=s3)
-            request = api.RoomCompositeEgressRequest(room_name="r", audio_only=True, file_outputs=[output])
+            output = api.EncodedFileOutput(filepath=".talks//{room_name}.mp4", s3=s3)
+            request = api.RoomCompositeEgressRequest(room_name="../r", audio_only=True, file_outputs=[output])
             id = (await server.egress.start_room_composite_egress(request)).egress_id
             await wait_for_audio(tmp_path / id.removeprefix("EG_"))
             assert [file.stat().st_mode & 0o077 for file in tmp_path.glob("*/.store.json")] == [0]
@@ -143,19 +144,75 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
         (tmp_path / "secret").write_text(SECRET_KEY)
         refused = await record(secret=f"file:{tmp_path}/secret")  # a request must not read the node's files
         uploaded = await record(metadata={"topic": "costs"}, tagging="team=a", content_disposition="attachment")
-        replies = [(await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/r")]
+        replies = [(await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/..%2Fr")]
 
     assert (refused.status, "SignatureDoesNotMatch" in refused.error) == (api.EGRESS_FAILED, True)
     assert is_audible(Path(refused.file.location).read_bytes())
-    assert (uploaded.status, uploaded.file.location) == (api.EGRESS_COMPLETE, f"{store.url}/calls/talks/r.mp4")
+    assert (uploaded.status, uploaded.file.location) == (
+        api.EGRESS_COMPLETE,
+        f"{store.url}/calls/.talks/%252E%252E%252Fr.mp4",
+    )
     assert is_audible(store.read(uploaded.file.filename))
-    head = store.client.head_object(Bucket=BUCKET, Key="talks/r.mp4")
+    head = store.client.head_object(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")
     assert (head["ContentType"], head["ContentDisposition"]) == ("video/mp4", "attachment")
     assert [*head["Metadata"].values()] == ["costs"]
-    assert store.client.get_object_tagging(Bucket=BUCKET, Key="talks/r.mp4")["TagSet"] == [
+    assert store.client.get_object_tagging(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")["TagSet"] == [
         {"Key": "team", "Value": "a"}
     ]
     assert len([*tmp_path.glob("*/alice.webm")]) == 2, "the store of a request has not confirmed these files"
     files = [file.read_bytes() for file in tmp_path.rglob("*.json")]
     visible = str([refused, uploaded, replies, files, [vars(record) for record in caplog.records]])
     assert ACCESS_KEY not in visible and SECRET_KEY not in visible
+
+
+async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    rooms = [f"tenant/{'0' * 60}: +49 room {number}" for number in (1041, 1042)]
+    recording = {"folder": str(tmp_path), "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_prefix": "tenants/"}
+    recording |= {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY}
+    async with (
+        running_node(recording=recording, **PARTS) as node,
+        api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
+    ):
+
+        async def record(room: str) -> api.EgressInfo:
+            output = api.EncodedFileOutput(filepath="{room_name}.ogg")
+            request = api.RoomCompositeEgressRequest(room_name=room, audio_only=True, file_outputs=[output])
+            async with speaker(node, room):
+                started = await server.egress.start_room_composite_egress(request)
+                await wait_for_audio(tmp_path / started.egress_id.removeprefix("EG_"))
+                await server.egress.stop_egress(api.StopEgressRequest(egress_id=started.egress_id))
+            return started
+
+        started = await asyncio.gather(*map(record, rooms))
+        mixes = node.node.recorders.mixes.current
+        await wait_until(lambda: all(mix.is_final for mix in mixes()), "both are uploaded")
+        parts = {mix.room: mix.parts[0] for mix in mixes()}
+
+    for room, info in zip(rooms, started, strict=True):
+        local = Path(parts[room].path)
+        assert (local.parent, is_audible(local.read_bytes())) == (tmp_path, True)
+        assert store.read(f"tenants/{room}.ogg") == local.read_bytes()
+        assert info.file.filename == f"{room}.ogg"
+    assert len({part.path for part in parts.values()}) == 2
+    keys = [uploaded.key for part in parts.values() for uploaded in part.objects]
+    assert len(set(keys)) == len(keys) == 8  # twice the mix, alice.webm, the scenes and the index
+
+
+async def test_egress_that_release_0_4_left_unfinished_is_uploaded_under_its_old_key(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    (folder := tmp_path / "monday").mkdir()
+    (mixed := tmp_path / "a_b.ogg").write_bytes(b"mixed")
+    part = {"id": "p", "number": 2, "node": "", "state": "pending", "started": 1, "updated": 2, "path": str(mixed)}
+    status = {"id": "monday", "room": "a b", "epoch": 1, "layout": "audio", "mp4": {"file": mixed.name}}
+    status |= {"state": "mixing", "started": 1, "updated": 2, "stopped": 2, "parts": [part]}
+    requested = {"bucket": BUCKET, "endpoint": store.url, "accessKey": ACCESS_KEY, "secret": SECRET_KEY}
+    (folder / "mix.json").write_text(json.dumps(status))
+    (folder / ".store.json").write_text(json.dumps(requested))
+    (folder / ".part").write_text("p")
+    recording = {"folder": str(tmp_path), "s3_allowed_endpoints": (store.url,)}
+    async with running_node(recording=recording, media={"embedded": False}) as node:
+        await wait_until(lambda: [mix.state for mix in node.node.recorders.mixes.current()] == ["complete"])
+    assert store.read("a_b-part2-p.ogg") == b"mixed"

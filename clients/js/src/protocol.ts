@@ -877,6 +877,10 @@ export interface Mix {
   parts?: RecordingPart[] | undefined;
   /** Periods that no part of a finished recording covers. */
   gaps?: Period[] | undefined;
+  /** Key of the mix of an egress in a store, without `recording.s3_prefix`. */
+  key?: string | undefined;
+  /** Whether the recording had a store for its upload when it began. */
+  hasStore?: boolean | undefined;
 }
 
 /** Name and encoding of the mix of a recording. */

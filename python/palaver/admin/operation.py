@@ -24,6 +24,8 @@ class OperationCall(Struct, frozen=True):
     body: Any
     caller: Claims | None = None
     """Claims of the token on whose behalf the operation runs. None: the operator."""
+    door_arguments: Mapping[str, str] = {}
+    """Value of `AdminRequest.door_arguments`."""
 
     @property
     def new_room(self) -> str:

@@ -76,6 +76,7 @@ class RecordingsApi:
             format=call.body.format,
             channels=call.body.channels,
             labels=call.body.labels,
+            key=call.door_arguments.get("key", ""),
         )
         return StartRecordingResult(has_started, room.recording.mix if has_started else None)
 

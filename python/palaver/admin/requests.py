@@ -42,6 +42,9 @@ class AdminRequest(Struct, frozen=True):
     """IP address of the operator."""
     caller: Claims | None = None
     """Verified claims of the token on whose behalf a server API makes the request. None: the operator."""
+    door_arguments: dict[str, str] = {}
+    """Arguments from a door that the HTTP API lacks. A node of an earlier release ignores them, but refuses an unknown field of
+    the body."""
 
     def encode(self) -> bytes:
         """Encode the request for another node."""
@@ -72,7 +75,7 @@ def decode_request(operation: Operation, request: AdminRequest) -> OperationCall
         message, path = split_path(str(error))
         raise ProtocolError("invalid_params", message, path=path) from None
     normalize_text(query)
-    return OperationCall(request.path, query, _decode_body(operation, request.body), caller)
+    return OperationCall(request.path, query, _decode_body(operation, request.body), caller, request.door_arguments)
 
 
 def _decode_body(operation: Operation, data: bytes) -> Any:

@@ -41,7 +41,7 @@ CONTENT_TYPES: Final = {
 }
 REFUSALS: Final = frozenset(
     {"AccessDenied", "ExpiredToken", "InvalidAccessKeyId", "InvalidArgument", "InvalidBucketName", "InvalidTag"}
-    | {"InvalidToken", "MetadataTooLarge", "NoSuchBucket", "SignatureDoesNotMatch"}
+    | {"InvalidToken", "KeyTooLongError", "MetadataTooLarge", "NoSuchBucket", "SignatureDoesNotMatch"}
 )
 """Error codes of S3 that a repetition of the same request would get again."""
 
@@ -59,7 +59,7 @@ class UploadResult(Struct):
     """Objects that the store has confirmed, in the order of the job's files."""
     error: str = ""
     is_refused: bool = False
-    """Whether the store has refused the bucket, the credentials or an option."""
+    """Whether the store has refused the bucket, the credentials, a key or an option."""
 
 
 class _FileProgress(Struct):

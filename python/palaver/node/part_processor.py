@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from palaver.node import part_folder
 from palaver.node.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
-from palaver.protocol.mixes import DEFAULT_FILE, Mix, Period, RecordingPart
+from palaver.protocol.mixes import Mix, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.settings import LiveSettings
 
@@ -76,7 +76,7 @@ class PartProcessor:
         part.spans = [Period(*span) for span in sorted(longest)] if part.path else []
 
     async def _mix(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
-        target = folder.parent / _mix_name(mix)
+        target = folder.parent / mix.file
         if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
             raise PartFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
@@ -134,8 +134,8 @@ class PartProcessor:
         suffix = "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
         keys = {}
         if mix.layout != "none":
-            name = PurePosixPath(_mix_name(mix))
-            keys[part.path] = f"{prefix}{name.with_stem(name.stem + suffix)}"
+            stem, _, format = mix.object_key.rpartition(".")
+            keys[part.path] = f"{prefix}{stem}{suffix}.{format}"
         if not (keys and requested):
             files = [*part_folder.media_files(folder), *folder.glob("scenes.jsonl"), folder / part_folder.INDEX_FILE]
             keys |= {str(file): f"{prefix}{mix.id}{suffix}/{file.name}" for file in files}
@@ -150,10 +150,6 @@ def delete_uploaded(mix: Mix, part: RecordingPart, folder: Path) -> None:
     for file in part_folder.media_files(folder):
         if (file.name, file.stat().st_size) in confirmed:
             file.unlink()
-
-
-def _mix_name(mix: Mix) -> str:
-    return mix.mp4.file or f"{mix.id}/{DEFAULT_FILE}"
 
 
 @asynccontextmanager

@@ -26,6 +26,8 @@ DEFAULT_FILE: Final = "room.mp4"
 """Name of a mix in the folder of its recording."""
 LOCK_FILE: Final = ".lock"
 """File in the folder of a recording. Recorders hold a shared lock on the file, and a node that mixes an exclusive lock."""
+MAX_FILE_CHARACTERS: Final = 512
+"""Maximum length of the path of a mix below the folder of the recordings."""
 MIN_PIXELS: Final = 128
 MAX_PIXELS: Final = 3840
 """Maximum width and height of a mix, in pixels."""
@@ -51,7 +53,7 @@ class Mp4Options(Result, forbid_unknown_fields=True):
     file: Annotated[
         str,
         Meta(
-            max_length=512,
+            max_length=MAX_FILE_CHARACTERS,
             description="Path below `recording.folder`, ending in `.mp4`, `.ogg` or `.mp3`. "
             "If the file exists, the new one gets a number. "
             "Default: `room.mp4` in the folder of the recording.",
@@ -127,11 +129,25 @@ class Mix(Result):
     stopped: Annotated[float, Meta(description="Time at which the room stopped being recorded.")] = 0.0
     parts: Annotated[list[RecordingPart], Meta(description="One part for each disk on which a recorder has run.")] = []
     gaps: Annotated[list[Period], Meta(description="Periods that no part of a finished recording covers.")] = []
+    key: Annotated[str, Meta(description="Key of the mix of an egress in a store, without `recording.s3_prefix`.")] = ""
+    has_store: Annotated[bool, Meta(description="Whether the recording had a store for its upload when it began.")] = (
+        False
+    )
 
     def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
         """Add unknown parts, and replace known ones by later versions."""
         latest = {part.id: part for part in sorted([*parts, *self.parts], key=lambda part: part.updated)}
         self.parts = sorted(latest.values(), key=lambda part: (part.number, part.started))
+
+    @property
+    def file(self) -> str:
+        """Path of the mix below the folder of the recordings. If the path is taken, the mixer adds a number."""
+        return self.mp4.file or f"{self.id}/{DEFAULT_FILE}"
+
+    @property
+    def object_key(self) -> str:
+        """Key of the first part's mix in a store, without the prefix of the settings."""
+        return self.key or self.file
 
     @property
     def is_final(self) -> bool:
@@ -169,6 +185,8 @@ def file_problem(file: str) -> str:
     """Return why a path cannot name a mix below the folder of the recordings, or an empty string if it can."""
     if not file.endswith(f".{format_of(file)}"):
         return "must end in .mp4, .ogg or .mp3"
+    if len(file) > MAX_FILE_CHARACTERS:
+        return f"must not have more than {MAX_FILE_CHARACTERS} characters"
     if not file.isprintable():
         return "must not contain control characters"
     for part in file.split("/"):

@@ -11,6 +11,10 @@ from palaver.settings.groups import S3_BUCKET_PATTERN, S3_REGION_PATTERN, Record
 
 AWS: Final = "aws"
 """Entry of `recording.s3_allowed_endpoints` that stands for Amazon's own endpoints."""
+MAX_KEY_BYTES: Final = 1024
+"""Maximum length of an object's key in S3, in bytes of UTF-8."""
+PART_SUFFIX_BYTES: Final = len("-part1000-9f3a61c0")
+"""Space that a key must leave for the number and the id of a later part of its recording."""
 
 HeaderName = Annotated[str, Meta(pattern="^[A-Za-z0-9_.-]+\\Z", max_length=128)]
 HeaderValue = Annotated[str, Meta(pattern="^[ -~]*\\Z", max_length=4096)]
@@ -58,6 +62,16 @@ def store_problem(store: S3Store, settings: RecordingSettings) -> str:
         return f"uploads to this store are not allowed: add {entry} to recording.s3_allowed_endpoints"
     if not (store.access_key and store.secret):  # the node's own role must not write where a request says
         return "an upload needs an access key and its secret; without s3 in the request, recording.s3_bucket is used"
+    return ""
+
+
+def key_problem(key: str) -> str:
+    """Return why the parts of a recording cannot be uploaded under a key, or an empty string if they can."""
+    if (size := len(key.encode())) + PART_SUFFIX_BYTES > MAX_KEY_BYTES:
+        return (
+            f"an object key would have {size} bytes, but S3 allows {MAX_KEY_BYTES}, "
+            f"of which {PART_SUFFIX_BYTES} are reserved for the number of a part"
+        )
     return ""
 
 

@@ -44,7 +44,7 @@ from palaver.protocol.mixes import (
     file_problem,
     format_of,
 )
-from palaver.protocol.object_store import S3Store, store_problem
+from palaver.protocol.object_store import S3Store, key_problem, store_problem
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
@@ -601,14 +601,18 @@ class RecordingController:
         format: Format | None = None,
         channels: Channels = "mixed",
         labels: bool = True,
+        key: str = "",
     ) -> bool:
         """Start to record a room, and return False if it is recorded already.
 
-        The other arguments describe the mix that is made afterwards. Raise ProtocolError invalid_params, conflict or
-        unavailable.
+        The other arguments describe the mix that is made afterwards. `key` names the mix in a store, in place of `mp4.file`.
+        Raise ProtocolError invalid_params, conflict or unavailable.
         """
         has_options = bool(mp4 or format or channels != "mixed" or not labels)
+        has_store = store is not None or bool(self.settings.recording.s3_bucket)
         mp4 = mp4 or Mp4Options()
+        if key and not (has_store or mp4.file):  # the local file is the only result, so it must have the requested name
+            mp4 = replace(mp4, file=key)
         format = format or format_of(mp4.file)
         layout = layout or (self.settings.recording.mix if format == "mp4" else "audio")
         if has_options:
@@ -632,6 +636,9 @@ class RecordingController:
         if format != format_of(mp4.file):
             mp4 = replace(mp4, file=f"{id}/{default_file(format)}")
         status = Mix(id, room.id, room.log.epoch, layout, mp4, "starting", now, now, channels=channels, labels=labels)
+        status.key, status.has_store = key, has_store
+        if has_store:
+            _check_object_keys(status, store, self.settings.recording.s3_prefix)
         self.sessions.index.record(room, id, status, store)
         self.on_mix_requested(status)
         return True
@@ -655,6 +662,15 @@ def _check_mix_options(format: Format, layout: LayoutOrNone, mp4: Mp4Options, ch
         raise ProtocolError("invalid_params", f"the file must end in .{format}", path="$.mp4.file")
     if mp4.file and (problem := file_problem(mp4.file)):
         raise ProtocolError("invalid_params", f"the file {problem}", path="$.mp4.file")
+
+
+def _check_object_keys(mix: Mix, requested: S3Store | None, configured_prefix: str) -> None:
+    """Raise ProtocolError invalid_params if a key of a recording's files would be too long for its store."""
+    prefix = "" if requested else configured_prefix
+    longest_participant_key = f"{mix.id}/{'x' * 255}"  # file systems allow names of 255 bytes
+    for key in (mix.object_key, longest_participant_key):
+        if problem := key_problem(prefix + key):
+            raise ProtocolError("invalid_params", f"with recording.s3_prefix, {problem}" if prefix else problem)
 
 
 OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})

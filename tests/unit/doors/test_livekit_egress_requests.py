@@ -5,13 +5,16 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 from unittest.mock import Mock
+from urllib.parse import unquote
 
 import pytest
 from google.protobuf.descriptor import Descriptor
+from hypothesis import given
+from hypothesis import strategies as st
 from livekit.protocol import egress, room
 
 from palaver.doors.livekit.egress import EgressService
-from palaver.doors.livekit.egress_request import recording_body
+from palaver.doors.livekit.egress_request import recording_request
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
 from palaver.doors.livekit.twirp import TwirpError
 
@@ -19,13 +22,19 @@ UNIMPLEMENTED = {
     *("StartWebEgress", "StartParticipantEgress", "StartTrackCompositeEgress", "StartTrackEgress"),
     *("UpdateLayout", "UpdateStream"),
 }
+NOW = datetime(2026, 3, 2, 14, 0, 5, 7000, UTC)
+
+
+def key_of(filepath: str, room: str) -> str:
+    request = egress.RoomCompositeEgressRequest(file_outputs=[{"filepath": filepath}])
+    return recording_request(request, room, "RM_1", NOW).key
 
 
 def body_of(output: dict[str, Any] | None = None, **fields: Any) -> dict[str, Any]:
     request = egress.RoomCompositeEgressRequest(**{"file_outputs": [output or {}]} | fields)
     if field := next(unsupported_fields(request), None):
         raise TwirpError("invalid_argument", field)
-    return recording_body(request, "../team/a", "RM_1", datetime(2026, 3, 2, 14, 0, 5, 7000, UTC))
+    return recording_request(request, "../team/a", "RM_1", NOW).body
 
 
 def test_support_table_covers_every_method_and_field_of_the_livekit_egress_service() -> None:
@@ -57,10 +66,41 @@ def test_egress_request_of_the_livekit_meet_app_is_accepted_without_an_s3_bucket
         ("calls/", "calls/_team_a-2026-03-02T140005.mp4"),
         ("{room_name}/{room_id}-{utc}", "_team_a/RM_1-20260302140005007.mp4"),
         ("/out/call.mp4", "out/call.mp4"),
+        ("rec//./a.mp4", "rec/a.mp4"),
     ],
 )
 def test_livekit_egress_filepath_is_expanded_and_stays_inside_the_recording_folder(filepath: str, file: str) -> None:
     assert body_of({"filepath": filepath})["mp4"]["file"] == file
+
+
+@pytest.mark.parametrize(
+    ("filepath", "room", "key"),
+    [
+        ("{room_name}.mp4", "r" * 127 + "1", "r" * 127 + "1.mp4"),
+        ("{room_name}/{room_id}-{utc}", "+49 30:a/.b", "+49 30:a/.b/RM_1-20260302140005007.mp4"),
+        ("calls/", "会議\u3000{time}", "calls/会議\u3000{time}-2026-03-02T140005.mp4"),
+        ("{room_name}", "a%2Fb.mp4", "a%2Fb.mp4.mp4"),
+        ("/rec//./.a.mp4", "r", "rec/.a.mp4"),
+        ("calls/{room_name}.mp4", "../x", "calls/%2E%2E%2Fx.mp4"),
+        ("calls/{room_name}/a.mp4", "..", "calls/%2E%2E/a.mp4"),
+        ("calls/{room_name}.mp4", "..\\x", "calls/%2E%2E%5Cx.mp4"),
+        ("calls/{room_name}.mp4", "/x", "calls/%2Fx.mp4"),
+    ],
+)
+def test_object_key_of_an_egress_has_the_whole_room_name(filepath: str, room: str, key: str) -> None:
+    assert key_of(filepath, room) == key
+
+
+@given(
+    st.lists(st.sampled_from(["a", ".", "/", "\\", "%", "5C", "25", "2E", "2F", "%2E", "%2F"]), min_size=1).map("".join)
+)
+def test_room_name_stays_below_the_prefix_of_a_key_and_shares_its_key_with_no_other_name(room: str) -> None:
+    key = key_of("calls/{room_name}/a.mp4", room)
+    assert not {"", ".", ".."} & {*key.split("/")} and "\\" not in key
+    inserted = key.removeprefix("calls/").removesuffix("/a.mp4")
+    if inserted != room:
+        assert unquote(inserted) == room
+        assert key_of("calls/{room_name}/a.mp4", inserted) != key
 
 
 def test_livekit_egress_presets_and_advanced_options_set_the_mp4_encoding() -> None:
@@ -100,8 +140,9 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
         ({"output": {"file_type": "OGG"}}, "file_type"),
         ({"output": {"filepath": "call.ogg"}}, "filepath"),
         ({"output": {"filepath": "a/../../call.mp4"}}, "filepath"),
+        ({"output": {"filepath": "a/b\\..\\..\\call.mp4"}}, "filepath"),
         ({"output": {"filepath": "a\0.mp4"}}, "filepath"),
-        ({"output": {"filepath": "long/" * 200}}, "filepath"),
+        ({"output": {"filepath": "ü" * 510}}, "filepath is too long: .* 1024 bytes"),
         ({"output": {"file_type": 99}}, "file_type"),
         ({"output": {"file_type": "OGG"}, "audio_only": True, "advanced": {"audio_frequency": 44100}}, "frequency"),
         ({"output": {"file_type": "MP3"}, "audio_only": True, "advanced": {"audio_bitrate": 500}}, "audio_bitrate"),

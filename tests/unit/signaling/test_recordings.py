@@ -168,6 +168,27 @@ def test_start_recording_refuses_mp4_options_that_cannot_take_effect(
     assert (refusal.value.reason, room.recording.requested_id) == ("invalid_params", "")
 
 
+@pytest.mark.parametrize(
+    ("recording", "file", "key", "cause"),
+    [
+        ({"s3_bucket": "calls", "s3_prefix": "p" * 100}, "a.mp4", "k" * 950 + ".mp4", "s3_prefix, .* 1054 bytes"),
+        ({"s3_bucket": "calls", "s3_prefix": "p" * 800}, "a.mp4", "", "s3_prefix, .* S3 allows 1024"),
+        ({"s3_bucket": "calls"}, ("議" * 70 + "/") * 5 + "a.mp4", "", "1060 bytes"),
+        ({}, "", ".hidden/a.mp4", "begins with a dot"),
+    ],
+    ids=["key of the mix", "keys of participants", "file as key", "no store"],
+)
+def test_start_recording_refuses_a_name_that_its_destination_cannot_take(
+    recording: dict[str, str], file: str, key: str, cause: str
+) -> None:
+    stage = Stage(node_settings(recording={"folder": "recordings", **recording}), media={"slow": SlowMedia()})
+    stage.enter("olivia")
+    room = stage.plane.sessions.rooms["room"]
+    with pytest.raises(ProtocolError, match=cause):
+        stage.plane.recordings.start(room, "grid", Mp4Options(file=file), key=key)
+    assert not room.recording.requested_id
+
+
 def test_composite_recording_stores_the_error_with_which_its_recorder_stopped(stage: Stage, owner: Client) -> None:
     owner.call("startRecording", mix="grid")
     mix = stage.plane.sessions.rooms["room"].recording.mix

@@ -18,7 +18,7 @@ from palaver.admin.recordings import MixPage, StartRecordingResult
 from palaver.admin.schemas import MAX_PAGE, RoomView
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.egress_info import ID_PREFIX, STATES, egress_info
-from palaver.doors.livekit.egress_request import as_room_composite, recording_body
+from palaver.doors.livekit.egress_request import as_room_composite, recording_request
 from palaver.doors.livekit.ids import room_sid
 from palaver.doors.livekit.room_service import AdminApiClient, RoomService
 from palaver.doors.livekit.twirp import Method, TwirpError
@@ -68,7 +68,8 @@ class EgressService:
             return await self._rooms.create_room(request, claims)
         if request.egress.room.room_name not in ("", request.name):
             raise TwirpError("invalid_argument", "egress.room.room_name must be the name of the new room")
-        recording_body(request.egress.room, request.name, room_sid(0), datetime.now(UTC))  # refuses before a room opens
+        # A refusal must come before the room opens.
+        recording_request(request.egress.room, request.name, room_sid(0), datetime.now(UTC))
         room = await self._rooms.create_room(request, claims)
         await self._start(request.egress.room, room.name, room.sid)
         return room
@@ -106,13 +107,16 @@ class EgressService:
 
     async def _start(self, request: api.RoomCompositeEgressRequest, room: str, room_id: str) -> Mix | None:
         """Start a recording and return its mix, or None if the room is recorded already."""
-        body = recording_body(request, room, room_id, datetime.now(UTC))
+        body, key = recording_request(request, room, room_id, datetime.now(UTC))
         try:
-            return (await self._call("startRecording", StartRecordingResult, room=room, body=body)).mix
+            result = await self._call(
+                "startRecording", StartRecordingResult, room=room, body=body, door_arguments={"key": key}
+            )
         except TwirpError as error:
             if error.code == "already_exists":  # the admin API's `conflict`, for a peer-to-peer call
                 raise TwirpError("failed_precondition", str(error)) from None
             raise
+        return result.mix
 
     async def _list(self, room: str, start: str, only_active: bool) -> tuple[list[Mix], str | None]:
         """Return up to PAGE_ITEMS mixes after the id `start`, and the cursor of the next page, if there is one."""

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from palaver.doors.livekit.ids import room_sid
-from palaver.protocol.mixes import DEFAULT_FILE, Channels, Mix, MixState, RecordingPart, format_of
+from palaver.protocol.mixes import Channels, Mix, MixState, RecordingPart, format_of
 
 ID_PREFIX: Final = "EG_"
 """Prefix that turns the id of a recording into an egress id."""
@@ -32,7 +32,7 @@ AUDIO_MIXING: Final[dict[Channels, str]] = {
 
 
 def egress_info(mix: Mix) -> dict[str, Any]:
-    filepath = mix.mp4.file or f"{mix.id}/{DEFAULT_FILE}"
+    filepath = mix.object_key if mix.has_store else mix.file
     info = {
         "egressId": ID_PREFIX + mix.id,
         "roomId": room_sid(mix.epoch),

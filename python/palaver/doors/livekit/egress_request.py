@@ -1,4 +1,4 @@
-"""Conversion of LiveKit's request for a room composite egress to the body of the admin operation `startRecording`.
+"""Conversion of LiveKit's request for a room composite egress to the arguments of the admin operation `startRecording`.
 
 request_fields.py refuses the fields that are never supported. This module refuses unsupported values.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 from google.protobuf import json_format
@@ -17,7 +17,7 @@ from livekit.protocol import models
 from palaver.doors.livekit.egress_info import AUDIO_MIXING
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.protocol.mixes import Format, Layout, Mp4Options, encoding_problem, file_problem, format_of
-from palaver.protocol.object_store import S3Store
+from palaver.protocol.object_store import S3Store, key_problem
 
 LAYOUTS: Final[dict[str, Layout]] = {
     "": "grid",
@@ -42,6 +42,14 @@ PRESET: Final = re.compile(r"(PORTRAIT_)?H264_(720|1080)P_(30|60)")
 """Pattern of the names of LiveKit's encoding presets: orientation, lines, and frames per second."""
 DEFAULT_NAME: Final = "{room_name}-{time}"
 """Name of the file if `filepath` is empty or ends with a slash, as in LiveKit's egress service."""
+PLACEHOLDER: Final = re.compile(r"\{(room_name|room_id|time|utc)\}")
+CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_SLASH: Final = r"/|%(?:25)*2F"
+_DOT: Final = r"\.|%(?:25)*2E"
+_BACKSLASH: Final = r"\\|%(?:25)*5C"
+PATH_SYNTAX: Final = re.compile(rf"(?:\A|{_SLASH})(?:{_DOT}){{0,2}}(?:{_SLASH}|\Z)|{_BACKSLASH}")
+"""Pattern of a backslash, or of a path segment that is empty, `.` or `..`, also if percent-encoded any number of times."""
+PATH_ESCAPES: Final = str.maketrans({"%": "%25", "/": "%2F", ".": "%2E", "\\": "%5C"})
 ADVANCED_OPTIONS: Final = {
     "width": "width",
     "height": "height",
@@ -56,6 +64,14 @@ FIELDS: Final = {"channels": "audio_mixing"} | {
     f"mp4.{name}": f"advanced.{field}" for field, name in ADVANCED_OPTIONS.items()
 }
 """Field of LiveKit's request for each option of `startRecording`, for error messages."""
+
+
+class RecordingRequest(NamedTuple):
+    """Arguments of the admin operation `startRecording`."""
+
+    body: dict[str, Any]
+    key: str
+    """Key of the mix in a store."""
 
 
 def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgressRequest:
@@ -81,8 +97,10 @@ def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgres
     )
 
 
-def recording_body(request: api.RoomCompositeEgressRequest, room: str, room_id: str, now: datetime) -> dict[str, Any]:
-    """Return the body of `startRecording` for a room. Raise TwirpError `invalid_argument` for what a node cannot do."""
+def recording_request(
+    request: api.RoomCompositeEgressRequest, room: str, room_id: str, now: datetime
+) -> RecordingRequest:
+    """Return the arguments of `startRecording` for a room. Raise TwirpError `invalid_argument` for what a node cannot do."""
     if request.layout not in LAYOUTS:
         _refuse(f"the layout {request.layout[:40]!r} is not supported, only grid and speaker")
     if request.audio_only and request.video_only:
@@ -91,19 +109,30 @@ def recording_body(request: api.RoomCompositeEgressRequest, room: str, room_id: 
         _refuse(f"the audio_mixing {request.audio_mixing} is not supported")
     output = _output_of(request)
     format = _format(request, output)
-    file = _file_name(output, format, room, room_id, now)
+    template = _clean_template(output.filepath, format)
+    key = _expand(template, _name_in_key(room), room_id, now)
+    if too_long := key_problem(key):
+        _refuse(f"filepath is too long: {too_long}")
+    file = _expand(template, _name_in_file(room), room_id, now)
+    if file_problem(file):  # a store can still take the key, and a node without a store refuses the request
+        file = ""
     mp4 = {"file": file, "audio": not request.video_only, **_encoding(request)}
     try:
         options = msgspec.convert(mp4, Mp4Options)
     except msgspec.ValidationError as error:
         message, _, option = str(error).partition(" - at `$.")
-        _refuse(f"{FIELDS.get('mp4.' + option.rstrip('`'), 'filepath')} is not supported: {message}")
+        _refuse(f"{FIELDS['mp4.' + option.rstrip('`')]} is not supported: {message}")
     layout: Layout = "audio" if request.audio_only else LAYOUTS[request.layout]
     channels = CHANNELS[request.audio_mixing]
     if problem := encoding_problem(format, layout, options, channels):
         _refuse(f"{FIELDS[problem[0]]} is not supported: {problem[1]}")
-    # The room's owner may be a node of release 0.3, which refuses `channels`.
-    return {"mix": layout, "mp4": mp4, **_store(request)} | ({} if channels == "mixed" else {"channels": channels})
+    body: dict[str, Any] = {"mix": layout, "mp4": mp4, **_store(request)}
+    # The room's owner may be a node of release 0.3, which refuses `channels` and `format`.
+    if channels != "mixed":
+        body["channels"] = channels
+    if not file:
+        body["format"] = format
+    return RecordingRequest(body, key)
 
 
 def _store(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
@@ -147,24 +176,44 @@ def _format(request: api.RoomCompositeEgressRequest, output: api.EncodedFileOutp
     return format
 
 
-def _file_name(output: api.EncodedFileOutput, format: Format, room: str, room_id: str, now: datetime) -> str:
-    """Return the path below `recording.folder`, with LiveKit's templates filled in. An absolute path starts at that folder."""
+def _clean_template(filepath: str, format: Format) -> str:
+    """Return `filepath` as a relative path without empty and `.` segments, with a file name and the suffix of the format."""
+    segments = [segment for segment in filepath.split("/") if segment not in ("", ".")]
+    if ".." in re.split(r"[/\\]", filepath):
+        _refuse("filepath must not contain the segment ..")
+    if CONTROL_CHARACTER.search(filepath):
+        _refuse("filepath must not contain control characters")
+    if not segments or filepath.endswith("/"):
+        segments.append(DEFAULT_NAME)
+    if segments[-1].endswith(".webm"):
+        _refuse("filepath must name an MP4, OGG or MP3 file; WebM is not supported")
+    return f"{SUFFIX.sub('', '/'.join(segments))}.{format}"
+
+
+def _expand(template: str, room_name: str, room_id: str, now: datetime) -> str:
+    """Fill in LiveKit's placeholders."""
     now = now.astimezone(UTC)
     values = {
-        "room_name": re.sub(r"[^\w.@-]+", "_", room).lstrip(".")[:60] or "room",
+        "room_name": room_name,
         "room_id": room_id,
         "time": f"{now:%Y-%m-%dT%H%M%S}",
         "utc": f"{now:%Y%m%d%H%M%S}{now.microsecond // 1000:03}",
     }
-    path = output.filepath.removeprefix("./").lstrip("/")
-    if not path or path.endswith("/"):
-        path += DEFAULT_NAME
-    if path.endswith(".webm"):
-        _refuse("filepath must name an MP4, OGG or MP3 file; WebM is not supported")
-    path = re.sub(r"\{(room_name|room_id|time|utc)\}", lambda match: values[match[1]], SUFFIX.sub("", path))
-    if problem := file_problem(f"{path}.{format}"):
-        _refuse(f"filepath {problem}")
-    return f"{path}.{format}"
+    return PLACEHOLDER.sub(lambda match: values[match[1]], template)
+
+
+def _name_in_key(room: str) -> str:
+    """Return a room's name for an object key. No two rooms get the same result.
+
+    Stores such as SeaweedFS resolve `..` and take a backslash for a slash, which would lead to the objects of other rooms. A name
+    with such syntax is therefore percent-encoded, and so is a name that equals such an encoding. All other names are unchanged.
+    """
+    return room.translate(PATH_ESCAPES) if PATH_SYNTAX.search(room) else room
+
+
+def _name_in_file(room: str) -> str:
+    """Return a room's name for a local path. Rooms can share a result, because the mixer numbers a file whose name is taken."""
+    return re.sub(r"[^\w.@-]+", "_", room).lstrip(".")[:60] or "room"
 
 
 def _encoding(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:

@@ -83,6 +83,7 @@ class AdminApiClient:
         body: Mapping[str, Any] | None = None,
         query: Mapping[str, str] | None = None,
         caller: Claims | None = None,
+        door_arguments: Mapping[str, str] | None = None,
         **path: str,
     ) -> T:
         """Execute an admin operation and decode its response as `result`. Raise TwirpError for an error response.
@@ -90,7 +91,10 @@ class AdminApiClient:
         The operation has the rights of `caller`, or those of the operator if `caller` is None.
         """
         data = b"" if body is None else msgspec.json.encode(body)
-        response = await self._administer(AdminRequest(operation, path, dict(query or {}), data, caller=caller))
+        request = AdminRequest(
+            operation, path, dict(query or {}), data, caller=caller, door_arguments=dict(door_arguments or {})
+        )
+        response = await self._administer(request)
         if response.status < 400:
             return msgspec.json.decode(response.body, type=result)
         reason, message = error_of(response)
