@@ -90,6 +90,22 @@ async def test_audio_and_video_published_by_the_livekit_go_sdk_reach_a_subscribe
         await lena.sees_height("gus", 90)
 
 
+async def test_simulcast_camera_of_the_livekit_go_sdk_keeps_its_layers_after_a_second_offer(
+    node: RunningNode, program: list[Path]
+) -> None:
+    async with python_client() as lena, process_client(program, has_two_connections=True) as gus:
+        await join(lena, node, "lena")
+        await join(gus, node, "gus")
+        await gus.run("simulcast")
+        await lena.until(lambda state: state["participants"].get("gus", {}).get("tracks"), "knows the camera")
+        await gus.run("speak")
+        await lena.hears("gus")
+        await gus.run("film")
+        await lena.sees_height("gus", 180)
+        await lena.run("quality", "gus", "LOW")
+        await lena.sees_height("gus", 90)
+
+
 async def test_livekit_go_sdk_follows_a_move_to_another_room_with_its_tracks(
     node: RunningNode, program: list[Path]
 ) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fractions import Fraction
 from pathlib import Path
 
 import av
@@ -19,10 +20,11 @@ SECONDS = 150
 
 def build_go_participant(directory: Path) -> list[Path]:
     """Build the program, and write its media files into a directory. Return the command line for `process_client`."""
-    program, tone, picture = go_program(HERE / "go"), directory / "tone.ogg", directory / "picture.ivf"
+    tone, small, large = directory / "tone.ogg", directory / "small.ivf", directory / "large.ivf"
     _write_tone(tone)
-    _write_picture(picture)
-    return [program, tone, picture]
+    _write_picture(small, 160, 90)
+    _write_picture(large, 320, 180)
+    return [go_program(HERE / "go"), tone, small, large]
 
 
 def _write_tone(path: Path) -> None:
@@ -35,12 +37,17 @@ def _write_tone(path: Path) -> None:
         file.mux([*stream.encode(frame), *stream.encode(None)])
 
 
-def _write_picture(path: Path, fps: int = 5) -> None:
+def _write_picture(path: Path, width: int, height: int, fps: int = 5) -> None:
     with av.open(path, "w") as file:
         # The SDK cannot answer a keyframe request from a file, so each second has a keyframe.
-        stream = file.add_stream("libvpx", fps, {"g": str(fps), "deadline": "realtime"}, width=160, height=90)
-        for number in range(SECONDS * fps):
-            frame = av.VideoFrame.from_ndarray(np.full((90, 160, 3), number % 256, np.uint8))
+        stream = file.add_stream("libvpx", fps, {"g": str(fps), "deadline": "realtime"}, width=width, height=height)
+        second = []
+        for number in range(fps):
+            frame = av.VideoFrame.from_ndarray(np.full((height, width, 3), 40 * number, np.uint8))
             frame.pts = number
-            file.mux(stream.encode(frame))
-        file.mux(stream.encode(None))
+            second += map(bytes, stream.encode(frame))
+        second += map(bytes, stream.encode(None))
+        for number, data in enumerate(second * SECONDS):  # encoding all frames would take seconds
+            packet = av.Packet(data)
+            packet.stream, packet.pts, packet.time_base = stream, number, Fraction(1, fps)
+            file.mux(packet)

@@ -146,8 +146,9 @@ class Participant:
         )
 
     async def quality(self, identity: str, name: str) -> None:
-        """Request the LOW, MEDIUM or HIGH layer of a participant's only track."""
-        (camera,) = self.room.remote_participants[identity].track_publications.values()
+        """Request the LOW, MEDIUM or HIGH layer of a participant's only video."""
+        tracks = self.room.remote_participants[identity].track_publications.values()
+        (camera,) = (track for track in tracks if track.kind == rtc.TrackKind.KIND_VIDEO)
         camera.set_video_quality(rtc.VideoQuality.Value(f"VIDEO_QUALITY_{name}"))
 
     async def unpublish(self, source: str) -> None:

@@ -1,12 +1,13 @@
 // Participant with LiveKit's Go SDK, which takes commands from stdin as JSON lines: [name, …arguments].
 //
-// The commands are a subset of those of ../python_sdk.py. The SDK has no encoders, so the program publishes the files
-// in its arguments: first Opus in Ogg, then VP8 in IVF.
+// Most commands are also those of ../python_sdk.py. The SDK has no encoders, so the program publishes the files
+// in its arguments: first Opus in Ogg, then VP8 in IVF with 90 and with 180 lines.
 package main
 
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"sync"
@@ -25,8 +26,10 @@ type joinOptions struct {
 }
 
 type participant struct {
-	audioFile, videoFile string
-	room                 *lksdk.Room
+	audioFile, videoFile, largeVideoFile string
+	room                                 *lksdk.Room
+	// filming is closed when the simulcast camera may send its frames.
+	filming chan struct{}
 
 	lock sync.Mutex
 	// received is the number of RTP packets by identity and kind of media.
@@ -53,6 +56,11 @@ func (p *participant) run(name string, arguments []json.RawMessage) (any, error)
 			return nil, err
 		}
 		return nil, p.publish(p.audioFile, livekit.TrackSource_MICROPHONE)
+	case "simulcast":
+		return nil, p.publishSimulcast()
+	case "film":
+		close(p.filming)
+		return nil, nil
 	case "resume":
 		p.room.Simulate(lksdk.SimulateSignalReconnect)
 		return nil, nil
@@ -97,6 +105,38 @@ func (p *participant) publish(file string, source livekit.TrackSource) error {
 	return err
 }
 
+// publishSimulcast publishes a camera with two layers, which sends no frames before the command "film".
+func (p *participant) publishSimulcast() error {
+	p.filming = make(chan struct{})
+	files := []string{p.videoFile, p.largeVideoFile}
+	var tracks []*lksdk.LocalTrack
+	for index, layer := range []*livekit.VideoLayer{
+		{Quality: livekit.VideoQuality_LOW, Width: 160, Height: 90},
+		{Quality: livekit.VideoQuality_MEDIUM, Width: 320, Height: 180},
+	} {
+		data, err := os.ReadFile(files[index])
+		if err != nil {
+			return err
+		}
+		reader, writer := io.Pipe()
+		go func() {
+			const headerBytes = 32 // the SDK reads the header of IVF during the negotiation
+			writer.Write(data[:headerBytes])
+			<-p.filming
+			writer.Write(data[headerBytes:])
+		}()
+		simulcast := lksdk.ReaderTrackWithSampleOptions(lksdk.WithSimulcast("camera", layer))
+		track, err := lksdk.NewLocalReaderTrack(reader, webrtc.MimeTypeVP8, simulcast)
+		if err != nil {
+			return err
+		}
+		tracks = append(tracks, track)
+	}
+	camera := &lksdk.TrackPublicationOptions{Source: livekit.TrackSource_CAMERA}
+	_, err := p.room.LocalParticipant.PublishSimulcastTrack(tracks, camera)
+	return err
+}
+
 func (p *participant) note(event string) {
 	p.lock.Lock()
 	defer p.lock.Unlock()
@@ -120,7 +160,7 @@ func (p *participant) count(track *webrtc.TrackRemote, _ *lksdk.RemoteTrackPubli
 }
 
 func main() {
-	p := &participant{audioFile: os.Args[1], videoFile: os.Args[2], received: map[string]int{}}
+	p := &participant{audioFile: os.Args[1], videoFile: os.Args[2], largeVideoFile: os.Args[3], received: map[string]int{}}
 	commands, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
 		var command []json.RawMessage
