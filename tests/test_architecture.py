@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import subprocess
 import sys
@@ -26,6 +27,17 @@ def test_importing_the_rust_core_module_imports_no_heavy_dependencies() -> None:
     )
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stderr
+
+
+def test_no_process_is_started_on_uvloop_with_options_that_need_setuid() -> None:
+    """With these options, uvloop 0.24 calls setuid in the child, which the systemd unit forbids. Earlier versions hide that."""
+    package, users = ROOT / "python/palaver", set()
+    for path in package.rglob("*.py"):
+        if re.search("subprocess_(exec|shell)", source := path.read_text("utf-8")):
+            options = {node.arg for node in ast.walk(ast.parse(source)) if isinstance(node, ast.keyword)}
+            if options & {"pass_fds", "preexec_fn"}:
+                users.add(path.relative_to(package).as_posix())
+    assert users == {"cli/workers.py"}, "only the supervisor of workers runs on asyncio's own loop"
 
 
 def test_the_architecture_page_lists_every_package_and_only_existing_files() -> None:

@@ -244,4 +244,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} cannot record calls"
-          runbook: "The node cannot write to recording.folder, or a recording lacks media or cannot be uploaded. GET /v1/node shows which. Calls continue."
+          runbook: "The node cannot write to recording.folder or start a recorder, or a recording lacks media or cannot be uploaded. GET /v1/node shows which. Calls continue."

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -129,6 +131,9 @@ async def test_recorder_stays_at_its_drained_node_and_follows_its_room_to_a_trus
         first.running.kill()
         await wait_until(partial(is_recorder_connected_to, call.other), "the recorder follows")
         assert call.recorder_pids() == recorders, "no recorder was replaced"
+        (port,) = re.findall(r"ws://127.0.0.1:(\d+)", Path(f"/proc/{recorders[0]}/cmdline").read_text())
+        with pytest.raises(OSError, match="in use"):  # no other program can get the recorder's token there
+            socket.create_server(("127.0.0.1", int(port))).close()
         await call.wait_for_more_audio()
         call.other.delete("/v1/rooms/r/recording")
 

@@ -386,6 +386,29 @@ async def test_operator_starts_and_stops_a_recording_and_sees_its_location(tmp_p
         assert "the node cannot record right now: recording.folder cannot be used (" in refused.text
 
 
+async def test_node_that_cannot_start_a_recorder_says_so_at_its_start_and_recovers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The node's Python is missing, as while its virtual environment is replaced."""
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
+    async with (
+        running_node(http={"admin_token": ADMIN_TOKEN}, recording={"folder": str(tmp_path)}) as node,
+        participant(node, "alice"),
+    ):
+
+        def issues() -> list[str]:
+            return [issue.message for issue, _ in node.node.health.current_issues() if issue.kind == "recording"]
+
+        (issue,) = await wait_until(issues)
+        assert "a recorder cannot be started" in issue and "No such file or directory" in issue
+        (warning,) = (record for record in caplog.records if record.message == "this node cannot record")
+        assert warning.why == "a recorder cannot be started (No such file or directory)"
+        refused = await node.ask("/v1/rooms/r/recording", "POST")
+        assert (refused.status, warning.why in refused.text) == (503, True)
+        monkeypatch.undo()
+        await wait_until(lambda: not issues())
+
+
 async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_recorder_process(tmp_path: Path) -> None:
     """Nobody in the room notices, and nothing is missing but seconds."""
     folder = tmp_path / "calls"

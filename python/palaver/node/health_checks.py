@@ -227,8 +227,15 @@ def check_refusals(node: NodeParts) -> Iterator[HealthIssue]:
 
 def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
     if problem := node.recorders.storage_problem:
-        advice = "free some disk space, or set recording.folder to another writable directory"
+        advice = (
+            "free some disk space, or set recording.folder to another writable directory; under systemd, a folder "
+            "outside the state directory needs ReadWritePaths="
+        )
         yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
+    if cause := node.recorders.start_failure:
+        summary = "calls cannot be recorded, because a recorder cannot be started"
+        advice = f"check the installation, and the limits and system call filter of the service or container ({cause})"
+        yield HealthIssue("recording", summary, advice, subject="start", may_wait=True)
     for id, problem in node.recorders.mixes.problems():
         # The summary is public, and so names no room and no participant.
         yield HealthIssue("recording", "a recording has a problem", f"see {id}, where {problem}", subject=id)

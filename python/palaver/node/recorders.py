@@ -24,11 +24,12 @@ import logging
 import os
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 import time
-from asyncio.subprocess import DEVNULL, Process
-from collections.abc import Awaitable, Callable
+from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import Awaitable, Callable, Mapping
 from importlib.util import find_spec
 from pathlib import Path
 from typing import IO, Final
@@ -103,13 +104,22 @@ class RecorderManager:
         """Time at which the recorder was first seen without a connection, by recording id."""
         self.storage_problem = ""
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
+        self.start_failure = ""
+        """Error that keeps this node from starting recorders. Empty if there is none, or if recordings are disabled."""
         self._watch = RecordingWatch(sessions)
         self.mixes = MixManager(settings, sessions, administer, self._tasks.__contains__)
+
+    def why_no_recording(self) -> str:
+        """Return why this node refuses new recordings, or an empty string."""
+        if self.start_failure:
+            return f"a recorder cannot be started ({self.start_failure})"
+        return self.storage_problem
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_rooms(), name="recorders of rooms")
             group.create_task(self._watch_folder(), name="folder of recordings")
+            group.create_task(self._check_start(), name="start of recorders")
             group.create_task(self._finish_interrupted(), name="interrupted recordings")
             group.create_task(self.mixes.run(), name="mixes")
 
@@ -126,6 +136,34 @@ class RecorderManager:
                 log.warning("this node cannot record", extra={"why": problem})
             self.storage_problem = problem
             await asyncio.sleep(FOLDER_SECONDS)
+
+    async def _check_start(self) -> None:
+        """Try to start a process while recordings are enabled, until one attempt succeeds."""
+        while True:
+            if not self._settings.recording.folder:
+                self.start_failure = ""
+            elif not self._drain.is_on:  # a node that closes must not open its private port
+                previous = self.start_failure
+                self.start_failure = await self._try_start()
+                if not self.start_failure:
+                    return
+                if self.start_failure != previous:
+                    log.warning("this node cannot record", extra={"why": self.why_no_recording()})
+            await asyncio.sleep(FOLDER_SECONDS)
+
+    async def _try_start(self) -> str:
+        """Start a process in the same way as a recorder. Return why it has failed, or an empty string."""
+        try:
+            # Without the media libraries, whose import takes a second of CPU time.
+            process = await self._start_python("-c", "import palaver", variables={}, stderr=PIPE)
+        except OSError as error:
+            return error.strerror or str(error)
+        try:
+            _, output = await process.communicate()
+        finally:
+            _send_signal(process, signal.SIGKILL)
+            code = await process.wait()
+        return _exit_reason(output, code) if code else ""
 
     async def _finish_interrupted(self) -> None:
         """Repair the files of recordings that have no recorded end, for example because the machine crashed."""
@@ -201,7 +239,7 @@ class RecorderManager:
             return "recording is not available on the node that now owns the room"
         if self._failures.get(id, 0) >= MAX_FAILURES:
             return "the recorder is not running"
-        return self.storage_problem
+        return self.why_no_recording()
 
     async def _record(self, room: str, id: str) -> None:
         try:
@@ -235,10 +273,9 @@ class RecorderManager:
                     del self._processes[id]
                     await cancel_and_wait(watch)
                 stderr.seek(0)
-                lines = stderr.read().decode(errors="replace").split("\n")
+                return _exit_reason(stderr.read(), code)
         except OSError as error:
             return error.strerror or str(error)
-        return next((line for line in reversed(lines) if line.strip()), f"exit code {code}")
 
     async def _stop_after_moved_recording(self, id: str) -> None:
         """End a recorder process once its room has moved to another node and no longer requests the recording there."""
@@ -263,21 +300,34 @@ class RecorderManager:
             "PALAVER_TOKEN": token,
             "no_proxy": "*",  # a recorder only connects to nodes
         }
-        listener = self._gateway.local_listener()
-        host, port = listener.getsockname()
-        return await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "palaver", "record", "--for-node"),
+        host, port = self._gateway.local_listener().getsockname()
+        return await self._start_python(
+            *("-m", "palaver", "record", "--for-node"),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
             *("--url", f"ws://{host}:{port}{settings.gateway.path}", *trust),
-            env=os.environ | variables,
-            # The recorder keeps the port after a crash of the node, so that no other program can get its token there.
-            pass_fds=[listener.fileno()],
-            stdin=DEVNULL,
-            stdout=DEVNULL,
+            variables=variables,
             stderr=stderr,
-            # Ctrl-C in a terminal must only reach the node, which stops its recorders itself.
-            start_new_session=True,
         )
+
+    async def _start_python(self, *arguments: str, variables: Mapping[str, str], stderr: IO[bytes] | int) -> Process:
+        """Start a Python process that keeps the node's private port open. Raise OSError.
+
+        After a crash of the node, another program could otherwise take the port and get a recorder's token there.
+        """
+        # The listener stays open as an unread message in the process's stdin. With `pass_fds`, uvloop calls setuid, which the
+        # systemd unit forbids. The listener cannot be stdin itself, because libuv would make it blocking for the node, too.
+        sender, stdin = socket.socketpair()
+        with sender, stdin:
+            socket.send_fds(sender, [b"\n"], [self._gateway.local_listener().fileno()])
+            return await asyncio.create_subprocess_exec(
+                *(sys.executable, *arguments),
+                env={**os.environ, **variables},
+                stdin=stdin.fileno(),
+                stdout=DEVNULL,
+                stderr=stderr,
+                # Ctrl-C in a terminal must only reach the node, which stops its recorders itself.
+                start_new_session=True,
+            )
 
     def request_replacements(self) -> None:
         """Signal the recorder processes to ask their rooms' next owners for a replacement, because this node is about to stop."""
@@ -340,6 +390,12 @@ def _storage_problem(settings: RecordingSettings) -> str:
     if free < MIN_FREE_BYTES:
         return f"the disk of recording.folder is full ({free // 1_000_000} MB free)"
     return ""
+
+
+def _exit_reason(stderr: bytes, code: int) -> str:
+    """Return the last line that a process has written to stderr, or else its exit code."""
+    lines = stderr.decode(errors="replace").split("\n")
+    return next((line for line in reversed(lines) if line.strip()), f"exit code {code}")
 
 
 def _send_signal(process: Process, number: signal.Signals) -> None:

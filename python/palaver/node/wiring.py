@@ -231,7 +231,7 @@ class NodeComponents(NodeParts):
             join_policy=self.join_authorizer,
             expects_media=expects_media,
             refetch_keys=lambda: self.key_sets.refresh_for_unknown_key(),
-            why_no_recording=lambda: self.recorders.storage_problem,
+            why_no_recording=lambda: self.recorders.why_no_recording(),
             turns=TurnScheduler(
                 time.perf_counter,
                 lambda call: asyncio.get_running_loop().call_soon(call),
