@@ -41,8 +41,14 @@ async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:
 
 
 def repair_folder(folder: Path) -> list[Path]:
-    """Repair the files of a recording that no process writes any more. Return the paths of the repaired files."""
-    return [path for entry in read_index(folder).files if repair_file(path := folder / entry.file)]
+    """Repair the files of a recording that no process writes any more. Return the paths of the repaired files.
+
+    Wait for another repair of the folder first, so that the caller does not go on to upload a file that is still unfinished.
+    """
+    with (folder / ".repair.lock").open("a+b") as lock:
+        with suppress(OSError):  # some network file systems have no locks
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        return [path for entry in read_index(folder).files if repair_file(path := folder / entry.file)]
 
 
 def repair_file(path: Path) -> bool:

@@ -181,6 +181,7 @@ class RecordingFolder:
         )
         self.index.files.append(entry)
         self._open_files.append((entry, file))
+        self._write_index()  # after a crash, only the files in the index are repaired and mixed
         return file
 
     def add_scene(self, now: float, streams: list[LiveStream]) -> None:
@@ -206,14 +207,17 @@ class RecordingFolder:
         for entry, file in self._open_files:
             entry.seconds = file.length_ms / 1000
         self.index.seconds = round(now - self._start, 3)
+        self._write_index()
+        if free < RESERVED_BYTES and not self.index.ended:
+            raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
+        return self.size
+
+    def _write_index(self) -> None:
         temporary = self.path / f".{INDEX}"
         with _lock(self.path):
             self._merge_stored_index()
             temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
             temporary.replace(self.path / INDEX)
-        if free < RESERVED_BYTES and not self.index.ended:
-            raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
-        return self.size
 
     def _merge_stored_index(self) -> None:
         """Merge the index on disk into the index in memory, to keep the entries of other recorders in the same folder."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from array import array
 from collections import deque
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from fractions import Fraction
 from itertools import chain, pairwise
 from math import pi, sin
@@ -14,8 +17,11 @@ import av
 import pytest
 from av import AudioFrame, Packet, VideoFrame
 
-from palaver.client.file_repair import repair_file
+from harness.waiting import poll_until
+from palaver.client import file_repair
+from palaver.client.file_repair import repair_file, repair_folder
 from palaver.client.media_file import SILENCE, MediaFile
+from palaver.client.recording_folder import RecordingFolder
 from palaver.client.stream_recorder import DECODERS, StreamRecorder
 from palaver.rtc.encoded import is_key_frame
 from palaver.rtc.timeline import ClockOffsetEstimator
@@ -184,6 +190,42 @@ def test_recording_repair_finalizes_an_abandoned_file_but_not_one_being_written(
         after.seek(5_000_000)
         assert next(after.decode(video=0)).time <= 5
     assert [each.name for each in folder.path.iterdir()] == ["0.webm", "torn.webm"]
+
+
+@pytest.fixture
+def crashed_file(tmp_path: Path) -> Path:
+    """Return the file of a recorder that has crashed before its first periodic save of the index."""
+    with closing(RecordingFolder(tmp_path, "r", 0)) as recording:
+        file = recording.open_file("alice", "", ["camera", "microphone"], 0, "VP8", (64, 48))
+        for packet in camera("VP8", 0, 100):
+            file.write(packet, is_video=True)
+        torn = file.path.read_bytes()
+        file.close()
+    file.path.write_bytes(torn)
+    return file.path
+
+
+def test_file_that_began_right_before_a_crash_is_repaired(crashed_file: Path) -> None:
+    assert repair_folder(crashed_file.parent) == [crashed_file]
+
+
+def test_repair_of_a_folder_waits_for_a_running_repair(crashed_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A starting node repairs all interrupted recordings, and each of them again before its upload."""
+    copy_packets, waited = file_repair._copy_packets, []
+
+    def is_waiting_for_a_lock() -> bool:
+        return any({"->", str(os.getpid())} <= {*line.split()} for line in Path("/proc/locks").read_text().splitlines())
+
+    def copy_after_the_start_of_a_second_repair(path: Path, copy: Path) -> None:
+        second = thread.submit(repair_folder, path.parent)
+        poll_until(lambda: second.done() or is_waiting_for_a_lock())
+        waited.append(not second.done())
+        copy_packets(path, copy)
+
+    monkeypatch.setattr(file_repair, "_copy_packets", copy_after_the_start_of_a_second_repair)
+    with ThreadPoolExecutor(1) as thread:
+        repair_folder(crashed_file.parent)
+    assert waited == [True]
 
 
 def test_recorded_video_starts_with_a_key_frame(folder: Folder) -> None:
