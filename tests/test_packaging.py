@@ -11,7 +11,8 @@ import subprocess
 import sys
 import tomllib
 from contextlib import suppress
-from importlib.metadata import distributions, packages_distributions
+from functools import cache
+from importlib.metadata import distributions, packages_distributions, version
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDED, EXTRAS = PROJECT["dependencies"], PROJECT["optional-dependencies"]
 EXTRA = [*EXTRAS["otel"], *EXTRAS["nats"], *EXTRAS["s3"]]
 install = import_program("install")
+distributions_by_module = cache(packages_distributions)  # reads the file lists of all packages
 
 
 def name_of(requirement: str) -> str:
@@ -40,7 +42,7 @@ def imported() -> set[str]:
                 modules |= {node.module}
     optional = {"opentelemetry", "requests", "nats", "botocore"}
     outside = {each.split(".")[0] for each in modules} - sys.stdlib_module_names - {"palaver"} - optional
-    homes = packages_distributions() | {
+    homes = distributions_by_module() | {
         "livekit": ["livekit-protocol"],
         "google": ["protobuf"],
     }  # livekit-api shares the namespace
@@ -54,6 +56,51 @@ def test_declared_dependencies_match_the_imports_of_the_source() -> None:
 @pytest.mark.parametrize("requirement", [*NEEDED, *EXTRA])
 def test_every_dependency_has_a_lower_and_an_upper_bound(requirement: str) -> None:
     assert re.search(r">=[\d.]+,<[\d.]+$", requirement)
+
+
+def libraries_with_private_use(source: str) -> set[str]:
+    """Return the imported libraries whose private names a module may use, or whose names it replaces.
+
+    A name that the module reads, but does not define, may belong to any of its libraries.
+    """
+    nodes = [*ast.walk(ast.parse(source))]
+    origins = {}
+    for node in nodes:
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            for alias in node.names:
+                library = (getattr(node, "module", None) or alias.name).split(".")[0]
+                if library not in sys.stdlib_module_names and library != "palaver":
+                    origins[alias.asname or alias.name.split(".")[0]] = library
+
+    def origin(expression: ast.expr) -> str | None:
+        return origins.get(ast.unparse(expression).split(".")[0])
+
+    attributes = [node for node in nodes if isinstance(node, ast.Attribute)]
+    stored = [node for node in attributes if isinstance(node.ctx, ast.Store)]
+    defined = {node.attr for node in stored} | {getattr(node, "name", getattr(node, "id", "")) for node in nodes}
+    foreign = [node for node in attributes if re.match("_[^_]", node.attr) and node.attr not in {*defined, "_replace"}]
+    found = {origin(node) for node in stored}
+    for node in foreign:
+        if ast.unparse(node.value) in ("self", "super()"):
+            found |= {origin(base) for owner in nodes if isinstance(owner, ast.ClassDef) for base in owner.bases}
+        else:
+            found |= {*origins.values()}
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and re.search(r"[. ]_[^_]", ast.unparse(node)):
+            found |= {origins.get(alias.asname or alias.name) for alias in node.names}
+    return {library for library in found if library}
+
+
+def test_libraries_whose_private_names_are_used_are_bounded_by_the_tested_minor_version() -> None:
+    texts = (path.read_text("utf-8") for path in (ROOT / "python").rglob("*.py"))
+    own = "|".join(("palaver", *sys.stdlib_module_names))
+    sources = filter(re.compile(rf"^ *(from|import) (?!({own})\b)", re.MULTILINE).search, texts)  # parsing takes long
+    libraries = set().union(*map(libraries_with_private_use, sources))
+    assert libraries >= {"aiohttp", "aioice", "aiortc"}
+    requirements = {name_of(requirement): requirement for requirement in (*NEEDED, *EXTRA)}
+    for name in (name_of(home) for library in libraries for home in distributions_by_module()[library]):
+        major, minor, *_ = version(name).split(".")
+        assert requirements[name].endswith(f",<{major}.{int(minor) + 1}")
 
 
 def test_the_dev_extra_includes_the_optional_dependencies() -> None:

@@ -1,14 +1,17 @@
 """Patches for aiortc that are necessary for common WebRTC peers.
 
-Importing this module replaces the affected names in aiortc. This must happen before a peer connection is created.
+Importing this module replaces the affected names in aiortc. This must happen before a peer connection is created. The
+import raises StartError if aiortc lacks one of the names, which are not part of its public API.
 """
 
 from __future__ import annotations
 
 import math
 import re
+from collections.abc import Container
 from functools import lru_cache
 from operator import mul
+from types import ModuleType
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -55,7 +58,7 @@ class _MidRtpRouter(RtpRouter):
     def register_receiver(
         self, receiver: RtpReceiver, ssrcs: list[int], payload_types: list[int], mid: str | None = None
     ) -> None:
-        if getattr(receiver, ESTIMATOR_ATTRIBUTE, None) is not None:  # a video receiver
+        if getattr(receiver, ESTIMATOR_ATTRIBUTE) is not None:  # a video receiver
             setattr(receiver, ESTIMATOR_ATTRIBUTE, self._estimator)
         super().register_receiver(receiver, ssrcs, payload_types, mid)
 
@@ -130,16 +133,32 @@ def require_release(installed: str) -> None:
         )
 
 
+def _require_name(name: str, existing: Container[str]) -> None:
+    if name not in existing:
+        raise StartError(
+            f"aiortc {aiortc.__version__} lacks {name}, which palaver replaces: install a version that palaver names among "
+            "its dependencies"
+        )
+
+
+def _replace(module: ModuleType, name: str, value: object) -> None:
+    _require_name(name, vars(module))
+    setattr(module, name, value)
+
+
 require_release(aiortc.__version__)
-rtcdtlstransport.RtpRouter = _MidRtpRouter  # type: ignore[misc]  # replaces a class
-rtcicetransport.parse_stun_turn_uri = _parse_ice_url
-rtcrtpreceiver.get_decoder = _create_decoder  # type: ignore[attr-defined]  # not a public name of that module
-rtcrtpreceiver.depayload = depayload  # type: ignore[attr-defined]  # likewise
-rtcrtpreceiver.JitterBuffer = _create_jitter_buffer  # type: ignore[attr-defined, assignment]  # likewise
-rtcpeerconnection.HEADER_EXTENSIONS = NegotiableExtensions(HEADER_EXTENSIONS)  # type: ignore[attr-defined]  # likewise
-rtcpeerconnection.CODECS = NegotiableCodecs(CODECS)  # type: ignore[attr-defined]  # likewise
+_require_name(ESTIMATOR_ATTRIBUTE, rtcrtpreceiver.RTCRtpReceiver.__init__.__code__.co_names)
+for _method in ("register_receiver", "route_rtp", "route_rtcp"):
+    _require_name(_method, dir(RtpRouter))
+_replace(rtcdtlstransport, "RtpRouter", _MidRtpRouter)
+_replace(rtcicetransport, "parse_stun_turn_uri", _parse_ice_url)
+_replace(rtcrtpreceiver, "get_decoder", _create_decoder)
+_replace(rtcrtpreceiver, "depayload", depayload)
+_replace(rtcrtpreceiver, "JitterBuffer", _create_jitter_buffer)
+_replace(rtcpeerconnection, "HEADER_EXTENSIONS", NegotiableExtensions(HEADER_EXTENSIONS))
+_replace(rtcpeerconnection, "CODECS", NegotiableCodecs(CODECS))
 
 # Payload types that can be assigned to any codec, including 35 to 63 if RTP and RTCP share a port (RFC 5761 § 4). Otherwise
 # aiortc would answer with a payload type that the peer does not know.
-rtp.DYNAMIC_PAYLOAD_TYPES = range(35, 128)
-rtp.compute_audio_level_dbov = _audio_level
+_replace(rtp, "DYNAMIC_PAYLOAD_TYPES", range(35, 128))
+_replace(rtp, "compute_audio_level_dbov", _audio_level)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import runpy
 from array import array
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from aiortc import RTCRtpCodecParameters, rtcdtlstransport, rtcrtpreceiver, rtp
+from aiortc import RTCRtpCodecParameters, RTCRtpReceiver, rtcdtlstransport, rtcrtpreceiver, rtp
 from aiortc.codecs import get_encoder
 from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtp import RtpPacket
@@ -16,7 +18,7 @@ from harness.ice_urls import RIGHT
 from harness.media import LOOPBACK, Sink
 from harness.waiting import wait_until
 from palaver.errors import StartError
-from palaver.rtc import IceServer, peer_connection
+from palaver.rtc import IceServer, peer_connection, workarounds
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.rtc.workarounds import MAX_KNOWN_SOURCES, MIN_AIORTC_VERSION, require_release
 
@@ -29,6 +31,17 @@ def test_aiortc_below_the_minimum_version_is_refused() -> None:
     for old in ("1.17.0", "1.9.0"):
         with pytest.raises(StartError, match=rf"aiortc {old} is installed.*pip install 'aiortc>="):
             require_release(old)
+
+
+def test_aiortc_without_a_replaced_name_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The module checks this name first, so its second run replaces nothing.
+    monkeypatch.setattr(RTCRtpReceiver, "__init__", lambda self: None)
+    with pytest.raises(StartError, match="lacks _RTCRtpReceiver__remote_bitrate_estimator"):
+        runpy.run_path(workarounds.__file__)
+    monkeypatch.undo()
+    monkeypatch.delattr(rtp, "DYNAMIC_PAYLOAD_TYPES")
+    with pytest.raises(StartError, match="lacks DYNAMIC_PAYLOAD_TYPES"):
+        workarounds._replace(rtp, "DYNAMIC_PAYLOAD_TYPES", ())
 
 
 async def test_video_decoding_continues_after_a_padding_only_frame() -> None:
@@ -45,13 +58,15 @@ async def test_video_decoding_continues_after_a_padding_only_frame() -> None:
 
 def test_rtp_tracks_with_one_payload_type_are_routed_by_mid() -> None:
     router = rtcdtlstransport.RtpRouter()
-    for mid in "01":
-        router.register_receiver(mid, ssrcs=[], payload_types=[96], mid=mid)
+    receivers = {mid: RTCRtpReceiver("video", SimpleNamespace(state="new")) for mid in "01"}
+    for mid, registered in receivers.items():
+        router.register_receiver(registered, ssrcs=[], payload_types=[96], mid=mid)
 
     def receiver(ssrc: int, mid: str | None = None) -> str | None:
         packet = RtpPacket(payload_type=96, ssrc=ssrc)
         packet.extensions.mid = mid
-        return router.route_rtp(packet)
+        found = router.route_rtp(packet)
+        return next((mid for mid, registered in receivers.items() if registered is found), None)
 
     assert [receiver(5), receiver(5, "1"), receiver(6, "0")] == [None, "1", "0"]
     assert [receiver(5), receiver(6)] == ["1", "0"], "a sender names the section in its first packets only"
