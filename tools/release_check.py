@@ -143,6 +143,12 @@ def check_installation(version: str, resolution: str) -> str:
         return f"{run(python, '--version').strip()}, dependencies: {resolution}"
 
 
+def check_service() -> str:
+    """Install the wheel as a systemd service, and run tests/test_installation.py. A skipped test fails the step."""
+    run(BIN / "pytest", "--strict-skips", "tests/test_installation.py", PALAVER_WHEEL=str(built_wheel()))
+    return "the wheel under systemd, dependencies: highest"
+
+
 def check_upgrade() -> str:
     run("make", "upgrade-test", f"FROM={LAST_RELEASE}")
     return f"from {LAST_RELEASE}"
@@ -192,6 +198,7 @@ def all_steps() -> dict[str, Step]:
         "wheel": build_wheel,
         "oldest-python": partial(check_installation, oldest, "lowest-direct"),
         "newest-python": partial(check_installation, newest, "highest"),
+        "installation": check_service,
         "upgrade": check_upgrade,
         **{name: partial(run_benchmark, name) for name in BENCHMARKS},
         "tests": run_release_tests,

@@ -1,7 +1,7 @@
 """The commands of docs/production.md, run unchanged on three machines and an operator's computer.
 
-systemd with the sandbox of the service, nginx, FFmpeg and Chromium are real. `SUBSTITUTES` has the programs that are not, and
-`prepared_site` takes the place of step 1.
+systemd with the sandbox of the service, nginx, FFmpeg and Chromium are real. `SUBSTITUTES` and `SOURCE_TREE_INSTALLER` have
+the programs that are not, and `prepared_site` takes the place of step 1.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from aiohttp import web
 
 from harness.browser import Participant, chromium, chromium_path, participant
 from harness.host_network import HostNetwork, needs_hosts
-from harness.machine import PYTHON, Machine, needs_machines, running_machine
+from harness.machine import SOURCE_TREE_INSTALLER, Machine, needs_machines, running_machine
 from harness.manual import code_blocks
 from harness.waiting import wait_until
 from palaver.server import read_webhook
@@ -42,10 +42,6 @@ SUBSTITUTES = {
     "/usr/local/bin/make": "mkdir dist && touch dist/palaver_rtc.whl",
     "/usr/local/bin/scp": 'cp -r "$2" "/remote/${3%:}"',
     "/usr/local/bin/apt-get": '[ "$3" != nginx ] || systemctl start nginx',  # as Debian's package does
-    "/usr/local/bin/python3": 'cp -r /opt/tests/venv "$3"',
-    "/opt/tests/venv/bin/pip": '[ "$2" = livekit-api ] || [ -f "$2" ]',
-    "/opt/tests/venv/bin/python": f'exec {PYTHON} "$@"',
-    "/opt/tests/venv/bin/palaver": f'exec {PYTHON} -P -m palaver "$@"',
     "/clone/.venv/bin/activate": "PATH=/opt/tests/venv/bin:$PATH",
 }
 """Shell scripts in place of the programs that build, download or need an SSH server, by path."""
@@ -93,6 +89,7 @@ async def prepared_site(ffmpeg: Path, tmp_path: Path) -> AsyncIterator[Site]:
         authority = trustme.CA()
         records = "".join(f"{address} call.example.org\n" for address in public.values())
         files = {path: f"#!/bin/sh\n{script}\n" for path, script in SUBSTITUTES.items()} | {
+            **SOURCE_TREE_INSTALLER,
             "/etc/hosts": f"127.0.0.1 localhost\n{network.address(APPLICATION)} www.example.org\n{records}",
             "/etc/resolv.conf": "",
             "/etc/ssl/certs/ca-certificates.crt": authority.cert_pem.bytes().decode(),

@@ -29,6 +29,13 @@ PYTHON = (
     f"SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt /opt/tests/python/bin/python{sysconfig.get_python_version()}"
 )
 """Command that runs the Python of the tests on a machine."""
+SOURCE_TREE_INSTALLER = {
+    "/usr/local/bin/python3": '#!/bin/sh\ncp -r /opt/tests/venv "$3"\n',
+    "/opt/tests/venv/bin/pip": '#!/bin/sh\n[ "${2%.whl}" = "$2" ] || [ -f "$2" ]\n',
+    "/opt/tests/venv/bin/python": f'#!/bin/sh\nexec {PYTHON} "$@"\n',
+    "/opt/tests/venv/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"\n',
+}
+"""Files with which `python3 -m venv` and `pip install` on a machine give the Python of the tests and this source tree."""
 MOUNTS = (
     f"{sys.base_prefix}:/opt/tests/python:ro",
     f"{sysconfig.get_path('purelib')}:/opt/tests/packages:ro",
@@ -58,12 +65,12 @@ class Machine:
         self.home = home
         """Folder of this computer that is the machine's /root."""
 
-    async def run(self, script: str, until: str = "end of the script") -> str:
+    async def run(self, script: str, until: str = "end of the script", seconds: float = TIMEOUT_SECONDS) -> str:
         """Run a script until it ends or prints `until`, and return its output. Raise AssertionError if a command fails."""
         assert self._shell.stdin and self._shell.stdout
         self._shell.stdin.write(f"{{ {script}\n}} </dev/null\n[ $? = 0 ]; echo end of the script\n".encode())
         output = ""
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with asyncio.timeout(seconds):
             while line := (await self._shell.stdout.readline()).decode():
                 print(f"{self.home.name}: {line}", end="")
                 if until in line:
