@@ -87,7 +87,7 @@ NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(A
 # Each run writes the result and the duration of every test to target/reports.
 PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 --junit-xml=target/reports/$(@:.%=%).xml $(ARGS) --suite
 
-test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about five minutes (ARGS=tests/… runs only those)
+test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about three minutes once built (ARGS=tests/… runs only those)
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
 .PHONY: .test-python .test-rust .test-simulations
