@@ -8,15 +8,12 @@ import sys
 from pathlib import Path
 
 from harness.command import clean_environ
+from harness.manual import code_blocks
 from harness.process import NodeProcess
-
-PAGE = Path(__file__).parents[2] / "docs/deploying.md"
 
 
 def test_documented_installation_steps_pass_the_doctor_checks(tmp_path: Path) -> None:
-    (recipe,) = re.findall(
-        r"^## As a service\n.*?\n\n((?:    [^\n]+\n)+)", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE
-    )
+    (recipe,) = code_blocks("docs/deploying.md", "sh", "As a service")
     lines = [line for line in recipe.splitlines() if "/etc/palaver" in line]
     assert len(lines) == 4, "a folder, two secrets and the settings"
     (tmp_path / "palaver").mkdir()
