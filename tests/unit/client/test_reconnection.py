@@ -172,6 +172,7 @@ async def test_python_client_passes_the_shared_reconnection_scenarios(
     await play(case, python_client)
 
 
+@pytest.mark.slow
 @needs_websocket
 async def test_typescript_client_passes_the_shared_reconnection_scenarios(subtests: pytest.Subtests) -> None:
     async with typescript_clients() as client:

@@ -50,6 +50,7 @@ console.log(JSON.stringify(await Promise.all(process.argv.slice(1).map(why))));
 """
 
 
+@pytest.mark.slow
 @needs_websocket
 async def test_python_and_typescript_clients_explain_an_http_response_without_websocket_upgrade() -> None:
     async def answer(request: web.Request) -> web.Response:

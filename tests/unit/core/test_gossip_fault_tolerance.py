@@ -19,6 +19,7 @@ def survived(title: str, nodes: int, seconds: float, faults: str, quality: str =
     return simulate(head + faults, seed=seed)["measures"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [10, 300, 3_600])
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
 def test_gossip_cluster_converges_by_itself_after_a_network_partition_ends(seconds: int, seed: int) -> None:

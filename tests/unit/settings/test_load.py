@@ -309,6 +309,7 @@ def test_settings_loader_returns_settings_or_problems_for_arbitrary_file_content
     assert (settings is None) == bool(found)
 
 
+@pytest.mark.slow
 @given(st.sampled_from([setting.path for setting in all_settings()]), ANY_VALUE)
 def test_settings_loader_returns_settings_or_problems_for_an_arbitrary_cli_override(path: str, value: object) -> None:
     settings, found = read(overrides=[Override("--set", path, value)])

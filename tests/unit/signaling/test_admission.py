@@ -143,6 +143,7 @@ def test_rate_limiter_charges_a_request_with_many_items_as_several_requests(larg
     assert beats_until_refused(client)[0] == 46, "three more for sixty and some things"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["sendMessage", *slow("updatePeer", "pauseProducer")])
 def test_rate_limiter_charges_a_broadcast_one_extra_request_per_400_recipients(method: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)

@@ -162,6 +162,7 @@ def test_newer_token_from_the_issuer_resets_the_renewal_limit() -> None:
     assert alice.closed is None
 
 
+@pytest.mark.slow
 def test_renewal_seconds_zero_allows_unlimited_token_renewals() -> None:
     stage = Stage(node_settings(auth={"renewal_seconds": 0.0}))
     alice = stage.connect()
