@@ -61,8 +61,10 @@ $(VENV)/.wheel: pyproject.toml # only the packages that build a wheel
 	@$(INSTALL) --packages wheel
 	@touch $@
 
+# With its option --sdist, maturin would compile all dependencies again in a temporary folder.
 wheel: $(VENV)/.wheel ## build a wheel and an sdist in dist/
-	$(BIN)/maturin build --release --sdist --out dist
+	$(BIN)/maturin sdist --out dist
+	$(BIN)/maturin build --release --out dist
 
 $(VENV)/.dist: $(PACKAGE_LISTS) | $(VENV)/.tools
 	@$(INSTALL) --packages dist
