@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 INSTALL: Final = Path(palaver.__file__).parents[2] / "tools/install.py"
 ENGINE: Final = Path(palaver.__file__).parent / "media/_engine.abi3.so"
 
-USUAL_BUILD_SECONDS: Final = 240.0
+USUAL_BUILD_SECONDS: Final = 300.0
 """Assumed duration of the engine's build until its speed has been measured, in seconds."""
-USUAL_WEIGHT: Final = 0.05
+USUAL_WEIGHT: Final = 0.02
 """Share of the work after which the measured speed counts as much as USUAL_BUILD_SECONDS. The first parts vary too much."""
-LAST_PARTS: Final = (0.25, 0.05, 0.05)
-"""Approximate shares of the work of the last parts, which are much larger than the others: str0m and its dependents."""
+LAST_PARTS: Final = (0.25, 0.05, 0.03, 0.27)
+"""Approximate shares of the work of the last parts, which are much larger than the others: str0m, its dependents and LTO."""
 
 
 def is_core_complete() -> bool:
