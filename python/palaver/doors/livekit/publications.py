@@ -335,15 +335,13 @@ class Publications:
     async def _create_producer(self, track: Track) -> None:
         """Create the producer of a track in the view. If the node refuses, remove the track and tell the client."""
         try:
-            created = await self.client.call("createProducer", track.producer(TRANSPORT), CreateProducerResult)
+            await self.client.call("createProducer", track.producer(TRANSPORT), CreateProducerResult)
         except RequestRefused as error:
             log.debug("a LiveKit client may not publish: %s", error)
             self.view.tracks.pop(track.id, None)
             self.send(_unpublished(track.id))
             return
-        if track.is_encrypted and not created.encrypted:  # the room has changed its owner since the announcement
-            await self._refuse_encryption(rtc.AddTrackRequest(cid=track.cid))
-        elif track.backup_mid is not None:
+        if track.backup_mid is not None:
             await self._set_backup_mid(track, track.backup_mid)
 
     async def _set_backup_mid(self, track: Track, mid: str | None) -> None:
