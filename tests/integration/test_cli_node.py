@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness.command import clean_environ
-from harness.process import dev_node
+from harness.process import DEBUG_BUILD, dev_node
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER, ask
 from unit.gateway.raw_websocket import knock, request
@@ -147,7 +147,9 @@ def test_serve_command_takes_its_settings_from_the_file_and_flags(start: Start, 
     assert where["gateway"].endswith("/ws")
     assert upgrade(where["gateway"], None) == 101
     process.terminate()
-    assert ended(process) == (0, "", "")
+    code, output, log = ended(process)
+    assert (code, output) == (0, "")
+    assert [line for line in log.splitlines() if DEBUG_BUILD not in line] == []
 
 
 def test_second_sigterm_stops_a_draining_node_at_once(start: Start) -> None:
