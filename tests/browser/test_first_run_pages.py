@@ -40,5 +40,5 @@ async def test_livekit_js_sdk_join_error_states_the_remaining_build_time_of_the_
 ) -> None:
     with FreshClone(tmp_path).node() as node:
         async with javascript_client(browser) as anna:
-            with pytest.raises(Error, match=r"need the native media engine, .* ready in about 4 minutes"):
+            with pytest.raises(Error, match=r"need the native media engine, .* ready in about 5 minutes"):
                 await anna.join(node.livekit_url, node.demo_token("anna"))

@@ -153,7 +153,7 @@ async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_e
         whip, whep = node.where["whip"], node.where["whip"].replace("/whip/", "/whep/")
         for url, offer in ((whip, OBS), (whep, PLAYER)):
             reply = await ask(url, body=offer)
-            assert (reply.status, reply.headers["Retry-After"]) == (503, "240")
+            assert (reply.status, reply.headers["Retry-After"]) == (503, "300")
             assert re.search(BEING_BUILT, reply.text)
         await wait_until(lambda: bool(node.logged("refused a client: WHIP encoders need")), "the terminal shows why")
 
