@@ -199,6 +199,8 @@ def find_mistakes(room: object, options: Mapping[str, Any], payload: Mapping[str
         yield f"{name} is given twice with different values, of which only one counts"
     if video.get("roomAdmin") is False and payload.get("role") in ("owner", "moderator"):
         yield f"the role {payload['role']} includes roomAdmin; to withhold that grant, choose a lower role"
+    if video.get("roomAdmin") is True and payload.get("role") in ("presenter", "participant", "observer"):
+        yield f"roomAdmin makes a moderator of the role {payload['role']}; to keep the role, leave out that grant"
     if video.get("canPublishSources") == [] and video.get("canPublish") is not False:
         yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false"
     if not video.get("room"):

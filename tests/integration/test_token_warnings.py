@@ -44,6 +44,7 @@ MISTAKES: list[tuple[Any, ...]] = [
     ("visit", {"role": "observor"}, "did you mean observer?"),
     ("visit", {"role": "viewer"}, "ignore role, which must be one of owner, moderator,"),
     ("visit", {"role": "moderator", "room_admin": False}, "the role moderator includes roomAdmin"),
+    ("visit", {"role": "observer", "room_admin": True}, "roomAdmin makes a moderator of the role observer"),
     ("visit", {"call": "P2P"}, "did you mean p2p?"),
     ("visit", {"CAN_PUBLISH": False}, "ignore CAN_PUBLISH; use the argument canPublish,"),
     ("visit", {"can_publish_sources": []}, "an empty canPublishSources allows all sources"),
@@ -204,3 +205,15 @@ def test_typed_keywords_cover_the_documented_claims_grants_roles_and_sources() -
 def test_no_typed_keyword_is_reported_as_ignored(recwarn: pytest.WarningsRecorder) -> None:
     make_token(KEY_ID, SECRET, "ada", "visit", **dict.fromkeys(TokenOptions.__optional_keys__ - {"video"}))
     assert [str(warning.message) for warning in recwarn] == []
+
+
+@pytest.mark.parametrize(
+    ("options", "warning"), [("600", "must be an object"), ('{ seconds: "600" }', "must be a number")]
+)
+@needs_websocket
+def test_javascript_warns_of_a_lifetime_that_python_refuses(options: str, warning: str, tmp_path: Path) -> None:
+    link_client(tmp_path)
+    call = f"await makeToken({KEY_ID!r}, {SECRET!r}, 'ada', 'visit', {options});"
+    (tmp_path / "app.mjs").write_text(f'import {{ makeToken }} from "palaver-rtc/server";\n{call}')
+    done = subprocess.run([*node_command(), "app.mjs"], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert warning in done.stderr

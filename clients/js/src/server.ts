@@ -151,8 +151,9 @@ export function makeToken(
 ): Promise<string>;
 export async function makeToken(
   keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM = "",
-  { seconds = 3600, video: grants = {}, ...more }: TokenOptions | (Claims & { seconds?: number | undefined }) = {},
+  options: TokenOptions | (Claims & { seconds?: number | undefined }) = {},
 ): Promise<string> {
+  const { seconds = 3600, video: grants = {}, ...more } = options;
   if (!secret || !identity) throw new PalaverError("a token needs a secret and an identity", "invalid_params");
   const now = Math.floor(Date.now() / 1000);
   const given: Grant[] = room ? [["room", room]] : [];
@@ -168,6 +169,8 @@ export async function makeToken(
     if (suggestion) throw new PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
   }
   const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+  if (typeof options !== "object") warnCaller("the fifth argument must be an object, such as { seconds: 600 }");
+  if (typeof seconds !== "number") warnCaller("the token has another lifetime than intended; the option seconds must be a number");
   for (const mistake of findMistakes(given, JSON.parse(toJson(payload)))) warnCaller(mistake);
   const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf(toJson(part)))).join(".");
   return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
@@ -451,6 +454,8 @@ function* findMistakes(given: Grant[], payload: Record<string, any>): Generator<
       yield `${name} is given twice with different values, of which only one counts`;
   if (video.roomAdmin === false && ["owner", "moderator"].includes(payload.role))
     yield `the role ${payload.role} includes roomAdmin; to withhold that grant, choose a lower role`;
+  if (video.roomAdmin === true && ["presenter", "participant", "observer"].includes(payload.role))
+    yield `roomAdmin makes a moderator of the role ${payload.role}; to keep the role, leave out that grant`;
   if (video.canPublishSources?.length === 0 && video.canPublish !== false)
     yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
   if (!video.room) {

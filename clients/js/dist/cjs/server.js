@@ -40,7 +40,8 @@ const GRANTS = new Map([
     "roomJoin", "roomAdmin", "roomList", "canPublish", "canSubscribe", "canPublishSources", "canPublishData", "hidden",
     "canUpdateOwnMetadata", "recorder", "roomCreate", "roomRecord", "agent",
 ].flatMap((grant) => [[grant, grant], [grant.replace(/[A-Z]/g, (capital) => `_${capital.toLowerCase()}`), grant]]));
-async function makeToken(keyId, secret, identity, room = "", { seconds = 3600, video: grants = {}, ...more } = {}) {
+async function makeToken(keyId, secret, identity, room = "", options = {}) {
+    const { seconds = 3600, video: grants = {}, ...more } = options;
     if (!secret || !identity)
         throw new palaver_errors_js_1.PalaverError("a token needs a secret and an identity", "invalid_params");
     const now = Math.floor(Date.now() / 1000);
@@ -61,6 +62,10 @@ async function makeToken(keyId, secret, identity, room = "", { seconds = 3600, v
             throw new palaver_errors_js_1.PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
     }
     const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+    if (typeof options !== "object")
+        warnCaller("the fifth argument must be an object, such as { seconds: 600 }");
+    if (typeof seconds !== "number")
+        warnCaller("the token has another lifetime than intended; the option seconds must be a number");
     for (const mistake of findMistakes(given, JSON.parse((0, palaver_text_js_1.toJson)(payload))))
         warnCaller(mistake);
     const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf((0, palaver_text_js_1.toJson)(part)))).join(".");
@@ -267,6 +272,8 @@ function* findMistakes(given, payload) {
             yield `${name} is given twice with different values, of which only one counts`;
     if (video.roomAdmin === false && ["owner", "moderator"].includes(payload.role))
         yield `the role ${payload.role} includes roomAdmin; to withhold that grant, choose a lower role`;
+    if (video.roomAdmin === true && ["presenter", "participant", "observer"].includes(payload.role))
+        yield `roomAdmin makes a moderator of the role ${payload.role}; to keep the role, leave out that grant`;
     if (video.canPublishSources?.length === 0 && video.canPublish !== false)
         yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
     if (!video.room) {
