@@ -81,6 +81,22 @@ async def test_fsync_error_fails_the_write_of_a_ban_and_the_node_recovers(
             assert await operator.banned() == {"bob"}
 
 
+async def test_hanging_fsync_delays_only_the_ban_that_waits_for_it(tmp_path: Path, failing_disk_library: Path) -> None:
+    disk = FailingDisk.make(failing_disk_library, tmp_path / "state", tmp_path / "disk")
+    with serving_process(tmp_path, ADMIN_SETTINGS, **disk.environ) as node:
+        async with call_under_way(node) as (alice, operator):
+            disk.start_failing("busy")
+            ban = asyncio.create_task(operator.ban("bob"))
+            await wait_until((disk.switches / "syncing").exists)
+            for _ in range(3):  # the first writes that hang may be those of events
+                async with connect(node.url, node.token("carol")) as carol:
+                    await carol.join("room")
+            await alice.call("sendMessage", topic="chat", data="hello")
+            assert (await operator.banned(), ban.done()) == (set(), False)
+            disk.stop_failing("busy")
+            assert (await ban)[0] == 201
+
+
 async def test_full_disk_fails_the_write_of_a_ban_and_the_node_recovers(tmp_path: Path) -> None:
     """A limit on the size of files stands for the disk: the next page of the journal does not fit."""
     with serving_process(tmp_path, ADMIN_SETTINGS) as node:

@@ -81,7 +81,7 @@ async def test_whip_session_taken_over_by_another_node_can_restart_ice_at_any_no
         invitation = plane.administration.invite("studio", CreateInvitation(), OPERATOR)
         ingress = new_ingress()
         ingress.room_name, ingress.participant_identity = "studio", "stage"
-        IngressStore(plane).put(ingress)
+        plane.writes.run(lambda: IngressStore(plane).put(ingress))
         await wait_until(lambda: len(nodes[1].node.plane.register) == 2)
         await ask(endpoint_url(nodes[0], "/whip/studio"), body=ENCODER, token=nodes[0].token("idle"))
         owner, home = owner_and_other(nodes, "studio")

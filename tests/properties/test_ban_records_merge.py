@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from harness.ledger import DirectBanStore
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
@@ -33,7 +34,7 @@ def records(draw: Any) -> BanRecord:
 
 
 def node(*told: Iterable[BanRecord]) -> BanStore:
-    rulings = BanStore(MemoryBanStorage(), LiveSettings(node_settings()))
+    rulings = DirectBanStore(MemoryBanStorage(), LiveSettings(node_settings()))
     for each in told:
         rulings.apply_replicated(each, NOW)
     return rulings

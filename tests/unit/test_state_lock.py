@@ -82,7 +82,7 @@ async def test_nodes_in_one_process_use_a_state_directory_one_after_another(tmp_
             async with running_node(settings):
                 pass
         second = SignalingNode(settings)
-        first.node.plane.administration.ban("bob", "", None, "", OPERATOR)
+        await first.node.plane.administration.ban("bob", "", None, "", OPERATOR)
     await second.start()
     assert [each.identity for each in second.plane.administration.bans_after("")] == ["bob"]
     await second.close()

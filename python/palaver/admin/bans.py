@@ -6,6 +6,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import BanBody, BanPage, BanResult, LiftBanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
 from palaver.signaling.administration import OPERATOR, ModerationService
+from palaver.signaling.write_queue import Deferred, then
 
 
 class BansApi:
@@ -23,11 +24,10 @@ class BansApi:
         bans, cursor = first_page(in_order, lambda ban: ban.id, call.query.limit)
         return BanPage([ban_view(ban) for ban in bans], cursor)
 
-    def ban(self, call: OperationCall) -> BanResult:
+    def ban(self, call: OperationCall) -> Deferred[BanResult]:
         body: BanBody = call.body
-        ban, ended = self._administration.ban(body.identity, body.room or "", body.ttl_s, body.reason, OPERATOR)
-        return BanResult(ban_view(ban), ended)
+        banned = self._administration.ban(body.identity, body.room or "", body.ttl_s, body.reason, OPERATOR)
+        return then(banned, lambda result: BanResult(ban_view(result[0]), result[1]))
 
-    def lift(self, call: OperationCall) -> LiftBanResult:
-        self._administration.lift_ban(call.path["ban"])
-        return LiftBanResult(call.path["ban"])
+    def lift(self, call: OperationCall) -> Deferred[LiftBanResult]:
+        return then(self._administration.lift_ban(call.path["ban"]), lambda _: LiftBanResult(call.path["ban"]))

@@ -6,6 +6,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import InvitationBody
 from palaver.protocol.methods.invitation import Invitation, InvitationList, RevokeInvitationResult
 from palaver.signaling.administration import OPERATOR, ModerationService
+from palaver.signaling.write_queue import Deferred, then
 
 
 class InvitationsApi:
@@ -26,9 +27,9 @@ class InvitationsApi:
     def list_invitations(self, call: OperationCall) -> InvitationList:
         return InvitationList(self._administration.invitations.of_room(call.path["room"], OPERATOR.rank))
 
-    def create(self, call: OperationCall) -> Invitation:
+    def create(self, call: OperationCall) -> Deferred[Invitation]:
         return self._administration.invite(call.new_room, call.body, OPERATOR)
 
-    def revoke(self, call: OperationCall) -> RevokeInvitationResult:
+    def revoke(self, call: OperationCall) -> Deferred[RevokeInvitationResult]:
         room, id = call.path["room"], call.path["invitation"]
-        return RevokeInvitationResult(self._administration.revoke_invitation(room, id, OPERATOR))
+        return then(self._administration.revoke_invitation(room, id, OPERATOR), RevokeInvitationResult)

@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import logging
 import secrets
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -154,13 +154,30 @@ class RequestExecutor:
             reply(*error_response(ProtocolError("method_not_found", "this node does not support the operation")))
             return
         if inspect.iscoroutinefunction(operation.handler):
-            task = asyncio.create_task(self._run_async(operation, request, reply), name=operation.id)
-            self._running_tasks.add(task)
-            task.add_done_callback(self._running_tasks.discard)
+            self._spawn(operation, self._run_async(operation, request, reply))
             return
-        responses = (self._run(operation, attempt) for attempt in _with_halving_limit(operation, request))
-        response = next(filter(_fits_link, responses), TOO_LARGE)
-        self._reply(operation, request, response, reply, is_change=operation.method != "GET")
+        for attempt in _with_halving_limit(operation, request):
+            response = self._run(operation, attempt)
+            if not isinstance(response, AdminResponse):
+                return self._spawn(operation, self._reply_when_stored(operation, request, response, reply))
+            if _fits_link(response):
+                return self._reply(operation, request, response, reply, is_change=operation.method != "GET")
+        reply(*TOO_LARGE)
+
+    def _spawn(self, operation: Operation, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work, name=operation.id)
+        self._running_tasks.add(task)
+        task.add_done_callback(self._running_tasks.discard)
+
+    async def _reply_when_stored(
+        self, operation: Operation, request: AdminRequest, result: Awaitable[Any], reply: SendResponse
+    ) -> None:
+        try:
+            response = encode_result(operation, await result)
+        except Exception as error:
+            response = failure_response(operation, error)
+        self._notify_participants()
+        self._reply(operation, request, response, reply, is_change=True)
 
     def _reply(
         self, operation: Operation, request: AdminRequest, response: AdminResponse, reply: SendResponse, is_change: bool
@@ -172,9 +189,11 @@ class RequestExecutor:
             log_operation(operation, decode_request(operation, request), request.client)
             self._when_replicated(request.path["room"], lambda: reply(*response))
 
-    def _run(self, operation: Operation, request: AdminRequest) -> AdminResponse:
+    def _run(self, operation: Operation, request: AdminRequest) -> AdminResponse | Awaitable[Any]:
+        """Return the response of a synchronous handler, or the handler's result if that has to wait for the disk."""
         try:
-            return encode_result(operation, operation.handler(decode_request(operation, request)))
+            result = operation.handler(decode_request(operation, request))
+            return result if inspect.iscoroutine(result) else encode_result(operation, result)
         except Exception as error:
             return failure_response(operation, error)
         finally:

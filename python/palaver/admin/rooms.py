@@ -48,6 +48,7 @@ from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResul
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
+from palaver.signaling.write_queue import Deferred, then
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""
@@ -163,8 +164,8 @@ class RoomsApi:
             return unopened_view(prepared)
         return room_view(self._administration.find_room(id), self._nodes, prepared)
 
-    def prepare_room(self, call: OperationCall) -> PreparedRoomView:
-        return prepared_view(self._administration.prepared.prepare(call.body))
+    def prepare_room(self, call: OperationCall) -> Deferred[PreparedRoomView]:
+        return then(self._administration.prepared.prepare(call.body), prepared_view)
 
     def get_room(self, call: OperationCall) -> RoomView:
         return self._view(call.path["room"])
@@ -181,7 +182,7 @@ class RoomsApi:
         views = [participant_view(room.participants[peer], self._nodes) for peer in page_keys]
         return ParticipantPage(views, cursor)
 
-    def update_room(self, call: OperationCall) -> RoomVersionResult:
+    def update_room(self, call: OperationCall) -> Deferred[RoomVersionResult]:
         if not is_person(call.caller):
             return self._administration.prepared.change(call.path["room"], call.body)
         # Changes by moderators last until the room closes. The prepared settings are the operator's.
@@ -215,21 +216,21 @@ class RoomsApi:
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
         return MessageResult(sent.id, sent.at, len(recipients))
 
-    def lock(self, call: OperationCall) -> RoomVersionResult:
+    def lock(self, call: OperationCall) -> Deferred[RoomVersionResult]:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
             return self._administration.prepared.change(id, ChangeRoomSettings(if_version=body.if_version, lock=body))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, new_lock(body, room.lock), OPERATOR, body.if_version)
 
-    def unlock(self, call: OperationCall) -> RoomVersionResult:
+    def unlock(self, call: OperationCall) -> Deferred[RoomVersionResult]:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
             return self._administration.prepared.change(id, ChangeRoomSettings(if_version=body.if_version, lock=None))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
-    def kick(self, call: OperationCall) -> KickUserResult:
+    def kick(self, call: OperationCall) -> Deferred[KickUserResult]:
         advice = "" if call.body.ban is None else "ban the identity with POST /v1/bans"
         room = self._administration.find_room(call.path["room"], advice)
         return self._administration.kick(room, call.body, moderator_of(call.caller, room))
@@ -242,13 +243,13 @@ class RoomsApi:
         room = self._find_room(call)
         return unmute_as(room, moderator_of(call.caller, room), call.body.target)
 
-    def close_room(self, call: OperationCall) -> CloseRoomResult:
+    def close_room(self, call: OperationCall) -> Deferred[CloseRoomResult]:
         reason = call.query.reason
         if is_person(call.caller):  # who must not delete the operator's prepared settings
             return CloseRoomResult(
                 self._administration.close_room(self._find_room(call), principal_of(call.caller), reason)
             )
-        return CloseRoomResult(self._administration.prepared.close(call.path["room"], reason))
+        return then(self._administration.prepared.close(call.path["room"], reason), CloseRoomResult)
 
     def list_sessions(self, call: OperationCall) -> SessionPage:
         query: ListQuery = call.query

@@ -28,10 +28,6 @@ from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 
-PROBE_SECONDS: Final = 1.0
-"""Minimum interval between checks whether a failed disk works again, in seconds."""
-
-
 VERSION: Final = 2
 """Version of the file format (PRAGMA user_version). Version 1 added a checksum to each ban, version 2 the table "changes"."""
 CHANGES_KEPT: Final = 10_000
@@ -48,8 +44,8 @@ _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 class SqliteDatabase:
     """SQLite file (WAL, synchronous=FULL, mode 0600) that a node's workers share, with tracking of disk errors.
 
-    Read within `reading()`, write within `writing()`, and call `close` at the end. PRAGMA data_version shows in 2 µs whether
-    other processes have written.
+    Read from `reader` within `reading()`, write within `writing()`, and call `close` at the end. One thread may read while
+    another one writes, and does not wait for it. PRAGMA data_version shows in 2 µs whether anything has been written.
     """
 
     def __init__(self, path: Path) -> None:
@@ -58,13 +54,14 @@ class SqliteDatabase:
         """Whether no other process writes to the file, so that there are no changes to look for."""
         self._path = path
         self._last_error: str | None = None
-        self._next_probe = 0.0
         with self.reading():
-            self.database = open_database(path)
+            self.database = open_database(path, one_thread=False)
         with closing_on_error(self.database), self.reading():
             (state,) = self.database.execute("PRAGMA integrity_check(1)").fetchone()
             if state != "ok":
                 raise self.damage_error(str(state))
+            # `open_database` closes a descriptor of the file, which would release the POSIX locks of the first connection.
+            self.reader = sqlite3.connect(path, isolation_level=None, timeout=LOCKED_SECONDS, check_same_thread=False)
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
@@ -95,8 +92,8 @@ class SqliteDatabase:
 
     @property
     def data_version(self) -> int:
-        """Number that changes when another process has written to the file."""
-        (version,) = self.database.execute("PRAGMA data_version").fetchone()
+        """Number that changes when any process has written to the file."""
+        (version,) = self.reader.execute("PRAGMA data_version").fetchone()
         return int(version)
 
     def damage_error(self, reason: str) -> StartError:
@@ -112,20 +109,22 @@ class SqliteDatabase:
         self._last_error = f"bans and revocations cannot be stored: {error}"
 
     def why_not_ready(self) -> str | None:
-        """Return why nothing can be stored, or None. After an error, checks the disk again, at most once per PROBE_SECONDS."""
-        if self._last_error is not None and time.monotonic() >= self._next_probe:
-            self._next_probe = time.monotonic() + PROBE_SECONDS
-            self._set_busy_timeout(0.0)  # waiting would block the event loop
-            with contextlib.suppress(OSError), self.writing() as database:
-                (version,) = database.execute("PRAGMA user_version").fetchone()
-                database.execute(f"PRAGMA user_version = {version}")
-            self._set_busy_timeout(LOCKED_SECONDS)
+        """Return why nothing can be stored, or None."""
         return self._last_error
+
+    def probe(self) -> None:
+        """Check with a write whether a failed disk works again."""
+        self._set_busy_timeout(0.0)  # waiting would delay the next request
+        with contextlib.suppress(OSError), self.writing() as database:
+            (version,) = database.execute("PRAGMA user_version").fetchone()
+            database.execute(f"PRAGMA user_version = {version}")
+        self._set_busy_timeout(LOCKED_SECONDS)
 
     def _set_busy_timeout(self, seconds: float) -> None:
         self.database.execute(f"PRAGMA busy_timeout = {round(seconds * 1000)}")
 
     def close(self) -> None:
+        self.reader.close()
         self.database.close()
 
 
@@ -140,7 +139,9 @@ class SqliteBanStorage(SqliteDatabase):
         """
         super().__init__(path)
         self._last_read = self._data_version = 0
-        with closing_on_error(self.database), self.reading():
+        self._purged: set[str] = set()
+        """Tables from which the first load has deleted the expired records. Later loads run on the event loop, and only read."""
+        with closing_on_error(self.database), closing_on_error(self.reader), self.reading():
             self._create_tables()
             self.entries = SqliteRoomSetupStore(self)
             """Store of prepared rooms and invitations, in the same file."""
@@ -172,18 +173,18 @@ class SqliteBanStorage(SqliteDatabase):
             database.execute(f"PRAGMA user_version = {VERSION}")
 
     def load(self) -> Iterable[BanRecord]:
-        """Return the active bans and revocations, and delete expired ones. Raise StartError if a record is damaged."""
+        """Return the active bans and revocations. Raise StartError if a record is damaged."""
         return self._load("rulings")
 
     def lifted(self) -> Iterable[BanRecord]:
-        """Return the tombstones of lifted bans, and delete expired ones. Raise StartError if a record is damaged."""
+        """Return the tombstones of lifted bans. Raise StartError if a record is damaged."""
         return self._load("lifted")
 
     def _load(self, table: str) -> list[BanRecord]:
         now = time.time()
         active: list[BanRecord] = []
         expired: list[BanRecord] = []
-        database = self.database
+        database = self.reader
         with self.reading():
             if table == "rulings":  # must come first, so that no concurrent change is missed
                 self._data_version = self.data_version
@@ -191,9 +192,11 @@ class SqliteBanStorage(SqliteDatabase):
             for row in database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall():
                 record = self._read(*row)
                 (expired if record.has_expired(now) else active).append(record)
-            with database:
-                database.execute("BEGIN")  # one transaction, to wait for the disk only once
-                database.executemany(f"DELETE FROM {table} WHERE id = ?", [(record.id,) for record in expired])
+            if table not in self._purged:
+                self._purged.add(table)
+                with self.database:
+                    self.database.execute("BEGIN")  # one transaction, to wait for the disk only once
+                    self.database.executemany(f"DELETE FROM {table} WHERE id = ?", [(record.id,) for record in expired])
         return active
 
     def record(self, records: Sequence[BanRecord]) -> None:
@@ -231,10 +234,10 @@ class SqliteBanStorage(SqliteDatabase):
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
         if self.is_exclusive:
             return {}
-        database = self.database
+        database = self.reader
         try:
             version = self.data_version
-            if version == self._data_version:  # no other process has written
+            if version == self._data_version:
                 return {}
             changes = database.execute(
                 "SELECT number, id FROM changes WHERE number > ? ORDER BY number", (self._last_read,)
@@ -307,7 +310,7 @@ class SqliteRoomSetupStore:
             return ()
         try:
             version = self._file.data_version
-            if version == self._data_version:  # no other process has written
+            if version == self._data_version:
                 return ()
             entries = self._read_new()
         except (sqlite3.Error, msgspec.DecodeError, StartError) as error:
@@ -317,7 +320,7 @@ class SqliteRoomSetupStore:
         return entries
 
     def _read_new(self) -> list[VersionedEntry]:
-        rows = self._file.database.execute(
+        rows = self._file.reader.execute(
             "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._last_read,)
         ).fetchall()
         entries = [self._read(record, checksum) for record, checksum, _ in rows]

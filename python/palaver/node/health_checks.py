@@ -57,7 +57,8 @@ def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
         advice = "raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the node, or add nodes"
         yield HealthIssue("descriptors", "the node is out of file descriptors", advice)
     journal_problem = None if node.webhooks is None else node.webhooks.why_not_ready()
-    for subject, problem in (("rulings", node.ledger.why_not_ready()), ("events", journal_problem)):
+    ledger_problem = None if node.ledger_writer is None else node.ledger_writer.why_not_ready()
+    for subject, problem in (("rulings", ledger_problem), ("events", journal_problem)):
         if problem is not None:
             advice = "free some disk space for the state directory, or make the directory writable for the node"
             yield HealthIssue("disk", problem, advice, subject)

@@ -211,6 +211,10 @@ class SignalingNode:
         if self.media is not None:
             await self.media.close()
         await self.side_port.close()
+        if parts.ledger_writer is not None:
+            if unwritten := await self.plane.flush_ledger():
+                log.error("saved rooms or records of other nodes could not be stored", extra={"count": unwritten})
+            await parts.ledger_writer.close()
         await parts.key_sets.close()
         await parts.join_authorizer.close()
         if self.webhooks is not None:
@@ -219,7 +223,6 @@ class SignalingNode:
             await self.webhooks.close(replicated.__contains__)
         if self.spans is not None:
             await self.spans.close()
-        parts.ledger.close()
         if parts.lock is not None:
             parts.lock.release(self)
 

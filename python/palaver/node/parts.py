@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from palaver.doors import ProtocolAdapters
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.ledger.writer import LedgerWriter
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
@@ -31,7 +31,7 @@ class NodeParts(ReloadableParts, Protocol):
     name: str
     lag: LoopLag
     load: LoadMeter
-    ledger: SqliteBanStorage | MemoryBanStorage
+    ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None
     join_authorizer: JoinAuthorizer

@@ -23,6 +23,7 @@ from palaver.gateway import ClientGateway
 from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin import NodeAdminService, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
@@ -181,6 +182,7 @@ class NodeComponents(NodeParts):
         if self.lock is not None:
             self.lock.acquire()
         self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
+        self.ledger_writer = LedgerWriter(self.ledger) if isinstance(self.ledger, SqliteBanStorage) else None
         self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
         webhooks = self.webhooks = create_webhooks(live, name, worker)
         self.join_authorizer = JoinAuthorizer(lambda: live.auth)
@@ -219,6 +221,7 @@ class NodeComponents(NodeParts):
             directory=directory,
             media=media_nodes,
             ledger=self.ledger,
+            disk_writer=self.ledger_writer,
             clock=time.monotonic,
             wall=time.time,
             entropy=RandomBytePool(),

@@ -68,6 +68,7 @@ from palaver.signaling.admission import changed_attributes, check_data, check_re
 from palaver.signaling.bans import OPERATOR_RANK, BanRecord, BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.message import Message
+from palaver.signaling.write_queue import Change, Deferred, WriteQueue, durable
 
 if TYPE_CHECKING:
     from palaver.signaling.prepared_rooms import PreparedRooms
@@ -114,12 +115,19 @@ def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
     return room, participant_as_principal(participant)
 
 
+def check_not_moved(room: Room | None) -> None:
+    """Raise ProtocolError unavailable if another node has taken the room over while a change waited for the disk."""
+    if room is not None and room.has_moved:
+        reason = "the change is stored, but the room has moved to another node meanwhile: repeat the request"
+        raise ProtocolError("unavailable", reason, after_ms=0)
+
+
 @dataclass(eq=False, repr=False)
 class ModerationService:
     """Operations of moderators and operators: locks, roles, kicks, bans, invitations.
 
-    Bans and invitations are written to disk before they take effect, so that an acknowledged change survives a restart. `wall()`
-    returns seconds since the Unix epoch.
+    Bans and invitations are written to disk before they take effect, so that an acknowledged change survives a restart. These
+    operations return a coroutine if they have to wait for the disk. `wall()` returns seconds since the Unix epoch.
     """
 
     sessions: SessionManager
@@ -130,6 +138,10 @@ class ModerationService:
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
+
+    @property
+    def writes(self) -> WriteQueue:
+        return self.ban_store.writes
 
     def find_room(self, id: str, advice: str = "") -> Room:
         """Return an open room. Raise ProtocolError not_found, which includes `advice` if the room is only prepared."""
@@ -149,19 +161,23 @@ class ModerationService:
         has_changed = room.set_lock(lock, by=actor.peer)
         return RoomVersionResult(room.version, has_changed)
 
-    def admit(self, room: Room, identity: str, actor: Principal) -> bool:
+    @durable
+    def admit(self, room: Room, identity: str, actor: Principal) -> Change[bool]:
         """Admit a person from the waiting room, where they wait because of a room lock or an invitation that needs approval.
 
         Return False if neither kept the person out. Raise ProtocolError invitation_over or unavailable.
         """
-        invitation = self.invitations.admit(room.id, identity, actor.rank)
+        invitation = yield from self.invitations.admit(room.id, identity, actor.rank)
         if invitation is not None:
             self._observe_invitation("guest_admitted", invitation, actor, identity)
         lock = room.lock
         if lock is None or identity in lock.admit:
             return invitation is not None
+        check_not_moved(room)
+        if self.sessions.find_room(room.id) is not room:
+            return invitation is not None
         lock_with_exception = new_lock(LockRoom(lock.mode, lock.message, [identity], keep_admitted=True), lock)
-        return self.set_lock(room, lock_with_exception, actor).changed
+        return self.set_lock(room, lock_with_exception, _as_seen_in(room, actor)).changed
 
     def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> RoomVersionResult:
         """Change a room's attributes, size limits and chat mode. Participants stay. Raise ProtocolError conflict or too_large."""
@@ -232,6 +248,9 @@ class ModerationService:
         sender = room.find_participant(params.identity)
         if sender is not None and sender.rank > actor.rank:
             raise ProtocolError("forbidden", "you cannot delete messages of a higher role than your own", need="role")
+        self._delete_messages(room, params, actor)
+
+    def _delete_messages(self, room: Room, params: DeleteMessages, actor: Principal) -> None:
         # A previous owner of the room, whose clock may be ahead, has set the time of some messages.
         until = max([int(self.wall() * 1000), *(message.at for message in room.messages.retained.messages.values())])
         room.messages.delete(events.Deletion(params.identity, until, params.id or ""), actor.peer)
@@ -265,7 +284,11 @@ class ModerationService:
                 room.remember_role(target.session.claims, params.role, self.wall())
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
-    def kick(self, room: Room, params: KickUser, actor: Principal) -> KickUserResult:
+    def kick(self, room: Room, params: KickUser, actor: Principal) -> Deferred[KickUserResult]:
+        """Run `kick_as_change`. A kick without a ban or revocation never waits."""
+        return self.writes.run(partial(self.kick_as_change, room, params, actor))
+
+    def kick_as_change(self, room: Room, params: KickUser, actor: Principal) -> Change[KickUserResult]:
         """Remove a participant. `ban` prevents another join, `revokeBefore` revokes older tokens.
 
         A kick alone affects this room only. A ban or revocation also removes the identity from other rooms in its scope, and the
@@ -304,20 +327,24 @@ class ModerationService:
                 _excludes(record, session) and _rank_of(session) >= record.rank for record in records
             ):
                 raise ProtocolError("forbidden", RANK_TOO_LOW, need="role")
-        in_force = self._store_records(records, actor, room)
+        in_force = yield from self._store_records(records, actor, room.id)
         ban_id = next((record.id for record in in_force if record.kind == "ban"), None)
-        if params.delete_messages:
-            self.delete_messages(room, DeleteMessages(identity), actor)
-        if target is not None:
-            self._end_sessions([target.session], actor, params.reason, ban_id)
+        if not records or self.sessions.find_room(room.id) is room:
+            if params.delete_messages:
+                self._delete_messages(room, DeleteMessages(identity), _as_seen_in(room, actor))
+            if target is not None and target.session.room is room:
+                self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
         removed_elsewhere += self._remove_agents_of_workers(in_force)
+        if params.delete_messages or params.ban is None:  # the room's new owner only enforces the records
+            check_not_moved(room)
         has_converged = not records or not self.ban_store.has_others()
         return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
 
+    @durable
     def ban(
         self, identity: str, room: str, ttl_seconds: int | None, reason: str, actor: Principal
-    ) -> tuple[BanRecord, int]:
+    ) -> Change[tuple[BanRecord, int]]:
         """Ban an identity from a room, or from all rooms if `room` is empty, and remove it from the rooms in scope.
 
         Return the ban in force, which may be an older and longer one, and the number of ended sessions. Raise ProtocolError
@@ -325,7 +352,7 @@ class ModerationService:
         """
         self.catch_up()
         records = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
-        (ban,) = self._store_records(records, actor, self.sessions.rooms.get(room))
+        (ban,) = yield from self._store_records(records, actor, room)
         ended = self._remove_identity(identity, records, actor, reason, ban.id)
         return ban, ended + self._remove_agents_of_workers([ban])
 
@@ -406,27 +433,30 @@ class ModerationService:
         self.catch_up()
         return self.ban_store.bans_after(id, self.wall())
 
-    def lift_ban(self, id: str, actor: Principal = OPERATOR) -> None:
+    @durable
+    def lift_ban(self, id: str, actor: Principal = OPERATOR) -> Change[None]:
         """Lift a ban. Raise ProtocolError not_found or unavailable."""
         self.catch_up()
         ban = self.ban_store.get(id)
         if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
             raise ProtocolError("not_found", "there is no such ban")
-        self.ban_store.lift(id)
+        yield from self.ban_store.lift(id)
         self._observe_record("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))
 
-    def invite(self, room: str, request: CreateInvitation, actor: Principal) -> Invitation:
+    @durable
+    def invite(self, room: str, request: CreateInvitation, actor: Principal) -> Change[Invitation]:
         """Create an invitation, also for a room that is not open yet. Raise what `Invitations.create` raises."""
         repeated = self.invitations.find_repeated(room, request, actor.identity, actor.rank)
         if repeated is not None:
             return repeated
-        invitation = self.invitations.create(room, request, actor.identity, actor.rank)
+        invitation = yield from self.invitations.create(room, request, actor.identity, actor.rank)
         self._observe_invitation("invitation_created", invitation, actor)
         return invitation
 
-    def revoke_invitation(self, room: str, id: str, actor: Principal) -> bool:
+    @durable
+    def revoke_invitation(self, room: str, id: str, actor: Principal) -> Change[bool]:
         """Revoke an invitation. Return False if it was already unusable. Raise what `Invitations.revoke` raises."""
-        revoked = self.invitations.revoke(room, id, actor.rank)
+        revoked = yield from self.invitations.revoke(room, id, actor.rank)
         if revoked is not None:
             self._observe_invitation("invitation_revoked", revoked, actor)
         return revoked is not None
@@ -437,14 +467,14 @@ class ModerationService:
         cause = RemovalCause(_actor_in(room, actor), reason)
         return self.sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
-    def _store_records(self, records: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
+    def _store_records(self, records: list[BanRecord], actor: Principal, room: str) -> Change[list[BanRecord]]:
         """Store bans and revocations atomically, and report the new and extended ones to webhooks."""
         previous = [self.ban_store.find(record, record.made_at) for record in records]
-        in_force = self.ban_store.add(records) if records else []
+        in_force = (yield from self.ban_store.add(records)) if records else []
         for before, record in zip(previous, in_force, strict=True):
             if record != before:
                 event: EventName = "participant_banned" if record.kind == "ban" else "tokens_revoked"
-                self._observe_record(event, record, actor, room)
+                self._observe_record(event, record, actor, self.sessions.rooms.get(room))
         return in_force
 
     def _observe_record(self, event: EventName, record: BanRecord, actor: Principal, room: Room | None) -> None:
@@ -517,6 +547,12 @@ def _actor_in(room: Room | None, actor: Principal) -> WebhookActor:
     peer = actor.peer if room is None else room.dispatcher.resolve_actor(actor.peer)
     is_known = peer == OPERATOR.peer or (room is not None and peer in room.participants)
     return WebhookActor(actor.identity, peer if is_known else "")
+
+
+def _as_seen_in(room: Room, actor: Principal) -> Principal:
+    """Return the actor without its peer id if it has left the room while its request waited for the disk."""
+    is_known = actor.peer == OPERATOR.peer or actor.peer in room.participants
+    return actor if is_known else replace(actor, peer=EXTERNAL_ACTOR)
 
 
 def _check_may_change(room: Room, actor: Principal) -> None:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import reduce
+from functools import partial, reduce
 from itertools import chain, islice, takewhile
 from typing import Final, Literal
 
@@ -19,6 +18,7 @@ from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import BanStorage
 from palaver.signaling.replicated_store import ReplicatedStore
+from palaver.signaling.write_queue import Change, WriteQueue
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
@@ -126,8 +126,8 @@ class BanStore(ReplicatedStore[BanRecord]):
     disconnected may have created several records, which are merged when read. Expired records are deleted from memory and disk.
     """
 
-    def __init__(self, ledger: BanStorage, settings: LiveSettings) -> None:
-        super().__init__()
+    def __init__(self, ledger: BanStorage, settings: LiveSettings, writes: WriteQueue | None = None) -> None:
+        super().__init__(writes)
         self._ledger = ledger
         # Custom ledgers may not support tombstones.
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
@@ -152,7 +152,7 @@ class BanStore(ReplicatedStore[BanRecord]):
     def get(self, id: str) -> BanRecord | None:
         return self._records.get(id)
 
-    def add(self, records: Iterable[BanRecord]) -> list[BanRecord]:
+    def add(self, records: Iterable[BanRecord]) -> Change[list[BanRecord]]:
         """Store bans and revocations, and return the records now in force, which may be older ones that were extended.
 
         Raise ProtocolError limit if there are too many, or unavailable if they cannot be written; then none takes
@@ -165,15 +165,15 @@ class BanStore(ReplicatedStore[BanRecord]):
         for record in requested:
             existing = in_force.get(record.subject) or self.find(record, record.made_at)
             merged = in_force[record.subject] = record if existing is None else existing.extended_by(record)
-            if merged is not existing:
+            if merged is not existing or merged.id in self._unwritten:
                 changed[record.subject] = merged
         to_write = list(changed.values())
         self._check_limits([record for record in to_write if record.id not in self._active])
         if to_write:
-            self._commit(to_write, "the ban or revocation cannot be stored")
+            yield from self._commit(to_write, "the ban or revocation cannot be stored")
         return [in_force[record.subject] for record in requested]
 
-    def lift(self, id: str) -> None:
+    def lift(self, id: str) -> Change[None]:
         """Lift a ban, and all other bans of the same identity from the same room. Unknown ids are ignored.
 
         Raise ProtocolError unavailable if the change cannot be written; the ban then stays in force.
@@ -182,7 +182,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         if ban is None:
             return
         lifted = [replace(record, lifted=True) for record in self._same_target(ban)]
-        self._commit(lifted, "the ban or revocation cannot be lifted")
+        yield from self._commit(lifted, "the ban or revocation cannot be lifted")
 
     # --- changes by other workers and nodes ---
 
@@ -193,14 +193,20 @@ class BanStore(ReplicatedStore[BanRecord]):
             stored = {record.id: record for record in chain(self._ledger.load(), self._load_lifted())}
             deleted = [record.id for record in self.records() if record.id not in stored]
             changes = {**dict.fromkeys(deleted), **stored}
-        self._remove(id for id, record in changes.items() if record is None)
-        changed = [record for id, record in changes.items() if record is not None and record != self.get(id)]
+        self._remove(id for id, record in changes.items() if record is None and id not in self._unwritten)
+        changed = [record for record in changes.values() if record is not None and self._is_news(record)]
         return self._merged_in_force(self._apply(changed))
+
+    def _is_news(self, stored: BanRecord) -> bool:
+        """Return whether another worker has written a record. The disk may lag behind this worker's memory, or be ahead."""
+        if stored.id in self._unwritten and not self._is_newer(stored):
+            return False
+        return stored != self.get(stored.id) and not self._is_committing(stored)
 
     def apply_replicated(self, records: Iterable[BanRecord], now: float) -> list[BanRecord]:
         """Apply bans and revocations from other nodes, in any order, and return the new and extended ones.
 
-        They take effect even if they cannot be written to disk; `sweep` retries the write.
+        They take effect before they are on disk, and `sweep` retries a failed write.
         """
         return self._merged_in_force(self._merge(record for record in records if not record.has_expired(now)))
 
@@ -315,10 +321,12 @@ class BanStore(ReplicatedStore[BanRecord]):
         expired = self._remove(id for _, id in takewhile(lambda end: end[0] <= now, self._by_expiry))
         tombstones = len(self._records) - len(self._active)
         excess = self._remove(id for _, id in islice(self._oldest_lifted, max(0, tombstones - limit)))
-        with contextlib.suppress(OSError):  # Expired records have no effect even if they stay on disk.
-            if expired:
-                self._ledger.purge(now)
-            self._erase(excess)
+        if expired or excess:
+            self._erase_in_background(lambda: partial(self._purge, now, self._still_removed(excess)))
+
+    def _purge(self, now: float, tombstones: list[BanRecord]) -> None:
+        self._ledger.purge(now)
+        self._erase(tombstones)
 
     def _erase(self, records: Iterable[BanRecord]) -> None:
         for record in records:

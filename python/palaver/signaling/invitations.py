@@ -21,6 +21,7 @@ from palaver.rooms.jobs import check_not_reserved
 from palaver.rooms.rights import RANK, Claims, Grants, is_moderator
 from palaver.settings import LiveSettings
 from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "invitation"
 GUESTS_SUFFIX: Final = ".guests"
@@ -128,6 +129,7 @@ class Invitations:
         n random bytes. `settings` has the default grants of guests.
         """
         self._store = store
+        self.writes = store.writes
         self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
         self._entropy = entropy
@@ -140,7 +142,7 @@ class Invitations:
         known = None if request.key is None else self._find(_idempotent_id(room, by, request.key))
         return None if known is None else self._to_wire(known, rank)
 
-    def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation:
+    def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Change[Invitation]:
         """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
         Raise ProtocolError with `forbidden` if the invited role ranks above `rank` or the room is reserved, `limit` if the
@@ -156,7 +158,7 @@ class Invitations:
         code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         until = None if request.ttl_s is None else now + request.ttl_s
-        self._store.put(ENTRY_KIND, id, _encode(record), until)
+        yield from self._store.put(ENTRY_KIND, id, _encode(record), until)
         return self._to_wire(InvitationWithGuests(id, record, until, frozenset()), rank)
 
     def count(self, room: str) -> int:
@@ -168,7 +170,7 @@ class Invitations:
         invitations = map(self._with_guests, self._entries(room))
         return [self._to_wire(invitation, rank) for invitation in invitations if invitation.record.room == room]
 
-    def revoke(self, room: str, id: str, rank: int) -> Invitation | None:
+    def revoke(self, room: str, id: str, rank: int) -> Change[Invitation | None]:
         """Revoke an invitation and return it. Guests who are in the room stay, except encoders and players.
 
         Return None if the invitation is already revoked, or has expired and has no guests who could rejoin. Raise
@@ -184,10 +186,8 @@ class Invitations:
         reason = invitation.unavailable_reason(now)
         if reason == "revoked" or (reason == "ended" and not invitation.guests):
             return None
-        self._store.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
-        with suppress(ProtocolError):  # the revocation is effective without this cleanup
-            for entry in [*self._guest_entries(id)]:
-                self._store.drop(ENTRY_KIND, entry.id)
+        yield from self._store.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
+        self._store.write_behind([replace(entry, gone=True, body=b"") for entry in self._guest_entries(id)])
         return self._to_wire(invitation, rank)
 
     def is_revoked(self, id: str) -> bool:
@@ -203,7 +203,7 @@ class Invitations:
 
         self._store.subscribe(ENTRY_KIND, changed)
 
-    def admit(self, room: str, identity: str, rank: int) -> Invitation | None:
+    def admit(self, room: str, identity: str, rank: int) -> Change[Invitation | None]:
         """Approve a guest whose invitation requires approval (`knock`), and return the invitation.
 
         Return None if `identity` is not such a guest or is already approved. Raise ProtocolError with `invitation_over`
@@ -213,7 +213,10 @@ class Invitations:
         invitation = self._find(match[1]) if match is not None else None
         if match is None or invitation is None or invitation.record.room != room or not invitation.record.knock:
             return None
-        return self._to_wire(invitation, rank) if self._add_guest(invitation, match[2]) else None
+        if match[2] in invitation.guests:
+            return None
+        yield from self._store.put(ENTRY_KIND, *self._list_with(invitation, match[2]))
+        return self._to_wire(invitation, rank)
 
     # --- interface for guests ---
 
@@ -274,37 +277,45 @@ class Invitations:
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         return invitation.record.knock and guest not in invitation.guests
 
-    def count_guest(self, claims: Claims) -> None:
+    def delays_join(self, claims: Claims) -> bool:
+        """Return whether `count_guest` has to wait for the disk."""
+        invitation = self._find(claims.invitation) if claims.invitation and self.writes.writer else None
+        if invitation is None or invitation.record.uses is None:
+            return False
+        return claims.identity[-GUEST_LETTERS:] not in invitation.guests
+
+    @durable
+    def count_guest(self, claims: Claims, check_join: Callable[[], None] = lambda: None) -> Change[None]:
         """Record a joining guest, to enforce the invitation's limit of uses or to let the guest rejoin after its expiry.
 
         Without a limit, the guest is recorded only if the invitation expires within MAX_CALL_SECONDS. With a limit, raise
         ProtocolError `invitation_over` if no new guests are accepted, or `unavailable` if the guest cannot be written to disk.
+        `check_join` raises if the join has become impossible while it waited, so that it takes no use.
         """
-        invitation = self._find(claims.invitation) if claims.invitation else None
-        if invitation is None:
+        invitation, guest = self._find(claims.invitation), claims.identity[-GUEST_LETTERS:]
+        if invitation is None or guest in invitation.guests:
             return
-        guest = claims.identity[-GUEST_LETTERS:]
         ends_soon = invitation.until is not None and invitation.until - self._wall() < MAX_CALL_SECONDS
         if invitation.record.uses is not None:
-            self._add_guest(invitation, guest)
+            check_join()
+            yield from self._store.put(ENTRY_KIND, *self._list_with(invitation, guest))
         elif ends_soon and not invitation.record.knock and len(invitation.guests) < MAX_USES:
             with suppress(ProtocolError):  # only a join after the expiry depends on this entry
-                self._add_guest(invitation, guest)
+                id, guests, until = self._list_with(invitation, guest)
+                self._store.check_limit(ENTRY_KIND, id)
+                self._store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, until, body=guests)])
 
     # --- records ---
 
-    def _add_guest(self, invitation: InvitationWithGuests, guest: str) -> bool:
-        if guest in invitation.guests:
-            return False
+    def _list_with(self, invitation: InvitationWithGuests, guest: str) -> tuple[str, bytes, float | None]:
+        """Return id, body and expiry of this node's guest list with a further guest. Raise ProtocolError invitation_over."""
         if (reason := invitation.unavailable_reason(self._wall())) is not None:
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         entry_id = invitation.id + self._guests_suffix
         entry = self._store.get(ENTRY_KIND, entry_id)
         before = entry.body.decode().split() if entry is not None else []
         guests = " ".join([*before, guest][-MAX_USES:])
-        until = None if invitation.until is None else invitation.until + REJOIN_SECONDS
-        self._store.put(ENTRY_KIND, entry_id, guests.encode(), until)
-        return True
+        return entry_id, guests.encode(), None if invitation.until is None else invitation.until + REJOIN_SECONDS
 
     def _find(self, id: str) -> InvitationWithGuests | None:
         entry = self._store.get(ENTRY_KIND, id)

@@ -58,6 +58,7 @@ from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier
+from palaver.signaling.write_queue import DiskWriter, WriteQueue
 
 
 async def _without_timeout(work: Awaitable[T]) -> T:
@@ -95,11 +96,13 @@ class SignalingPlane:
         refetch_keys: RefetchKeys = lambda: None,
         why_no_recording: Callable[[], str] = lambda: "",
         turns: TurnScheduler | None = None,
+        disk_writer: DiskWriter | None = None,
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
         `expects_media`: a media node will connect soon, even if there is none yet. `why_no_recording` returns why the node cannot
-        record now, or an empty string. Without `turns`, all work runs at once, however long it takes.
+        record now, or an empty string. Without `turns`, all work runs at once, however long it takes. Without `disk_writer`,
+        so do the writes to the ledger.
         """
         self.wall = wall
         self.spawn = spawn
@@ -125,8 +128,9 @@ class SignalingPlane:
         negotiation = MediaNegotiator(self.streams, live, within)
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
-        self.rulings = BanStore(ledger, live)
-        self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall)
+        self.writes = WriteQueue(disk_writer)
+        self.rulings = BanStore(ledger, live, self.writes)
+        self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes)
         self.invitations = Invitations(self.register, node, wall, entropy, live)
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
@@ -249,6 +253,13 @@ class SignalingPlane:
         """Apply the bans, revocations, invitations and room presets that the node's other worker processes have stored."""
         self.administration.catch_up()
         self.register.catch_up()
+
+    async def flush_ledger(self) -> int:
+        """Wait until all changes are on disk. Return the number of records that are in force, but could not be written."""
+        self.rulings.write_pending()
+        self.register.write_pending()
+        await self.writes.flush()
+        return self.rulings.unwritten + self.register.unwritten
 
     def continue_room(
         self,

@@ -25,10 +25,11 @@ from palaver.rooms.jobs import REGISTRY, check_not_reserved
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
-from palaver.signaling.administration import OPERATOR, ModerationService, Principal
+from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.media import StreamRouter
 from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"
@@ -56,6 +57,7 @@ class PreparedRooms:
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
+        self.writes = self.store.writes
         self._closing_timers: dict[str, Timer] = {}
         """Timers that close open rooms at their scheduled closing time, by room name."""
         self.store.subscribe(ENTRY_KIND, self._on_entry_changed)
@@ -75,14 +77,16 @@ class PreparedRooms:
         self.store.catch_up()
         return (entry.id for entry in self.store.after(ENTRY_KIND, id))
 
-    def prepare(self, request: PrepareRoom) -> PreparedRoom:
+    @durable
+    def prepare(self, request: PrepareRoom) -> Change[PreparedRoom]:
         """Store the settings of a future room. Raise ProtocolError conflict, forbidden, invalid_params, limit or unavailable."""
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
-        return self._put(request.id, _apply_changes(PreparedRoomSettings(), request))
+        return (yield from self._put(request.id, _apply_changes(PreparedRoomSettings(), request)))
 
-    def change(self, id: str, request: ChangeRoomSettings) -> RoomVersionResult:
+    @durable
+    def change(self, id: str, request: ChangeRoomSettings) -> Change[RoomVersionResult]:
         """Change a room, whether open or only prepared.
 
         Raise ProtocolError not_found, conflict for an outdated version, wrong_state for fields that only prepared rooms
@@ -101,7 +105,9 @@ class PreparedRooms:
         plan = _apply_changes(prepared.plan, request)
         has_changed = plan != prepared.plan
         if has_changed:
-            prepared = self._put(id, plan)
+            prepared = yield from self._put(id, plan)
+            check_not_moved(room)
+            room = self.sessions.find_room(id)
         if room is None:
             return RoomVersionResult(prepared.version, has_changed)
         # Moderators may have changed the open room.
@@ -110,7 +116,8 @@ class PreparedRooms:
             self.administration.set_lock(room, plan.lock, OPERATOR)
         return RoomVersionResult(room.version, has_changed or room.version != version)
 
-    def close(self, id: str, reason: str) -> int:
+    @durable
+    def close(self, id: str, reason: str) -> Change[int]:
         """Close a room and delete its prepared and saved settings, even if its closing time has passed.
 
         Return how many participants were in the room. Raise ProtocolError not_found, or unavailable if the deletion
@@ -120,10 +127,12 @@ class PreparedRooms:
         room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
         saved = self.store.get(SAVED_ROOM_KIND, id)
         if saved is not None and saved.is_active(self.wall()):
-            self.store.drop(SAVED_ROOM_KIND, id)
+            yield from self.store.drop(SAVED_ROOM_KIND, id)
         elif entry is None or entry.gone:
             room = self.administration.find_room(id)
-        self.store.drop(ENTRY_KIND, id)
+        yield from self.store.drop(ENTRY_KIND, id)
+        check_not_moved(room)
+        room = self.sessions.find_room(id)
         return 0 if room is None else self.administration.close_room(room, OPERATOR, reason)
 
     def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float, actor: Principal = OPERATOR) -> Room:
@@ -145,13 +154,13 @@ class PreparedRooms:
         self.administration.update_room(room, update, actor)
         return room
 
-    def _put(self, id: str, plan: PreparedRoomSettings) -> PreparedRoom:
+    def _put(self, id: str, plan: PreparedRoomSettings) -> Change[PreparedRoom]:
         check_not_reserved(id)
         opens, ends = plan.opens_at, plan.ends_at
         if ends is not None and ends <= max(self.wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
             raise ProtocolError("invalid_params", rule, path="$.endsAt")
-        return _prepared(self.store.put(ENTRY_KIND, id, _encode(plan), ends))
+        return _prepared((yield from self.store.put(ENTRY_KIND, id, _encode(plan), ends)))
 
     # --- interface for joins ---
 

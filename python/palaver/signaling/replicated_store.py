@@ -6,6 +6,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import chain, islice, takewhile
 from typing import Any, Final, Generic, Protocol, TypeVar
 
@@ -16,9 +17,12 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import RoomSetupStore
+from palaver.signaling.write_queue import Change, Write, WriteQueue
 
 SWEEP_SECONDS: Final = 60.0
 """Minimum interval between sweeps that purge expired and deleted records, in seconds."""
+MAX_BATCH: Final = 250
+"""Maximum number of records in one background write, behind which a request may have to wait."""
 MAX_EXCESS_ENTRIES: Final = 1000
 """Number of expired or deleted entries above `limits.prepared` that triggers an immediate sweep."""
 KEEP_ENDED_SECONDS: Final = 24 * 3600.0
@@ -47,23 +51,29 @@ class ReplicatedStore(ABC, Generic[R]):
     """Records that every node has in memory and on disk. A subclass adds the storage, indexes and retention of its kind.
 
     Only `_apply` and `_remove` may change `_records`. Otherwise, the indexes and the digests of replication become wrong.
+    Methods that return a `Change` must run in the queue `writes`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, writes: WriteQueue | None) -> None:
+        self.writes = writes or WriteQueue()
         self._records: dict[Hashable, R] = {}
-        self._unwritten: set[Hashable] = set()
-        """Keys of records from other nodes that could not be written to disk yet."""
+        self._unwritten: dict[Hashable, None] = {}
+        """Ordered set of the keys of records that are in force, but not on disk yet."""
+        self._is_write_queued = False
+        self._is_erasing = False
+        self._committing: list[list[R]] = []
+        """Records of the local changes that are being written. `catch_up` may read them before the change has ended."""
         self._next_sweep = 0.0
         self.on_record_changed: Callable[[R], None] = lambda record: None
         """Callback for each record that is added to or removed from memory."""
         self.on_local_change: Callable[[list[R]], None] = lambda records: None
-        """Callback for the records that this node has changed, once they are durable."""
+        """Callback for the records that this node has changed, once they are in force."""
         self.has_others: Callable[[], bool] = lambda: False
         """Whether other nodes are linked, which apply a change later than this node."""
 
     @abstractmethod
     def _write(self, records: list[R]) -> None:
-        """Write records durably. Raise OSError on failure."""
+        """Write records durably, on the thread of the writer. Raise OSError on failure."""
 
     @abstractmethod
     def _index(self, record: R) -> None: ...
@@ -75,37 +85,78 @@ class ReplicatedStore(ABC, Generic[R]):
         """Return all records, including expired records and tombstones."""
         return self._records.values()
 
-    def _commit(self, records: list[R], failure: str) -> None:
+    @property
+    def unwritten(self) -> int:
+        """Number of records that are in force, but not on disk."""
+        return len(self._unwritten)
+
+    def _commit(self, records: list[R], failure: str) -> Change[None]:
         """Write, apply and replicate a local change. If the write fails, raise ProtocolError with the text `failure`."""
+        self._committing.append(records)
         try:
-            self._write(records)
+            yield partial(self._write, records)
         except OSError as error:
             raise ProtocolError("unavailable", f"{failure}: {error.strerror or error}") from error
-        self.on_local_change(self._apply(records))
+        finally:
+            self._committing.remove(records)
+        # Another node's newer version may have arrived meanwhile.
+        self.on_local_change(self._apply(filter(self._is_newer, records)))
+
+    def _is_committing(self, record: R) -> bool:
+        return any(record in records for records in self._committing)
 
     def _merge(self, records: Iterable[R]) -> list[R]:
-        """Apply and return the newer among another node's records, even if they cannot be written to disk."""
+        """Apply and return the records that are newer than the known ones, and write them to disk in the background."""
         applied = self._apply(filter(self._is_newer, records))
-        self._unwritten.update(record.key for record in applied)
-        self._write_pending()
+        self._unwritten.update((record.key, None) for record in applied)
+        self.write_pending()
         return applied
 
     def _is_newer(self, record: R) -> bool:
         known = self._records.get(record.key)
         return known is None or known.stamp < record.stamp
 
-    def _write_pending(self) -> None:
-        if self._unwritten:
-            with suppress(OSError):  # the next sweep tries again
-                self._write([self._records[key] for key in self._unwritten if key in self._records])
-                self._unwritten.clear()
+    def write_pending(self) -> None:
+        """Start to write the records that are in force, but not on disk."""
+        if self._unwritten and not self._is_write_queued:
+            self._is_write_queued = True
+            self.writes.run_in_background(self._write_batch)
+
+    def _write_batch(self) -> Change[None]:
+        batch = {key: self._records.get(key) for key in islice(self._unwritten, MAX_BATCH)}
+        try:
+            yield partial(self._write, [record for record in batch.values() if record is not None])
+        except OSError:
+            return  # the next sweep tries again
+        finally:
+            self._is_write_queued = False
+        for key, record in batch.items():
+            if self._records.get(key) is record:
+                del self._unwritten[key]
+        self.write_pending()
+
+    def _erase_in_background(self, erase: Callable[[], Write]) -> None:
+        """Queue the write that `erase` returns in its turn. No further sweep begins until the write has ended."""
+
+        def change() -> Change[None]:
+            try:
+                with suppress(OSError):  # the records are removed again after a restart
+                    yield erase()
+            finally:
+                self._is_erasing = False
+
+        self._is_erasing = True
+        self.writes.run_in_background(change)
+
+    def _still_removed(self, records: list[R]) -> list[R]:
+        return [record for record in records if record.key not in self._records]
 
     def _begin_sweep(self, now: float, *, is_urgent: bool) -> bool:
         """Return whether a sweep is due. If so, schedule the next sweep and retry failed writes."""
-        if now < self._next_sweep and not is_urgent:
+        if self._is_erasing or (now < self._next_sweep and not is_urgent):
             return False
         self._next_sweep = now + SWEEP_SECONDS
-        self._write_pending()
+        self.write_pending()
         return True
 
     def _apply(self, records: Iterable[R]) -> list[R]:
@@ -165,13 +216,19 @@ class VersionedEntry(Struct, frozen=True):
 class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     """Replicated store of prepared rooms and invitations, by kind and id.
 
-    Local changes are written to disk before they take effect. Expired and deleted entries are kept for a while, up to
-    `limits.prepared` entries.
+    Local changes are written to disk before they take effect, except with `write_behind`. Expired and deleted entries are kept
+    for a while, up to `limits.prepared` entries.
     """
 
-    def __init__(self, disk: RoomSetupStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        disk: RoomSetupStore | None,
+        settings: LiveSettings,
+        wall: Callable[[], float],
+        writes: WriteQueue | None = None,
+    ) -> None:
         """Load the entries from `disk`. If `disk` is None, `put` fails. `wall()` returns seconds since the Unix epoch."""
-        super().__init__()
+        super().__init__(writes)
         self._disk = disk
         self._settings = settings
         self._wall = wall
@@ -208,25 +265,33 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         for entry_id in self._ids.get(kind, SortedKeys()).after(id):
             yield self._records[kind, entry_id]
 
-    def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> VersionedEntry:
+    def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> Change[VersionedEntry]:
         """Create or update an entry.
 
         Raise ProtocolError with `limit` if a new entry would exceed `limits.prepared`, or `unavailable` if the entry
         cannot be written to disk.
         """
+        self.check_limit(kind, id)
+        return (
+            yield from self._commit_entry(
+                VersionedEntry(kind, id, 0, None if until is None else float(until), body=body)
+            )
+        )
+
+    def check_limit(self, kind: str, id: str) -> None:
+        """Raise ProtocolError with `limit` if the entry is new and would exceed `limits.prepared`."""
         self.catch_up()
         self.sweep()
         limit = self._settings.limits.prepared
         if (kind, id) not in self._active and len(self) >= limit:
             raise ProtocolError("limit", f"this node stores at most {limit} prepared rooms and invitations")
-        return self.write_versions([VersionedEntry(kind, id, 0, None if until is None else float(until), body=body)])[0]
 
-    def drop(self, kind: str, id: str) -> None:
+    def drop(self, kind: str, id: str) -> Change[None]:
         """Replace an entry with a tombstone. Raise ProtocolError with `unavailable` if the change cannot be written to disk."""
         self.catch_up()
         known = self.get(kind, id)
         if known is not None and not known.gone:
-            self.write_versions([VersionedEntry(kind, id, 0, known.until, gone=True)])
+            yield from self._commit_entry(VersionedEntry(kind, id, 0, known.until, gone=True))
 
     def _next_version(self, entry: VersionedEntry) -> VersionedEntry:
         known = self._records.get(entry.key)
@@ -234,23 +299,25 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         reach = max(entry.end, known.reach) if known is not None else entry.end
         return replace(entry, version=version, reach=reach)
 
-    def write_versions(self, entries: Iterable[VersionedEntry]) -> list[VersionedEntry]:
-        """Give entries their next version numbers, write them in one transaction, and then apply and replicate the changes.
-
-        No limit applies. Raise ProtocolError with `unavailable` if the entries cannot be written to disk.
-        """
-        changed = [*map(self._next_version, entries)]
+    def _commit_entry(self, entry: VersionedEntry) -> Change[VersionedEntry]:
         if self._disk is None:
             raise ProtocolError("unavailable", "this node cannot store prepared rooms and invitations")
-        self._commit(changed, "the change cannot be stored")
+        changed = self._next_version(entry)
+        yield from self._commit([changed], "the change cannot be stored")
         return changed
+
+    def write_behind(self, entries: Iterable[VersionedEntry]) -> None:
+        """Apply and replicate the next versions of entries at once, and write them in the background. No limit applies."""
+        if changed := self._merge(map(self._next_version, entries)):
+            self.on_local_change(changed)
 
     # --- entries of other workers and nodes ---
 
     def catch_up(self) -> None:
         """Apply the entries that other worker processes of this node have written to the shared store."""
         if self._disk is not None:
-            self._apply(filter(self._is_newer, self._disk.read_changes()))
+            changes = self._disk.read_changes()
+            self._apply(entry for entry in changes if self._is_newer(entry) and not self._is_committing(entry))
 
     def apply_replicated(self, entries: Iterable[VersionedEntry]) -> None:
         """Apply entries from other cluster nodes, in any order, even if the entries cannot be written to disk."""
@@ -314,9 +381,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             return
         due = takewhile(lambda removal: removal[0] <= now, self._ended)
         purged = self._remove(key for _, _, key in chain(due, islice(self._ended, excess)))
-        if purged and self._disk is not None:
-            with suppress(OSError):  # the entries are removed again after a restart
-                self._disk.erase(purged)
+        if purged and (disk := self._disk) is not None:
+            self._erase_in_background(lambda: partial(disk.erase, self._still_removed(purged)))
 
 
 def _removal_key(entry: VersionedEntry) -> tuple[float, int, Key]:

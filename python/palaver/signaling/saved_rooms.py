@@ -17,7 +17,6 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import CallKind
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.jobs import REGISTRY
@@ -83,7 +82,7 @@ class SavedRooms:
             timer = room.timers.get("empty")
             seconds = 0.0 if timer is None else min(RETURN_SECONDS, timer.when - self.sessions.now())
             entries.append(_entry(room, max([self.wall() + seconds, *room.returning.values()])))
-        self._write(entries)
+        self.store.write_behind(entries)
 
     def find(self, id: str) -> SavedRoom | None:
         """Return the saved rules with which a room would open, or None."""
@@ -111,7 +110,7 @@ class SavedRooms:
             setattr(room, name, getattr(saved, name))
         room.call = self.prepared.streams.kind_of_call(saved.call)
         room.plan = saved.plan or PreparedRoomSettings()  # without a plan, a token's `roomConfig` would apply
-        self._write([VersionedEntry(SAVED_ROOM_KIND, room.id, 0, self.wall(), gone=True)])
+        self.store.write_behind([VersionedEntry(SAVED_ROOM_KIND, room.id, 0, self.wall(), gone=True)])
 
     def _await_return(self, room: Room, participant: Participant) -> None:
         claims = participant.session.claims
@@ -133,14 +132,7 @@ class SavedRooms:
     def _on_close(self, room: Room) -> None:
         """Save a room that has become empty while participants may still return."""
         if room.returning and _has_rules(room) and (until := max(room.returning.values())) > self.wall():
-            self._write([_entry(room, until)])
-
-    def _write(self, entries: list[VersionedEntry]) -> None:
-        try:
-            if entries:
-                self.store.write_versions(entries)
-        except ProtocolError as error:
-            log.error("the rules of rooms cannot be saved", extra={"rooms": len(entries), "reason": str(error)})
+            self.store.write_behind([_entry(room, until)])
 
 
 def _has_rules(room: Room) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from harness.ledger import run_now
 from harness.nodes import Cluster
 from palaver.sharing import wire
 from palaver.signaling.replicated_store import ReplicatedEntryStore
@@ -29,7 +30,7 @@ def known(cluster: Cluster) -> set[tuple[tuple[str, bytes], ...]]:
 def test_replicated_store_entry_reaches_all_nodes_and_survives_their_restart(cluster: Cluster) -> None:
     heard: list[str] = []
     register(cluster, "d").subscribe("room", lambda entry: heard.append(entry.id))
-    register(cluster, "a").put("room", "daily", b"1")
+    run_now(register(cluster, "a").put("room", "daily", b"1"))
     cluster.advance(0.1)
     assert known(cluster) == {(("daily", b"1"),)}
     assert heard == ["daily"]
@@ -44,14 +45,14 @@ def test_returning_node_catches_up_on_the_replicated_store_and_revives_no_delete
 ) -> None:
     monkeypatch.setattr("palaver.signaling.replicated_store.KEEP_ENDED_SECONDS", 60.0)  # a day takes a minute to play
     for id in ("changed", "dropped", "short"):
-        register(cluster, "a").put("room", id, b"1")
+        run_now(register(cluster, "a").put("room", id, b"1"))
     cluster.advance(0.1)
     cluster.kill("e")
     cluster.partition("d", "abc")
     cluster.advance(3.0)
-    register(cluster, "b").put("room", "changed", b"2")
-    register(cluster, "b").drop("room", "dropped")
-    register(cluster, "b").put("room", "short", b"2", until=register(cluster, "b")._wall())
+    run_now(register(cluster, "b").put("room", "changed", b"2"))
+    run_now(register(cluster, "b").drop("room", "dropped"))
+    run_now(register(cluster, "b").put("room", "short", b"2", until=register(cluster, "b")._wall()))
     cluster.advance(100.0)
     cluster.start("e")
     cluster.heal_partition()
@@ -61,22 +62,22 @@ def test_returning_node_catches_up_on_the_replicated_store_and_revives_no_delete
 
 def test_replicated_store_converges_on_the_later_write_despite_clock_skew_and_partitions(cluster: Cluster) -> None:
     cluster.skews |= {"b": 3600.0}
-    register(cluster, "b").put("room", "x", b"by the fast clock")
+    run_now(register(cluster, "b").put("room", "x", b"by the fast clock"))
     cluster.advance(0.1)
-    register(cluster, "a").put("room", "x", b"later, by the slow one")
+    run_now(register(cluster, "a").put("room", "x", b"later, by the slow one"))
     cluster.advance(0.1)
     assert known(cluster) == {(("x", b"later, by the slow one"),)}
     cluster.partition("ab", "cde")
     cluster.advance(3.0)
-    register(cluster, "a").put("room", "x", b"1")
-    register(cluster, "c").put("room", "x", b"2")
+    run_now(register(cluster, "a").put("room", "x", b"1"))
+    run_now(register(cluster, "c").put("room", "x", b"2"))
     cluster.heal_partition()
     cluster.advance(3.0)
     assert known(cluster) in ({(("x", b"1"),)}, {(("x", b"2"),)})
 
 
 def test_replicated_store_keeps_entries_of_an_unknown_kind_for_newer_releases(cluster: Cluster) -> None:
-    register(cluster, "a").put("pipeline", "x", b"?")
+    run_now(register(cluster, "a").put("pipeline", "x", b"?"))
     message = wire.RoomSetupRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
     cluster.nodes["b"].router.received(cluster.nodes["a"].member, [wire.encode(message)])
     cluster.advance(0.1)

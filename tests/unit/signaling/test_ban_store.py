@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.ledger import DirectBanStore
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
@@ -25,7 +26,7 @@ NOW = 1_700_000_000.0
 
 
 def rulings_of(ledger: MemoryBanStorage | SqliteBanStorage, **limits: int) -> BanStore:
-    return BanStore(ledger, LiveSettings(node_settings(limits=limits)))
+    return DirectBanStore(ledger, LiveSettings(node_settings(limits=limits)))
 
 
 def ban(id: str, until: float | None, identity: str = "bob", room: str = "room", at: float = NOW) -> BanRecord:
@@ -69,10 +70,11 @@ def test_ban_storage_readiness_probe_does_not_wait_for_a_file_lock(tmp_path: Pat
         other.execute("BEGIN IMMEDIATE")
         statements: list[str] = []
         ledger.database.set_trace_callback(statements.append)
+        ledger.probe()
         assert ledger.why_not_ready() is not None
     assert statements[:2] == ["PRAGMA busy_timeout = 0", "BEGIN IMMEDIATE"], "the probe does not wait for the lock"
     assert ledger.database.execute("PRAGMA busy_timeout").fetchone() == (1000 * LOCKED_SECONDS,)
-    ledger._next_probe = 0.0
+    ledger.probe()
     assert ledger.why_not_ready() is None
     ledger.close()
 
@@ -178,7 +180,7 @@ def test_ban_can_be_lifted_in_a_custom_storage_without_tombstone_support() -> No
             self.purge, self.news = kept.purge, kept.read_changes
 
     ledger = Earlier()
-    rulings = BanStore(ledger, LiveSettings(node_settings()))  # type: ignore[arg-type]
+    rulings = DirectBanStore(ledger, LiveSettings(node_settings()))  # type: ignore[arg-type]
     rulings.add([ban("b1", 4e9)])
     rulings.lift("b1")
     rulings.check_ban("bob", "room", NOW)

@@ -22,7 +22,11 @@ def test_token_revoked_after_auth_cannot_join_or_resume(stage: Stage) -> None:
     stage.advance(2)
     now = stage.plane.wall()
     # Only stored, as for sessions whose role is too high to be ended.
-    stage.plane.rulings.add([BanRecord(name, "revoke", name, now, "olivia", before=now) for name in ("bob", "carol")])
+    stage.plane.writes.run(
+        lambda: stage.plane.rulings.add(
+            [BanRecord(name, "revoke", name, now, "olivia", before=now) for name in ("bob", "carol")]
+        )
+    )
     with pytest.raises(Refusal, match="token_revoked"):
         bob.call("join", room="room")
     with pytest.raises(Refusal, match="token_revoked"):

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness.clock import Clock
+from harness.ledger import DirectEntryStore
 from harness.settings import node_settings
 from palaver.errors import StartError
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
@@ -32,7 +33,7 @@ def clock() -> Clock:
 
 
 def register_of(ledger: Ledger, clock: Clock, **limits: int) -> ReplicatedEntryStore:
-    return ReplicatedEntryStore(ledger.entries, LiveSettings(node_settings(limits=limits)), clock)
+    return DirectEntryStore(ledger.entries, LiveSettings(node_settings(limits=limits)), clock)
 
 
 def ids(register: ReplicatedEntryStore, after: str = "", kind: str = "room") -> list[str]:
@@ -131,7 +132,7 @@ def test_replicated_store_on_a_full_disk_refuses_local_writes_and_retries_those_
 
 
 def test_room_cannot_be_prepared_if_the_storage_backend_does_not_support_it(clock: Clock) -> None:
-    register = ReplicatedEntryStore(None, LiveSettings(node_settings()), clock)
+    register = DirectEntryStore(None, LiveSettings(node_settings()), clock)
     with pytest.raises(ProtocolError, match="cannot store prepared rooms"):
         register.put("room", "a", b"")
 

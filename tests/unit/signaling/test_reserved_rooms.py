@@ -64,7 +64,7 @@ def test_agent_registry_room_refuses_invitations_prepared_settings_and_jobs(stag
 def test_agent_registry_room_ignores_a_lock_and_limits_stored_by_an_earlier_release(stage: Stage) -> None:
     ends = stage.plane.wall() + 10
     plan = PreparedRoomSettings(max_peers=1, lock=RoomLock("closed"), ends_at=ends)
-    stage.plane.register.put("room", REGISTRY, msgspec.msgpack.encode(plan), ends)
+    stage.plane.writes.run(lambda: stage.plane.register.put("room", REGISTRY, msgspec.msgpack.encode(plan), ends))
     first = register(stage, "first")
     stage.advance(11)
     register(stage, "second")

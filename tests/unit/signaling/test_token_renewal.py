@@ -208,7 +208,7 @@ def test_new_token_is_pushed_at_half_life_and_keeps_the_session_open(stage: Stag
 
 
 def test_banned_session_is_closed_instead_of_renewed(stage: Stage, alice: Client) -> None:
-    stage.plane.rulings.add([BanRecord("b", "ban", "alice", 0.0, "operator")])
+    stage.plane.writes.run(lambda: stage.plane.rulings.add([BanRecord("b", "ban", "alice", 0.0, "operator")]))
     stage.advance(1801)
     assert alice.closed == (4503, "you are banned from this room")
     assert stage.plane.sessions.sessions == {}

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
@@ -28,6 +27,7 @@ from palaver.protocol.types import LIVEKIT_INGRESS, Text
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.rights import SOURCES_OF, Claims
 from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.write_queue import Change, completed
 
 PAGE: Final = 1000
 """Maximum number of ingresses in one response."""
@@ -46,6 +46,7 @@ class IngressService:
         self._verifier = plane.verifier
         self._settings = plane.auth.settings
         self._store = store
+        self._writes = plane.writes
         self.methods = {
             "CreateIngress": Method(api.CreateIngressRequest, self.create_ingress, needs_http=True),
             "UpdateIngress": Method(api.UpdateIngressRequest, self.update_ingress, needs_http=True),
@@ -64,7 +65,7 @@ class IngressService:
         info = new_ingress()
         info.input_type, info.reusable = api.WHIP_INPUT, True
         info.enable_transcoding, info.bypass_transcoding = False, True
-        self._save(info, request, claims)
+        await self._run(lambda: self._save(info, request, claims))
         info.state.SetInParent()
         info.url = self._url(http)
         return info
@@ -74,11 +75,14 @@ class IngressService:
     ) -> IngressInfo:
         """Change an ingress. The node of a connected encoder applies the change, or ends the encoder's session."""
         _require_grant(http)
-        info = self._find(request.ingress_id, claims)
-        if request.HasField("bypass_transcoding") and not request.bypass_transcoding:
-            raise TwirpError("invalid_argument", f"bypass_transcoding = false {NO_TRANSCODING}")
-        self._save(info, request, claims)
-        return await self._describe(info, http)
+
+        def update() -> Change[IngressInfo]:
+            info = self._find(request.ingress_id, claims)
+            if request.HasField("bypass_transcoding") and not request.bypass_transcoding:
+                raise TwirpError("invalid_argument", f"bypass_transcoding = false {NO_TRANSCODING}")
+            return (yield from self._save(info, request, claims))
+
+        return await self._describe(await self._run(update), http)
 
     async def list_ingress(
         self, request: api.ListIngressRequest, claims: Claims, http: AdmittedRequest
@@ -106,12 +110,22 @@ class IngressService:
     ) -> IngressInfo:
         """Delete an ingress. The node of a connected encoder ends the encoder's session."""
         _require_grant(http)
-        info = self._find(request.ingress_id, claims)
-        with _as_twirp_error():
-            self._store.delete(info.ingress_id)
+
+        def delete() -> Change[IngressInfo]:
+            info = self._find(request.ingress_id, claims)
+            yield from self._store.delete(info.ingress_id)
+            return info
+
+        info = await self._run(delete)
         info.state.SetInParent()
         info.url = self._url(http)
         return info
+
+    async def _run(self, change: Callable[[], Change[IngressInfo]]) -> IngressInfo:
+        try:
+            return await completed(self._writes.run(change))
+        except ProtocolError as error:
+            raise TwirpError(CODES.get(error.reason, "internal"), str(error)) from None
 
     def _find(self, id: str, claims: Claims) -> IngressInfo:
         info = self._store.get(id)
@@ -121,7 +135,7 @@ class IngressService:
 
     def _save(
         self, info: IngressInfo, request: api.CreateIngressRequest | api.UpdateIngressRequest, claims: Claims
-    ) -> None:
+    ) -> Change[IngressInfo]:
         """Apply the fields that a request sets to an ingress, and store the ingress. Raise TwirpError."""
         if request.enable_transcoding:
             raise TwirpError("invalid_argument", f"enable_transcoding {NO_TRANSCODING}")
@@ -137,8 +151,8 @@ class IngressService:
             raise TwirpError("unauthenticated", "the token is for another room")
         _check_fields(info)
         self._check_token(info)
-        with _as_twirp_error():
-            self._store.put(info)
+        yield from self._store.put(info)
+        return info
 
     def _check_token(self, info: IngressInfo) -> None:
         """Raise TwirpError now if the node would refuse the encoder's token later, when nobody reads the reason."""
@@ -176,14 +190,6 @@ class IngressService:
 def _require_grant(http: AdmittedRequest) -> None:
     if claims_of(http.token).video.ingress_admin is not True:
         raise TwirpError("unauthenticated", "the token lacks the grant ingressAdmin")
-
-
-@contextmanager
-def _as_twirp_error() -> Iterator[None]:
-    try:
-        yield
-    except ProtocolError as error:
-        raise TwirpError(CODES.get(error.reason, "internal"), str(error)) from None
 
 
 def _check_fields(info: IngressInfo) -> None:

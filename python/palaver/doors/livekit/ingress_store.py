@@ -19,6 +19,7 @@ from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.server import make_token
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.tokens import signing_key
+from palaver.signaling.write_queue import Change
 
 ENTRY_KIND: Final = "ingress"
 _STREAM_KEY: Final = re.compile(r"SK_([0-9a-f]{12})[0-9a-f]{32}")
@@ -52,13 +53,13 @@ class IngressStore:
         self._entries.catch_up()
         return (IngressInfo.FromString(entry.body) for entry in self._entries.after(ENTRY_KIND, id))
 
-    def put(self, info: IngressInfo) -> None:
+    def put(self, info: IngressInfo) -> Change[None]:
         """Create or replace an ingress. Raise ProtocolError limit or unavailable."""
-        self._entries.put(ENTRY_KIND, info.ingress_id, info.SerializeToString())
+        yield from self._entries.put(ENTRY_KIND, info.ingress_id, info.SerializeToString())
 
-    def delete(self, id: str) -> None:
+    def delete(self, id: str) -> Change[None]:
         """Delete an ingress. Raise ProtocolError unavailable."""
-        self._entries.drop(ENTRY_KIND, id)
+        yield from self._entries.drop(ENTRY_KIND, id)
 
     # --- StreamKeys ---
 

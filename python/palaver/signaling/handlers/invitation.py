@@ -17,6 +17,7 @@ from palaver.protocol.methods.invitation import (
 from palaver.signaling.administration import ModerationService, caller_as_moderator
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
+from palaver.signaling.write_queue import Deferred, then
 
 
 class InvitationHandler:
@@ -33,7 +34,7 @@ class InvitationHandler:
             "admit": self.admit,
         }
 
-    def create(self, message: Message, params: CreateInvitation) -> Invitation:
+    def create(self, message: Message, params: CreateInvitation) -> Deferred[Invitation]:
         room, actor = caller_as_moderator(message)
         message.work = self._invitations.count(room.id)
         return self._administration.invite(room.id, params, actor)
@@ -44,10 +45,10 @@ class InvitationHandler:
         message.work = len(invitations)
         return InvitationList(invitations)
 
-    def revoke(self, message: Message, params: RevokeInvitation) -> RevokeInvitationResult:
+    def revoke(self, message: Message, params: RevokeInvitation) -> Deferred[RevokeInvitationResult]:
         room, actor = caller_as_moderator(message)
-        return RevokeInvitationResult(self._administration.revoke_invitation(room.id, params.id, actor))
+        return then(self._administration.revoke_invitation(room.id, params.id, actor), RevokeInvitationResult)
 
-    def admit(self, message: Message, params: Admit) -> AdmitResult:
+    def admit(self, message: Message, params: Admit) -> Deferred[AdmitResult]:
         room, actor = caller_as_moderator(message)
-        return AdmitResult(self._administration.admit(room, params.identity, actor))
+        return then(self._administration.admit(room, params.identity, actor), AdmitResult)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from palaver.protocol.methods.room_admin import (
     KickUser,
@@ -13,11 +14,12 @@ from palaver.protocol.methods.room_admin import (
     SetRoleResult,
     UnlockRoom,
 )
-from palaver.rooms.participant import request_key
+from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room, RoomLock, new_lock
-from palaver.signaling.administration import ModerationService, caller_as_moderator
+from palaver.signaling.administration import ModerationService, Principal, caller_as_moderator
 from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod
+from palaver.signaling.write_queue import Change, Deferred
 
 
 class RoomAdminHandler:
@@ -35,14 +37,17 @@ class RoomAdminHandler:
     def unlock(self, message: Message, params: UnlockRoom) -> RoomVersionResult:
         return self._set_lock(message, params, lambda room: None)
 
-    def kick(self, message: Message, params: KickUser) -> KickUserResult:
+    def kick(self, message: Message, params: KickUser) -> Deferred[KickUserResult]:
         room, actor = caller_as_moderator(message)
-        cache = room.participants[actor.peer].reply_cache
+        return self._administration.writes.run(partial(self._kick, room, room.participants[actor.peer], actor, params))
+
+    def _kick(self, room: Room, moderator: Participant, actor: Principal, params: KickUser) -> Change[KickUserResult]:
+        cache = moderator.reply_cache
         key, cached = request_key(params), cache.replies(KickUserResult)
         target = params.peer or room.peer_of.get(params.identity or "")
         if key in cached and target not in room.participants:
             return cached[key]
-        result = self._administration.kick(room, params, actor)
+        result = yield from self._administration.kick_as_change(room, params, actor)
         cache.add(key, result)
         return result
 

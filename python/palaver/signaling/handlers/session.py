@@ -64,6 +64,7 @@ from palaver.signaling.ports import (
 )
 from palaver.signaling.router import HandlerMethod
 from palaver.signaling.saved_rooms import SavedRooms
+from palaver.signaling.write_queue import completed
 
 JOINS_IN_FLIGHT: Final = 4
 """Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use
@@ -196,7 +197,7 @@ class SessionHandler:
         open_room: Room | None,
         earlier_session: SignalingSession | None,
     ) -> JoinResult | Coroutine[Any, Any, JoinResult]:
-        """Add a participant. Return a coroutine if the join must wait for the application's authorization or for a media node.
+        """Add a participant. Return a coroutine if the join must wait for the application, a media node or the disk.
 
         The participant replaces `earlier_session`, which remains from a join with an offer whose reply was lost.
         """
@@ -228,7 +229,9 @@ class SessionHandler:
         )
         if is_preapproved or (join_policy is not None and not join_policy.is_configured):
             join_policy = None
-        has_to_wait = params.offer is not None or join_policy is not None
+        has_to_wait = (
+            params.offer is not None or join_policy is not None or self.auth.invitations.delays_join(effective)
+        )
         self._check_join(message, request, params, is_final=join_policy is None)
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
@@ -395,7 +398,8 @@ class SessionHandler:
 
         `media` is the media node that answered the join's offer, if any.
         """
-        self.auth.invitations.count_guest(request.claims)
+        if request.claims.invitation:
+            self.auth.invitations.count_guest(request.claims)  # never waits, because `_store_guest` has come first
         self.auth.assign_claims(message.caller, request.token_claims, request.decision)
         participant = self.sessions.create_or_join(request)
         message.reply_precedes_events = True
@@ -423,6 +427,7 @@ class SessionHandler:
                 request = await self._authorize(join_policy, request, message.caller.connection.address)
                 self._recheck_join(message, request, params)
             if params.offer is None:
+                await self._store_guest(message, request, params)
                 return self._add_participant(message, request, params)
             return await self._negotiate_and_join(message, request, params, params.offer)
         finally:
@@ -430,6 +435,14 @@ class SessionHandler:
             self._joining[request.claims.identity] -= 1
             if not self._joining[request.claims.identity]:
                 del self._joining[request.claims.identity]
+
+    async def _store_guest(self, message: Message, request: JoinRequest, params: Join) -> None:
+        """Wait until a guest's use of a limited invitation is on disk. Raise what `_recheck_join` and `count_guest` raise."""
+        if request.claims.invitation:
+            recheck = partial(self._recheck_join, message, request, params)
+            if self.auth.invitations.delays_join(request.claims):
+                await completed(self.auth.invitations.count_guest(request.claims, recheck))
+            recheck()
 
     async def _authorize(self, join_policy: JoinPolicy, request: JoinRequest, address: str) -> JoinRequest:
         """Ask the application to authorize a join. Return the request with the application's changes.
@@ -484,6 +497,7 @@ class SessionHandler:
                     answer = await self.negotiation.ask(
                         media.accept_offer(handle, offer.direction, mark_offer(offer.sdp, is_local=False))
                     )
+                await self._store_guest(message, request, params)
                 self._recheck_join(message, request, params)
                 if not self.streams.may_serve(request.room, media):
                     media.close_transport(handle)
