@@ -5,9 +5,9 @@ import { Palaver } from "../../clients/js/dist/index.js";
 
 Math.random = () => 0; // no random delay before a reconnect
 
-/** Delay parallel connection attempts. On a busy machine, a node may need more than the usual 0.3 s to answer. */
+/** Delay parallel connection attempts. On a busy machine, a node may need more than the usual 0.3 s to answer. Shorten the wait after a failed join. */
 const later = globalThis.setTimeout;
-globalThis.setTimeout = (call, ms, ...given) => later(call, ms === 300 ? 10_000 : ms, ...given);
+globalThis.setTimeout = (call, ms, ...given) => later(call, { 300: 10_000, 3000: 10 }[ms] ?? ms, ...given);
 
 /** Listeners for changes of the network. A closed client must have removed its own. */
 const ears = new Set();
@@ -25,7 +25,7 @@ delete globalThis.WebSocket;
 
 const print = (told) => console.log(JSON.stringify(told));
 
-function join({ url, asks }) {
+function join({ url, asks, wait }) {
   const client = new Palaver(url, { WebSocket: Strict });
   /** Events held back until the client has an answer, so that the order of the output is fixed. */
   let held = asks ? [] : null;
@@ -47,7 +47,7 @@ function join({ url, asks }) {
     else if (detail.state === "joined") say(detail.resumed ? "resumed" : "rejoined");
     else ends(detail.error);
   };
-  client.join({ room: "r", token: "token" }).then(
+  client.join({ room: "r", token: "token", wait }).then(
     () =>
       asks &&
       client.call("echo", { x: 1 }, { timeoutMs: 5000 }).then(

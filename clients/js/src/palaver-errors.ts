@@ -73,6 +73,10 @@ export class ConnectionLost extends PalaverError {
   readonly final: boolean;
   /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
   status: number | undefined;
+  /** Delay that the header `Retry-After` of that refusal asks for, in ms. */
+  retryAfterMs: number | undefined;
+  /** Whether the handshake has timed out. */
+  isSlow = false;
 
   constructor(readonly code: number, text = "") {
     super(text || `the connection closed (${code})`, CLOSE_REASONS[code] ?? (code === 1000 ? "closed" : "unreachable"));
@@ -101,7 +105,9 @@ export async function diagnoseHandshake(lost: ConnectionLost, url: string): Prom
     const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
     const server = headers.get("server") ?? "the server";
     const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
-    return Object.assign(new ConnectionLost(lost.code, text), { status });
+    const after = headers.get("retry-after") ?? ""; // seconds or a date (RFC 9110 § 10.2.3)
+    const retryAfterMs = Number(after) * 1000 || Date.parse(after) - Date.now() || undefined;
+    return Object.assign(new ConnectionLost(lost.code, text), { status, retryAfterMs });
   } catch {
     // A gateway allows all origins to read this response (CORS). An opaque response therefore comes from another server.
     const text = await probe("no-cors").then(

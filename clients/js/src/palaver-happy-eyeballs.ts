@@ -45,16 +45,17 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass, room?: stri
       cancelTimeout();
       signal.removeEventListener("abort", abort);
       socket.onopen = socket.onclose = null;
+      socket.onerror = () => {}; // the `ws` package ends the process if an error has no listener
     };
-    const fail = (code: number, text: string) => {
+    const fail = (code: number, text: string, detail = {}) => {
       settle();
       socket.close();
-      reject(new ConnectionLost(code, text));
+      reject(Object.assign(new ConnectionLost(code, text), detail));
     };
     const abort = () => fail(1006, "given up");
-    const cancelTimeout = deadline(CONNECT_MS, () => fail(1006, "the server does not answer"));
+    const cancelTimeout = deadline(CONNECT_MS, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
     signal.addEventListener("abort", abort);
-    socket.onerror = () => {}; // `close` follows; the `ws` package ends the process if an error has no listener
+    socket.onerror = () => fail(1006, ""); // Node 20 sends no `close` after a refused handshake
     socket.onopen = () => (settle(), resolve({ url, socket }));
     socket.onclose = ({ code, reason }) => fail(code, reason);
   });

@@ -80,11 +80,11 @@ export class Route {
   }
 
   /**
-   * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless
-   * `alone` says that only this node refuses. Return whether another address is left to try.
+   * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too.
+   * Return whether another address is left to try.
    */
-  refused(alone = false): boolean {
-    const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
+  refused(): boolean {
+    const excluded = this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
     const others = this.#candidates.filter((url) => !excluded.includes(url));
     if (!this.#candidates.includes(this.current) || !others.length) return false;
     this.#candidates = others;

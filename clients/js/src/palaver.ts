@@ -65,7 +65,14 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
 /** Value of `WebSocket.OPEN`. */
 const OPEN = 1;
 const REQUEST_MS = 15_000;
+/** Requests that set up media, and their timeout in ms. A call rebuilds all connections if one fails, which adds work for a busy node. */
+const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeConsumer"];
+const MEDIA_SETUP_MS = 60_000;
+/** Delay before an offer is repeated that the media node has not answered in time, in ms. */
+const OFFER_RETRY_MS = 1000;
 const PEER_REQUEST_MS = 10_000;
+/** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
+const UNAUTHENTICATED = [4501, 4505];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
 /** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
@@ -185,8 +192,8 @@ export class Palaver extends Emitter<ClientEvents> {
    * delay, the client retries within `timeoutMs`.
    */
   call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
-  async call(method: string, params: any = {}, { timeoutMs = REQUEST_MS }: CallOptions = {}): Promise<any> {
-    const expiresAt = Date.now() + timeoutMs;
+  async call(method: string, params: any = {}, { timeoutMs }: CallOptions = {}): Promise<any> {
+    const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
         const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -201,7 +208,8 @@ export class Palaver extends Emitter<ClientEvents> {
           return result;
         });
       } catch (error) {
-        const waitMs = error instanceof RequestRefused ? error.waitMs : null;
+        if (!(error instanceof RequestRefused)) throw error;
+        const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
         if (waitMs === null || Date.now() + waitMs > expiresAt) throw error;
         await this.#sleep(waitMs);
       }
@@ -307,24 +315,25 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
   async #joinFirstTime({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
     let expiresAt = Date.now() + REQUEST_MS;
-    for (let redirects = 0; ; ) {
+    for (let redirects = 0, wasRefused = false; ; ) {
       try {
         await this.#connect(room);
         this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
         await this.#joinOrResume();
         return;
       } catch (error: any) {
-        // Only `unavailable` is retried quickly. A full room gives no delay, and a banned client must report the ban at once.
-        const quickRetryMs = error instanceof RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
+        // Only these reasons are retried quickly. A full room gives no delay, and a banned client must report the ban at once.
+        let quickRetryMs = ["unavailable", "rate_limited"].includes(error.reason) ? error.waitMs ?? null : null;
+        if (wasRefused && UNAUTHENTICATED.includes(error.code)) quickRetryMs = 0;
+        wasRefused = error instanceof RequestRefused;
         const waitMs = shouldWait ? joinRetryMs(error) : null;
         if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
-          this.#dropSocket(1000);
           await this.#sleep(quickRetryMs);
         } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
           redirects++;
           this.#route.next();
         } else if (waitMs !== null) {
-          if (!error.reason.startsWith("room_")) this.#dropSocket(1000); // another node may answer
+          if (error.retry !== "same" && error.reason !== "room_locked") this.#dropSocket(1000); // another node may answer
           this.#setState("waiting", { error });
           await this.#sleep(waitMs);
           [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
@@ -337,7 +346,8 @@ export class Palaver extends Emitter<ClientEvents> {
   async #connect(room = this.#joinParams?.room ?? this.#credentials.room): Promise<void> {
     if (this.#socket) return;
     await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room)).catch(async (lost: ConnectionLost) => {
-      throw this.state !== "closed" && lost.code === 1006 ? await diagnoseHandshake(lost, this.url) : lost;
+      // After a slow handshake, the diagnosis would only be further work for a busy node.
+      throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
     });
   }
 
@@ -355,7 +365,7 @@ export class Palaver extends Emitter<ClientEvents> {
       } catch (error) {
         if (!(error instanceof RequestRefused) || error.retry !== "never") throw error;
         // Another node may not know the ticket, which does not make it invalid at the node that issued it.
-        if (this.url === this.#ticketIssuer) this.#ticket = null; // already used, or expired
+        if (this.url === this.#ticketIssuer && error.reason === "not_found") this.#ticket = null; // already used, or expired
       }
     }
     return join(params);
@@ -382,8 +392,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#heartbeat.stop();
     socket.close(code >= 4000 ? code : 1000);
     const error = new ConnectionLost(code, text);
-    // A node refuses a token with an error reply. A close with 4501 without such a reply means that the authentication timed out.
-    if (code === 4501 && this.state !== "joined") Object.assign(error, { reason: "timeout", final: false });
+    if (UNAUTHENTICATED.includes(code) && this.state !== "joined") Object.assign(error, { reason: "timeout", final: false });
     this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
     if (this.state === "open" || (this.state === "joined" && error.final)) this.#end(error);
     else if (this.state === "joined") void this.#reconnect(error); // in any other state, the pending join handles the error
@@ -402,8 +411,8 @@ export class Palaver extends Emitter<ClientEvents> {
         cause = error;
         this.#route.sent(error);
         if ((this.state as State) === "closed") return;
-        const isFull = error.reason === "limit"; // a limit of this node, not of the others
-        if (error.final || (error.retry === "never" && !this.#route.refused(isFull))) return this.#end(error);
+        const isFull = error.reason === "limit"; // another node may have space, or this one later
+        if (error.final || (error.retry === "never" && !isFull && !this.#route.refused())) return this.#end(error);
         this.#dropSocket(1000);
       }
     }

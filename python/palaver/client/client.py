@@ -31,7 +31,8 @@ class Client:
 
     `token` may be an async function, which is called for a fresh token before each attempt to connect. `addresses` are the local
     addresses for media (see `palaver.rtc.peer_connection`). With `reconnect=False`, a lost socket ends the session. `timeout`
-    applies to every request, in seconds. `traceparent` returns the W3C trace context of a request.
+    applies to every request, in seconds, and fourfold to those that set up media. `traceparent` returns the W3C trace context of
+    a request.
 
     With `decode=False`, the tracks of subscriptions return encoded `av.Packet`s whose `opaque` is the codec's name.
     """
@@ -90,7 +91,8 @@ class Client:
 
     @property
     def state(self) -> State:
-        return self._session.state
+        session = self._session
+        return "waiting" if session.is_waiting and session.state in ("new", "open") else session.state
 
     @property
     def rtt_seconds(self) -> float | None:
@@ -111,11 +113,13 @@ class Client:
         subscribe: Literal["auto", "none"] | None = None,
         on_duplicate: Literal["replace", "reject"] | None = None,
         call: Literal["node", "p2p"] | None = None,
+        wait: bool = False,
     ) -> Room:
         """Join a room and return its state, which is then kept up to date.
 
         Raise RequestRefused or ConnectionLost. `call` is the kind of call if this client creates the room. `Room.call`
-        is the actual kind.
+        is the actual kind. With `wait`, repeat the join in the state `waiting` while a moderator has to admit the client,
+        the room is not open yet, or the node is busy or does not answer.
         """
         if self.state not in ("new", "open"):
             raise ClientError(f"this client is {self.state}; a client can only join once")
@@ -127,7 +131,10 @@ class Client:
             "onDuplicate": on_duplicate,
             "call": call,
         }
-        await self._session.enter()
+        try:
+            await self._session.enter(wait=wait)
+        finally:
+            self._session.is_waiting = False
         return self.room
 
     async def leave(self, *, keeps_seat: bool = False) -> None:

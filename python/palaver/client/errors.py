@@ -39,6 +39,11 @@ class ConnectionLost(ClientError):
     `reconnect` is false for codes 4500–4999 and protocol errors (protocol § 2).
     """
 
+    status: int | None = None
+    """HTTP status of a server that refused the WebSocket handshake."""
+    retry_after: float = 0.0
+    """Delay that the header `Retry-After` of that refusal asks for, in seconds."""
+
     def __init__(self, code: int, reason: str = "") -> None:
         self.code = code
         self.reason = reason or _describe_code(code)

@@ -80,13 +80,13 @@ class NodeSelector:
         self.current = self.untried.pop(0)
         return self.current
 
-    def refused(self, alone: bool = False) -> bool:
+    def refused(self) -> bool:
         """Exclude the current URL after a permanent refusal, and return whether another URL is left to try.
 
-        The other nodes of the same cluster are excluded, too, unless `alone` says that only this node refuses.
+        The other nodes of the same cluster are excluded, too.
         """
         excluded = {self.current}
-        if not alone and self.current in self._cluster:
+        if self.current in self._cluster:
             excluded.update(self._cluster)
         others = [url for url in self._candidates if url not in excluded]
         if self.current not in self._candidates or not others:

@@ -8,10 +8,11 @@ from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from palaver.client.errors import ClientError, RequestRefused
+from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout
 from palaver.client.events import Event
 from palaver.client.node_selector import NodeSelector
 from palaver.client.websocket import SessionSocket
+from palaver.protocol.close_codes import CloseCode
 
 FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
@@ -22,8 +23,42 @@ backoff (full jitter), which spreads the clients of a restarted node.
 """
 STAGGER_SECONDS = 0.3
 """Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
+KNOCK_SECONDS = 0.9
+"""Interval at which a guest asks to be admitted to a locked room, in seconds."""
+RETRY_SECONDS = 3.0
+RETRY_LIMIT_SECONDS = 10.0
+"""Maximum delay that a node's `afterMs` can impose on a waiting join, in seconds."""
+RETRY_AFTER_LIMIT_SECONDS = 60.0
+"""Maximum delay that the header `Retry-After` can impose, in seconds."""
+TRANSIENT_STATUSES = frozenset({408, 426, 429})
+"""HTTP statuses below 500 after which a handshake may succeed."""
+REPORTED_AT_ONCE = frozenset({"banned", "room_full"})
+"""Refusals that end even a waiting join, although they may not last: the user has to learn of them at once."""
+UNAUTHENTICATED = frozenset({CloseCode.BAD_TOKEN, CloseCode.TOO_MANY_ERRORS})
+"""Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error
+reply."""
 
 T = TypeVar("T")
+
+
+def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
+    """Return the delay before a client with `wait=True` repeats a failed join, in seconds, or None if the error is permanent."""
+    requested = 0.0
+    if isinstance(error, RequestRefused):
+        if error.reason == "room_locked":
+            return KNOCK_SECONDS if error.data.get("mode") == "knock" else None
+        if error.retry == "never" or error.reason in REPORTED_AT_ONCE:
+            return None
+        requested = float(error.data.get("afterMs") or 0) / 1000
+    elif isinstance(error, ConnectionLost):
+        is_refused = error.status is not None and error.status < 500 and error.status not in TRANSIENT_STATUSES
+        if is_refused or not (error.reconnect or error.code in UNAUTHENTICATED):
+            return None
+        if error.retry_after > 0:
+            return min(error.retry_after, RETRY_AFTER_LIMIT_SECONDS) + rng.uniform(0, RETRY_SECONDS / 2)
+    elif not isinstance(error, RequestTimeout):
+        return None
+    return min(max(requested, rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
 
 
 @dataclass

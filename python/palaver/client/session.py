@@ -12,6 +12,7 @@ import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -22,7 +23,7 @@ from palaver.client.events import Event, EventStream
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
 from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
-from palaver.client.reconnector import Reconnector
+from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_seconds
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CloseCode
@@ -30,13 +31,18 @@ from palaver.protocol.close_codes import CloseCode
 if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
 
-State = Literal["new", "open", "joined", "reconnecting", "closed"]
+State = Literal["new", "open", "waiting", "joined", "reconnecting", "closed"]
 Tls = ssl.SSLContext | Callable[[str], Sequence[ssl.SSLContext]]
 """TLS context for all nodes, or a function that returns one or more contexts for a node's URL. The client tries the contexts in
 order, until one accepts the node's certificate."""
 
 MAX_REDIRECTS = 4
 """Maximum number of redirects that the first join follows. More indicate a loop."""
+MEDIA_SETUP_METHODS = frozenset({"sdpOffer", "createProducer", "createConsumer", "resumeConsumer"})
+MEDIA_SETUP_TIMEOUT_FACTOR = 4
+"""Factor for the timeout of requests that set up media. Starting again after a failure adds work for a busy node."""
+OFFER_RETRY_SECONDS = 1.0
+"""Delay before an offer is repeated that the media node has not answered in time, in seconds."""
 PROBE_AFTER_SECONDS = 2.5
 """Idle time after which the client sends an extra heartbeat, in seconds. TCP alone does not detect a stalled node, whose kernel
 still acknowledges packets.
@@ -72,6 +78,8 @@ class Session:
     ) -> None:
         self._nodes = NodeSelector(url)
         self.state: State = "new"
+        self.is_waiting = False
+        """Whether the first join has failed, and is being repeated."""
         self.room: Room | None = None
         self.events = EventStream()
         self.listeners: dict[str, dict[object, Callable[[Event], None]]] = {}
@@ -95,6 +103,7 @@ class Session:
         """Sequence number of the last event that the client has received."""
         self._last_message_at = 0.0
         self._end_error: ClientError | None = None
+        self._ended = asyncio.Event()
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
     @property
@@ -140,23 +149,38 @@ class Session:
         if self.state == "new":
             self.state = "open"
 
-    async def enter(self) -> None:
-        """Join for the first time. Follow redirects to other nodes, and wait for a node that is not ready yet."""
-        now, redirects = asyncio.get_running_loop().time, 0
-        deadline = now() + self._timeout
+    async def enter(self, *, wait: bool = False) -> None:
+        """Join for the first time. Follow redirects, wait for an unavailable node, and with `wait` outlast transient errors."""
+        now = asyncio.get_running_loop().time
+        deadline, redirects, was_refused = now() + self._timeout, 0, False
         while True:
             try:
                 await self.attempt()
                 return
-            except ConnectionLost as error:
-                if redirects == MAX_REDIRECTS or not self._nodes.sent(error):
+            except ClientError as error:
+                quick_delay = _quick_retry_seconds(error, was_refused=was_refused)
+                delay = join_retry_seconds(error, self._rng) if wait else None
+                was_refused = isinstance(error, RequestRefused)
+                if quick_delay is not None and now() + quick_delay < deadline:
+                    await self._sleep(quick_delay)
+                elif isinstance(error, ConnectionLost) and redirects < MAX_REDIRECTS and self._nodes.sent(error):
+                    redirects += 1
+                    self._nodes.next()
+                elif delay is not None:
+                    if not (
+                        isinstance(error, RequestRefused) and (error.retry == "same" or error.reason == "room_locked")
+                    ):
+                        self._abandon_socket(CloseCode.NORMAL, "")  # another node may answer
+                    self.is_waiting = True
+                    await self._sleep(delay)
+                    deadline, redirects = now() + self._timeout, 0
+                else:
                     raise
-                redirects += 1
-                self._nodes.next()
-            except RequestRefused as error:
-                if error.reason != "unavailable" or error.wait is None or now() + error.wait > deadline:
-                    raise
-                await asyncio.sleep(error.wait)
+
+    async def _sleep(self, seconds: float) -> None:
+        """Wait for `seconds`, or until the session ends."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._ended.wait(), seconds)
 
     async def attempt(self) -> None:
         """Make one attempt to connect and join, resuming the previous session if possible."""
@@ -172,7 +196,7 @@ class Session:
             except RequestRefused as error:
                 if error.retry != "never":
                     raise
-                if self.url == self._ticket_url:  # another node may not know the ticket
+                if self.url == self._ticket_url and error.reason == "not_found":  # another node may not know the ticket
                     self._ticket = None  # the ticket was used already, or has expired
         await self.call_now("join", params, self._on_joined)
 
@@ -186,7 +210,8 @@ class Session:
         its timeout.
         """
         now = asyncio.get_running_loop().time
-        deadline = now() + (seconds or self._timeout)
+        factor = MEDIA_SETUP_TIMEOUT_FACTOR if method in MEDIA_SETUP_METHODS else 1
+        deadline = now() + (seconds or factor * self._timeout)
         while True:
             if self.state in ("new", "closed"):
                 code, cause = int(CloseCode.NORMAL), "the client is not connected"
@@ -200,9 +225,11 @@ class Session:
             try:
                 return await self._requests.wait(request, deadline - now())
             except RequestRefused as error:
-                if error.wait is None or error.wait > deadline - now():
+                is_late_offer = method == "sdpOffer" and error.reason == "timeout"
+                delay = OFFER_RETRY_SECONDS if error.wait is None and is_late_offer else error.wait
+                if delay is None or delay > deadline - now():
                     raise
-                await asyncio.sleep(error.wait)
+                await self._sleep(delay)
 
     def _apply_result(self, request: PendingRequest, result: dict[str, Any]) -> None:
         """Apply the parts of a result that no event reports: own producers, and new credentials."""
@@ -236,6 +263,7 @@ class Session:
         if self.state == "closed":
             return
         self.state, self._end_error = "closed", error
+        self._ended.set()
         for task in self._tasks.values():
             if task is not asyncio.current_task():
                 task.cancel()
@@ -440,12 +468,11 @@ class Session:
                 await self.attempt()
                 return
             except ConnectionLost as error:
-                # A node reports a bad token in a reply. If it closes before the join instead, it had no time to check the token.
-                cause, is_final = error, not error.reconnect and error.code != CloseCode.BAD_TOKEN
+                cause, is_final = error, not error.reconnect and error.code not in UNAUTHENTICATED
                 self._nodes.sent(error)
             except RequestRefused as error:
-                is_full = error.reason == "limit"  # another node may have space
-                cause, is_final = error, error.retry == "never" and not self._nodes.refused(alone=is_full)
+                is_full = error.reason == "limit"  # another node may have space, or this one later
+                cause, is_final = error, error.retry == "never" and not is_full and not self._nodes.refused()
             except RequestTimeout as error:
                 cause, is_final = error, False
             except Exception as error:  # The caller's token function may raise anything.
@@ -458,6 +485,16 @@ class Session:
             connection, self._socket = self._socket, None
             if connection is not None:
                 connection.socket.close()
+
+
+def _quick_retry_seconds(error: ClientError, *, was_refused: bool) -> float | None:
+    """Return the delay after which any client repeats its first join, or None. `was_refused`: the previous attempt was refused.
+
+    A full room gives no delay, and a banned client must report the ban at once.
+    """
+    if isinstance(error, RequestRefused):
+        return error.wait if error.reason in ("unavailable", "rate_limited") else None
+    return 0.0 if was_refused and isinstance(error, ConnectionLost) and error.code in UNAUTHENTICATED else None
 
 
 class UnreliableChannel:

@@ -12,8 +12,10 @@ import logging
 import os
 import socket
 import ssl
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from typing import Final, Protocol
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
@@ -57,6 +59,14 @@ def _explain_refusal(url: str, response: WSUpgradeResponse | None) -> str:
     server, target = response.headers.get("Server", "the server"), response.headers.get("Location")
     cause = f"it redirects to {target}" if target else _CAUSES.get(response.status, "it is no gateway")
     return f"{url} opens no WebSocket: {server} answers with HTTP {response.status.value} ({cause})"
+
+
+def _parse_retry_after(value: str) -> float:
+    """Return the delay in a `Retry-After` header, which has seconds or a date (RFC 9110 § 10.2.3). Return 0 for other text."""
+    try:
+        return float(value) if value.isdigit() else parsedate_to_datetime(value).timestamp() - time.time()
+    except ValueError:
+        return 0.0
 
 
 def _explain_error(error: Exception) -> str:
@@ -125,7 +135,11 @@ class WebSocket(WSListener):
                     extra_headers={"Sec-WebSocket-Protocol": SUBPROTOCOL, **(headers or {})},
                 )
         except WSHandshakeError as error:
-            raise ConnectionLost(1006, _explain_refusal(url, error.response)) from error
+            refusal = ConnectionLost(1006, _explain_refusal(url, error.response))
+            if error.response is not None:
+                refusal.status = error.response.status.value
+                refusal.retry_after = _parse_retry_after(error.response.headers.get("Retry-After", ""))
+            raise refusal from error
         except (OSError, WSError, TimeoutError, ValueError, ProxyError) as error:
             websocket.close()
             raise ConnectionLost(1006, f"cannot connect to {url}: {_explain_error(error)}{through(proxy)}") from error

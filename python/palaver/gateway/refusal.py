@@ -38,6 +38,7 @@ class HttpRefusal(NamedTuple):
         lines += [
             # A page can read the reason with fetch(), which a failed WebSocket does not reveal.
             "Access-Control-Allow-Origin: *",
+            "Access-Control-Expose-Headers: Retry-After",
             "Connection: close",
             "Content-Type: text/plain; charset=utf-8",
             f"Content-Length: {len(body)}",

@@ -102,6 +102,8 @@ class ScriptedNode:
         self.epoch = 1
         self.url = ""
         self.join_reply: Params = {}
+        self.handshake_refusals: list[tuple[int, dict[str, str]]] = []
+        """HTTP status and headers with which the next handshakes are refused."""
         self.stop: Callable[[], None]
         """Lets nobody connect any more."""
         self.answers: dict[str, Callable[[Params], Answer]] = {
@@ -154,6 +156,9 @@ async def scripted_node() -> AsyncIterator[ScriptedNode]:
     def accept(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener | None:
         if request.path.partition(b"?")[0] != b"/v1":
             return None
+        if scripted.handshake_refusals:
+            status, headers = scripted.handshake_refusals.pop(0)
+            return WSUpgradeResponseWithListener(WSUpgradeResponse.create_error_response(status, b"", headers), None)
         response = WSUpgradeResponse.create_101_response({"Sec-WebSocket-Protocol": SUBPROTOCOL})
         return WSUpgradeResponseWithListener(response, Socket(scripted))
 

@@ -92,13 +92,11 @@ def test_reconnecting_client_tries_other_cluster_nodes_after_its_current_node() 
     assert tries(route, 3) == [C, HOME, B]
 
 
-def test_client_takes_a_refusal_as_final_for_the_cluster_unless_the_node_is_only_full() -> None:
+def test_client_takes_a_refusal_as_final_for_the_cluster() -> None:
     route = NodeSelector(HOME)
     route.set_cluster_urls([B, C])
     route.lost(ConnectionLost(1006))
     route.next()
-    assert route.refused(alone=True)
-    assert route.next() == B
     assert not route.refused()
 
 

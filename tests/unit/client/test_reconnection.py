@@ -3,7 +3,8 @@
 A case has the requests that its nodes get, in order: joins, unless `asked` says otherwise. Each has what the node `sees` (a part
 of the params; null: left out), then the `answer` (what differs from an ordinary reply), a refusal, a close or silence, and what
 the node does `then`. `tells` is what the client tells after its first join; where it asks for an echo, the answer to that first.
-An entry with `codes` is a case for each close code.
+`socket` is the number of the node's connection on which a request must arrive. An entry with `codes` is a case for each close
+code or reason. With `wait`, the client joins with that option.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ RUNNER = Path(__file__).parents[2] / "harness/js_client.mjs"
 OWN = ("changed", "snapshot")
 """Events of the TypeScript client that have no counterpart."""
 Told = tuple[str, Params]
-Driver = Callable[[str, bool], AsyncIterator[Told]]
+Driver = Callable[[str, bool, bool], AsyncIterator[Told]]
 """Joins at a URL, asks for an echo if it is to, and tells: the answer first, then all that happens."""
 
 
@@ -43,10 +44,10 @@ def each_case() -> Iterator[dict[str, Any]]:
 CASES = [*each_case()]
 
 
-async def python_client(url: str, asks: bool) -> AsyncIterator[Told]:
+async def python_client(url: str, asks: bool, wait: bool) -> AsyncIterator[Told]:
     client = Client(url, "token", chance=NoWait())
     try:
-        await client.join("r")
+        await client.join("r", wait=wait)
         if asks:
             yield await answer(client)
         async for event in client.events():
@@ -82,8 +83,8 @@ async def typescript_clients() -> AsyncIterator[Driver]:
         name, params = json.loads(await stdout.readline())
         return name, params
 
-    async def client(url: str, asks: bool) -> AsyncIterator[Told]:
-        stdin.write(json.dumps({"url": url, "asks": asks}).encode() + b"\n")
+    async def client(url: str, asks: bool, wait: bool) -> AsyncIterator[Told]:
+        stdin.write(json.dumps({"url": url, "asks": asks, "wait": wait}).encode() + b"\n")
         names = set()
         try:
             while True:
@@ -121,6 +122,8 @@ class Part:
         self.wrong += [
             f"{name} is {params.get(name)}" for name, value in part.get("sees", {}).items() if params.get(name) != value
         ]
+        if part.get("socket", number := len(self.node.sockets) - 1) != number:
+            self.wrong.append(f"{method} has arrived on socket {number}")
         for step in part.get("then", ()):
             asyncio.get_running_loop().call_soon(self.do, step)  # after the reply
         if "refuse" in part:
@@ -154,8 +157,9 @@ async def play(case: dict[str, Any], client: Driver) -> None:
             node.join_reply = {"producers": []}
         case = json.loads(text)
         parts = [Part(node, case.get(name, [])) for name, node in nodes.items()]
+        events = client(nodes["home"].url, "echo" in text, case.get("wait", False))
         try:
-            async with asyncio.timeout(TIMEOUT_SECONDS), aclosing(client(nodes["home"].url, "echo" in text)) as told:
+            async with asyncio.timeout(TIMEOUT_SECONDS), aclosing(events) as told:
                 for name, params in case["tells"]:
                     seen, detail = await anext(told)
                     assert (seen, {key: detail.get(key) for key in params}) == (name, params)
@@ -169,6 +173,7 @@ async def test_python_client_passes_the_shared_reconnection_scenarios(
     case: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(race, "STAGGER_SECONDS", 10.0)  # as in js_client.mjs
+    monkeypatch.setattr(race, "RETRY_SECONDS", 0.01)
     await play(case, python_client)
 
 

@@ -14,7 +14,7 @@ from harness.unreachable_addresses import refusing_address, silent_address
 from harness.waiting import wait_until
 from palaver.client import ConnectionLost, Event, RequestRefused, race
 from palaver.client.node_selector import NodeSelector
-from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success
+from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success, join_retry_seconds
 from palaver.client.websocket import SessionSocket
 
 from .conftest import NoWait, Refusal, ScriptedNode, scripted_node
@@ -159,3 +159,40 @@ async def test_client_reconnect_backoff_stays_within_its_limit_after_a_long_outa
     await asyncio.wait([opening, attempt], return_when=asyncio.FIRST_COMPLETED)
     assert opening.cancel(), opening.exception()
     assert 1 < (await attempt)["waitSeconds"] <= BACKOFF_LIMIT_SECONDS
+
+
+async def test_waiting_join_outlasts_transient_http_statuses(
+    node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(race, "RETRY_SECONDS", 0.002)
+    node.handshake_refusals = [(status, {}) for status in (408, 426, 429, 500, 503)]
+    client = node.client()
+    await client.join("r", wait=True)
+    assert (client.state, node.handshake_refusals) == ("joined", [])
+    await client.leave()
+
+
+@pytest.mark.parametrize("status", [403, 404])
+async def test_waiting_join_reports_a_final_http_status(node: ScriptedNode, status: int) -> None:
+    node.handshake_refusals = [(status, {})]
+    with pytest.raises(ConnectionLost, match=f"HTTP {status}"):
+        await node.client().join("r", wait=True)
+
+
+@pytest.mark.parametrize(("header", "seconds"), [("20", 20), ("Fri, 31 Dec 2100 23:59:59 GMT", 60), ("soon", 1.5)])
+async def test_waiting_join_honours_retry_after(node: ScriptedNode, header: str, seconds: float) -> None:
+    node.handshake_refusals = [(503, {"Retry-After": header})]
+    with pytest.raises(ConnectionLost) as caught:
+        await node.client()
+    assert join_retry_seconds(caught.value, NoWait()) == seconds
+
+
+async def test_offer_is_repeated_after_a_timeout_of_the_media_node(
+    node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("palaver.client.session.OFFER_RETRY_SECONDS", 0.001)
+    answers = iter([Refusal("timeout", "same"), {"sdp": "answer"}])
+    node.answers["sdpOffer"] = lambda params: next(answers)
+    async with node.client() as client:
+        await client.join("r")
+        assert await client.call("sdpOffer") == {"sdp": "answer"}

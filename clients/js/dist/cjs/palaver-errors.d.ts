@@ -45,6 +45,10 @@ export declare class ConnectionLost extends PalaverError {
     readonly final: boolean;
     /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
     status: number | undefined;
+    /** Delay that the header `Retry-After` of that refusal asks for, in ms. */
+    retryAfterMs: number | undefined;
+    /** Whether the handshake has timed out. */
+    isSlow: boolean;
     constructor(code: number, text?: string);
 }
 /** Find out why a WebSocket did not open, which browsers hide, by a plain HTTP request to `url`. Return an error with the cause. */

@@ -47,6 +47,8 @@ class ConnectionLost extends PalaverError {
     code;
     final;
     status;
+    retryAfterMs;
+    isSlow = false;
     constructor(code, text = "") {
         super(text || `the connection closed (${code})`, CLOSE_REASONS[code] ?? (code === 1000 ? "closed" : "unreachable"));
         this.code = code;
@@ -73,7 +75,9 @@ async function diagnoseHandshake(lost, url) {
         const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
         const server = headers.get("server") ?? "the server";
         const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
-        return Object.assign(new ConnectionLost(lost.code, text), { status });
+        const after = headers.get("retry-after") ?? "";
+        const retryAfterMs = Number(after) * 1000 || Date.parse(after) - Date.now() || undefined;
+        return Object.assign(new ConnectionLost(lost.code, text), { status, retryAfterMs });
     }
     catch {
         const text = await probe("no-cors").then(() => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`, ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`);

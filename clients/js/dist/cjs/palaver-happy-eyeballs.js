@@ -22,16 +22,17 @@ function open(url, signal, Socket, room) {
             cancelTimeout();
             signal.removeEventListener("abort", abort);
             socket.onopen = socket.onclose = null;
+            socket.onerror = () => { };
         };
-        const fail = (code, text) => {
+        const fail = (code, text, detail = {}) => {
             settle();
             socket.close();
-            reject(new palaver_errors_js_1.ConnectionLost(code, text));
+            reject(Object.assign(new palaver_errors_js_1.ConnectionLost(code, text), detail));
         };
         const abort = () => fail(1006, "given up");
-        const cancelTimeout = (0, palaver_deadline_js_1.deadline)(CONNECT_MS, () => fail(1006, "the server does not answer"));
+        const cancelTimeout = (0, palaver_deadline_js_1.deadline)(CONNECT_MS, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
         signal.addEventListener("abort", abort);
-        socket.onerror = () => { };
+        socket.onerror = () => fail(1006, "");
         socket.onopen = () => (settle(), resolve({ url, socket }));
         socket.onclose = ({ code, reason }) => fail(code, reason);
     });

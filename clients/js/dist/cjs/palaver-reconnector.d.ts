@@ -1,9 +1,9 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
-import { type ConnectionLost } from "./palaver-errors.js";
+import { ConnectionLost } from "./palaver-errors.js";
 import { type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { Route } from "./palaver-route.js";
-/** Return the delay before a failed join is repeated, in ms, or null if the error is permanent. */
-export declare function joinRetryMs({ reason, status, data }: any): number | null;
+/** Return the delay before a client with `wait: true` repeats a failed join, in ms, or null if the error is permanent. */
+export declare function joinRetryMs(error: any): number | null;
 /** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
 export interface ReconnectAttempt {
     attempt: number;

@@ -10,13 +10,24 @@ const BACKOFF_LIMIT_MS = 10_000;
 const KNOCK_MS = 900;
 const RETRY_MS = 3000;
 const RETRY_LIMIT_MS = 10_000;
-const TRANSIENT = ["timeout", "unreachable", "unavailable", "node_draining", "shutdown", "room_not_open"];
-function joinRetryMs({ reason, status, data }) {
+const RETRY_AFTER_LIMIT_MS = 60_000;
+const TRANSIENT_STATUSES = [408, 426, 429];
+const REPORTED_AT_ONCE = ["banned", "room_full"];
+function joinRetryMs(error) {
+    const { reason, status = 500, data, retryAfterMs = 0 } = error;
     if (reason === "room_locked")
-        return data?.mode === "knock" ? KNOCK_MS : null;
-    if (!TRANSIENT.includes(reason) || status)
+        return data.mode === "knock" ? KNOCK_MS : null;
+    let isTransient = reason === "timeout";
+    if (error instanceof palaver_errors_js_1.RequestRefused)
+        isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);
+    if (error instanceof palaver_errors_js_1.ConnectionLost)
+        isTransient = !error.final && (status >= 500 || TRANSIENT_STATUSES.includes(status));
+    if (!isTransient)
         return null;
-    return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS * (1 - Math.random() / 2)), RETRY_LIMIT_MS);
+    const jitterMs = (Math.random() * RETRY_MS) / 2;
+    if (retryAfterMs > 0)
+        return Math.min(retryAfterMs, RETRY_AFTER_LIMIT_MS) + jitterMs;
+    return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS - jitterMs), RETRY_LIMIT_MS);
 }
 class Reconnector {
     route;

@@ -37,9 +37,9 @@ export declare class Route {
     sent(error: CloseCause): boolean;
     next(): string;
     /**
-     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless
-     * `alone` says that only this node refuses. Return whether another address is left to try.
+     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too.
+     * Return whether another address is left to try.
      */
-    refused(alone?: boolean): boolean;
+    refused(): boolean;
 }
 export {};

@@ -45,8 +45,8 @@ class Route {
         this.current = this.untried.shift() ?? this.home;
         return this.current;
     }
-    refused(alone = false) {
-        const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
+    refused() {
+        const excluded = this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
         const others = this.#candidates.filter((url) => !excluded.includes(url));
         if (!this.#candidates.includes(this.current) || !others.length)
             return false;

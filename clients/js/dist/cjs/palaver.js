@@ -19,7 +19,11 @@ const palaver_route_js_1 = require("./palaver-route.js");
 const palaver_unreliable_channel_js_1 = require("./palaver-unreliable-channel.js");
 const OPEN = 1;
 const REQUEST_MS = 15_000;
+const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeConsumer"];
+const MEDIA_SETUP_MS = 60_000;
+const OFFER_RETRY_MS = 1000;
 const PEER_REQUEST_MS = 10_000;
+const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
 const WAITING_TOKEN_MS = 20_000;
 class Palaver extends palaver_emitter_js_1.Emitter {
@@ -95,8 +99,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     setToken(token) {
         void this.#credentials.replace(this, token);
     }
-    async call(method, params = {}, { timeoutMs = REQUEST_MS } = {}) {
-        const expiresAt = Date.now() + timeoutMs;
+    async call(method, params = {}, { timeoutMs } = {}) {
+        const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -114,7 +118,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 });
             }
             catch (error) {
-                const waitMs = error instanceof palaver_errors_js_1.RequestRefused ? error.waitMs : null;
+                if (!(error instanceof palaver_errors_js_1.RequestRefused))
+                    throw error;
+                const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
                 if (waitMs === null || Date.now() + waitMs > expiresAt)
                     throw error;
                 await this.#sleep(waitMs);
@@ -191,7 +197,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #joinFirstTime({ room, ...request }, shouldWait) {
         let expiresAt = Date.now() + REQUEST_MS;
-        for (let redirects = 0;;) {
+        for (let redirects = 0, wasRefused = false;;) {
             try {
                 await this.#connect(room);
                 this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
@@ -199,10 +205,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 return;
             }
             catch (error) {
-                const quickRetryMs = error instanceof palaver_errors_js_1.RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
+                let quickRetryMs = ["unavailable", "rate_limited"].includes(error.reason) ? error.waitMs ?? null : null;
+                if (wasRefused && UNAUTHENTICATED.includes(error.code))
+                    quickRetryMs = 0;
+                wasRefused = error instanceof palaver_errors_js_1.RequestRefused;
                 const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
                 if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
-                    this.#dropSocket(1000);
                     await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
@@ -210,7 +218,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#route.next();
                 }
                 else if (waitMs !== null) {
-                    if (!error.reason.startsWith("room_"))
+                    if (error.retry !== "same" && error.reason !== "room_locked")
                         this.#dropSocket(1000);
                     this.#setState("waiting", { error });
                     await this.#sleep(waitMs);
@@ -225,7 +233,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#socket)
             return;
         await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, room)).catch(async (lost) => {
-            throw this.state !== "closed" && lost.code === 1006 ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
+            throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
     async #joinOrResume() {
@@ -242,7 +250,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             catch (error) {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused) || error.retry !== "never")
                     throw error;
-                if (this.url === this.#ticketIssuer)
+                if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null;
             }
         }
@@ -268,7 +276,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#heartbeat.stop();
         socket.close(code >= 4000 ? code : 1000);
         const error = new palaver_errors_js_1.ConnectionLost(code, text);
-        if (code === 4501 && this.state !== "joined")
+        if (UNAUTHENTICATED.includes(code) && this.state !== "joined")
             Object.assign(error, { reason: "timeout", final: false });
         this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method));
         if (this.state === "open" || (this.state === "joined" && error.final))
@@ -292,7 +300,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 if (this.state === "closed")
                     return;
                 const isFull = error.reason === "limit";
-                if (error.final || (error.retry === "never" && !this.#route.refused(isFull)))
+                if (error.final || (error.retry === "never" && !isFull && !this.#route.refused()))
                     return this.#end(error);
                 this.#dropSocket(1000);
             }

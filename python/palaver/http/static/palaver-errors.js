@@ -54,6 +54,10 @@ export class ConnectionLost extends PalaverError {
     final;
     /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
     status;
+    /** Delay that the header `Retry-After` of that refusal asks for, in ms. */
+    retryAfterMs;
+    /** Whether the handshake has timed out. */
+    isSlow = false;
     constructor(code, text = "") {
         super(text || `the connection closed (${code})`, CLOSE_REASONS[code] ?? (code === 1000 ? "closed" : "unreachable"));
         this.code = code;
@@ -81,7 +85,9 @@ export async function diagnoseHandshake(lost, url) {
         const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
         const server = headers.get("server") ?? "the server";
         const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
-        return Object.assign(new ConnectionLost(lost.code, text), { status });
+        const after = headers.get("retry-after") ?? ""; // seconds or a date (RFC 9110 § 10.2.3)
+        const retryAfterMs = Number(after) * 1000 || Date.parse(after) - Date.now() || undefined;
+        return Object.assign(new ConnectionLost(lost.code, text), { status, retryAfterMs });
     }
     catch {
         // A gateway allows all origins to read this response (CORS). An opaque response therefore comes from another server.

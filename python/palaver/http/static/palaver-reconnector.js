@@ -1,5 +1,5 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
-import { RequestRefused } from "./palaver-errors.js";
+import { ConnectionLost, RequestRefused } from "./palaver-errors.js";
 import { openFirst } from "./palaver-happy-eyeballs.js";
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
 const INITIAL_JITTER_MS = 100;
@@ -11,15 +11,28 @@ const KNOCK_MS = 900;
 /** Base delay before a join is repeated after a transient error, in ms. The node may ask for more, up to `RETRY_LIMIT_MS`. */
 const RETRY_MS = 3000;
 const RETRY_LIMIT_MS = 10_000;
-/** Reasons of transient errors, after which a client with `wait: true` repeats the join. */
-const TRANSIENT = ["timeout", "unreachable", "unavailable", "node_draining", "shutdown", "room_not_open"];
-/** Return the delay before a failed join is repeated, in ms, or null if the error is permanent. */
-export function joinRetryMs({ reason, status, data }) {
+/** Maximum delay that the header `Retry-After` can impose, in ms. */
+const RETRY_AFTER_LIMIT_MS = 60_000;
+/** HTTP statuses below 500 after which a handshake may succeed. A working gateway answers the request of `diagnoseHandshake` with 426. */
+const TRANSIENT_STATUSES = [408, 426, 429];
+/** Refusals that end even a waiting join, although they may not last: the user has to learn of them at once. */
+const REPORTED_AT_ONCE = ["banned", "room_full"];
+/** Return the delay before a client with `wait: true` repeats a failed join, in ms, or null if the error is permanent. */
+export function joinRetryMs(error) {
+    const { reason, status = 500, data, retryAfterMs = 0 } = error;
     if (reason === "room_locked")
-        return data?.mode === "knock" ? KNOCK_MS : null;
-    if (!TRANSIENT.includes(reason) || status)
-        return null; // an HTTP status means that the server refuses this page
-    return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS * (1 - Math.random() / 2)), RETRY_LIMIT_MS);
+        return data.mode === "knock" ? KNOCK_MS : null;
+    let isTransient = reason === "timeout";
+    if (error instanceof RequestRefused)
+        isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);
+    if (error instanceof ConnectionLost)
+        isTransient = !error.final && (status >= 500 || TRANSIENT_STATUSES.includes(status));
+    if (!isTransient)
+        return null;
+    const jitterMs = (Math.random() * RETRY_MS) / 2;
+    if (retryAfterMs > 0)
+        return Math.min(retryAfterMs, RETRY_AFTER_LIMIT_MS) + jitterMs;
+    return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS - jitterMs), RETRY_LIMIT_MS);
 }
 /**
  * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
