@@ -45,6 +45,7 @@ BENCHMARKS: Final = {
     "bench-livekit": ("benches/livekit_joins.py", "--quick"),
     "bench-media": ("benches/compare_media.py", "--quick", "--alone", *CALLERS),
     "bench-networks": ("benches/real_networks.py", "--quick"),
+    "bench-overload": ("benches/overload.py", "--quick", *CALLERS),
     "bench-people": ("benches/people.py", "--quick"),
     "bench-regions": ("benches/regions.py", "--quick", *CALLERS),
     "bench-rooms": ("benches/compare_rooms.py", "--quick"),

@@ -1,0 +1,116 @@
+/** WebSocket client over TLS (RFC 6455) with the part of the browser's interface that Palaver's client uses, at little CPU time. */
+
+import { connect, createSecureContext } from "node:tls";
+
+const [CONNECTING, OPEN, CLOSED] = [0, 1, 3];
+const [TEXT, CLOSE, PING, PONG] = [1, 8, 9, 10];
+const ABNORMAL_CLOSURE = 1006;
+const NO_STATUS = 1005;
+/** Context that trusts no issuer. The nodes are the benchmark's own, and checking a certificate costs more than the handshake. */
+const secureContext = createSecureContext({ ca: [], ecdhCurve: "X25519" });
+/** Buffer into which all sockets read, so that a read allocates nothing. */
+const readBuffer = Buffer.allocUnsafe(65_536);
+
+export class Socket {
+  readyState = CONNECTING;
+  onopen = null;
+  onmessage = null;
+  onclose = null;
+  onerror = null;
+  #stream;
+  /** Start of a frame or of the HTTP response whose end has not arrived. */
+  #partial = null;
+
+  /** Connect from `localAddress` with a full TLS handshake. */
+  constructor(address, protocols, localAddress) {
+    const { hostname, port, host, pathname, search } = new URL(address);
+    const onread = { buffer: readBuffer, callback: (length) => void this.#receive(readBuffer.subarray(0, length)) };
+    this.#stream = connect({ host: hostname, port: Number(port), localAddress, secureContext, rejectUnauthorized: false, onread });
+    this.#stream.setNoDelay(true);
+    this.#stream.on("error", () => {}); // `close` follows
+    this.#stream.on("close", () => this.#finish(ABNORMAL_CLOSURE));
+    const headers = [
+      `GET ${pathname}${search} HTTP/1.1`,
+      `Host: ${host}`,
+      "Connection: Upgrade",
+      "Upgrade: websocket",
+      "Sec-WebSocket-Version: 13",
+      "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
+      `Sec-WebSocket-Protocol: ${[protocols].flat().join(", ")}`,
+    ];
+    this.#stream.write(`${headers.join("\r\n")}\r\n\r\n`);
+  }
+
+  send(text) {
+    if (this.readyState === OPEN) this.#sendFrame(TEXT, text);
+  }
+
+  close(code = 1000) {
+    if (this.readyState !== OPEN) return this.#finish(ABNORMAL_CLOSURE);
+    this.#sendFrame(CLOSE, Buffer.of(code >> 8, code));
+    this.#finish(code);
+  }
+
+  /** Send a string or a buffer in one frame. The masking key is zero, which leaves the payload as it is. */
+  #sendFrame(opcode, payload) {
+    const length = Buffer.byteLength(payload);
+    const lengthBytes = length < 126 ? 0 : length < 65_536 ? 2 : 8;
+    const start = 2 + lengthBytes + 4;
+    const frame = Buffer.allocUnsafe(start + length).fill(0, 0, start);
+    frame[0] = 0x80 | opcode;
+    frame[1] = 0x80 | (lengthBytes === 0 ? length : lengthBytes === 2 ? 126 : 127);
+    if (lengthBytes === 2) frame.writeUInt16BE(length, 2);
+    if (lengthBytes === 8) frame.writeUInt32BE(length, 6);
+    if (opcode === TEXT) frame.write(payload, start);
+    else payload.copy(frame, start);
+    this.#stream.write(frame);
+  }
+
+  #receive(chunk) {
+    const data = this.#partial ? Buffer.concat([this.#partial, chunk]) : chunk;
+    let offset = 0;
+    while (this.readyState !== CLOSED && offset < data.length) {
+      const end = this.readyState === OPEN ? this.#readFrame(data, offset) : this.#readResponse(data);
+      if (end === null) break;
+      offset = end;
+    }
+    this.#partial = offset < data.length ? Buffer.from(data.subarray(offset)) : null;
+  }
+
+  /** Handle the response to the handshake. Return the offset of its end, or null if the response is incomplete. */
+  #readResponse(data) {
+    const end = data.indexOf("\r\n\r\n");
+    if (end < 0) return null;
+    if (data.toString("latin1", 0, end).startsWith("HTTP/1.1 101")) {
+      this.readyState = OPEN;
+      this.onopen?.({});
+    } else this.#finish(ABNORMAL_CLOSURE);
+    return end + 4;
+  }
+
+  /** Handle the frame at `offset`. Return the offset of its end, or null if the frame is incomplete. Nodes send no fragments. */
+  #readFrame(data, offset) {
+    const shortLength = data[offset + 1];
+    const start = offset + (shortLength === 127 ? 10 : shortLength === 126 ? 4 : 2);
+    if (start > data.length) return null;
+    const end = start + (shortLength === 127 ? data.readUInt32BE(start - 4) : shortLength === 126 ? data.readUInt16BE(start - 2) : shortLength);
+    if (end > data.length) return null;
+    const opcode = data[offset] & 0x0f;
+    if (opcode === TEXT) this.onmessage?.({ data: data.toString("utf8", start, end) });
+    else if (opcode === PING) this.#sendFrame(PONG, data.subarray(start, end));
+    else if (opcode === CLOSE) {
+      const reasonStart = Math.min(start + 2, end);
+      this.#sendFrame(CLOSE, data.subarray(start, reasonStart));
+      this.#finish(end > start ? data.readUInt16BE(start) : NO_STATUS, data.toString("utf8", reasonStart, end));
+    }
+    return end;
+  }
+
+  #finish(code, reason = "") {
+    if (this.readyState === CLOSED) return;
+    if (this.readyState === OPEN) this.#stream.destroySoon();
+    else this.#stream.destroy();
+    this.readyState = CLOSED;
+    setImmediate(() => this.onclose?.({ code, reason }));
+  }
+}

@@ -1,0 +1,165 @@
+"""Benchmark of nodes at and beyond their capacity, with default settings, TLS and the browser client.
+
+    make bench-overload                                           # all runs; prints the tables
+    make bench-overload ARGS="loss:freeze,sfu rush:2"             # two runs
+    make bench-overload ARGS="--write"                            # and puts the rows into docs/internals/benchmarks.md
+    make bench-overload ARGS="--earlier ../old/.venv/bin/python"  # measures the nodes and clients of another release
+
+A run is a case, optionally with a colon and variants that are separated by commas.
+
+| case | what happens | variants |
+|---|---|---|
+| loss | one of three nodes fails at 60 % load | kill, freeze or restart; old-client, nats, workers, sfu |
+| rush | calls arrive at multiples of a node's capacity | 0.5, 1, 2, 4; old-client |
+
+A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js. `--write`
+replaces only the rows that were measured, and leaves out a row if the generator or the machine was the limit.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shutil
+import signal
+import sys
+from collections.abc import Callable, Collection, Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+sys.path.append(str(Path(__file__).parents[1] / "tests"))
+
+import overload_loss
+import overload_rush
+from loaded_node import print_progress
+from overload_lab import Installation, Result, Setup
+from page import BAR_MISSED, BENCHMARKS, ROOT, Check, Section, describe_origin, has_missed_bar, options, terminal_table
+from program import Skipped
+
+from palaver.bench.load_test import raise_file_limit
+from palaver.bench.plot import Axis, PlotSeries, line_plot, zero_axis
+
+CHART: Final = BENCHMARKS.with_name("overload.svg")
+EARLIER_LABEL: Final = "; release "
+"""Text between the label of a row and the version of an earlier release."""
+
+
+class Case(NamedTuple):
+    measure: Callable[[Setup, Sequence[str]], Iterator[Result]]
+    variants: Collection[str]
+    head: Sequence[str]
+
+
+CASES: Final = {
+    "loss": Case(overload_loss.measure, overload_loss.VARIANTS, overload_loss.HEAD),
+    "rush": Case(overload_rush.measure, overload_rush.VARIANTS, overload_rush.HEAD),
+}
+ALL_RUNS: Final = (*(f"loss:{variant}" for variant in overload_loss.VARIANTS), "rush")
+EARLIER_RUNS: Final = ("loss", "rush")
+"""Runs that are the default for an earlier release."""
+
+
+class Run(NamedTuple):
+    case: str
+    variants: Sequence[str]
+
+    def __str__(self) -> str:
+        return f"{self.case}:{','.join(self.variants)}".rstrip(":")
+
+
+def parse_run(text: str) -> Run:
+    case, _, rest = text.partition(":")
+    if case not in CASES:
+        raise argparse.ArgumentTypeError(f"{case!r} is not a case: choose from {', '.join(CASES)}")
+    variants = rest.split(",") if rest else []
+    for variant in variants:
+        if variant not in CASES[case].variants:
+            known = ", ".join(CASES[case].variants) or "none"
+            raise argparse.ArgumentTypeError(f"{variant!r} is not a variant of {case}, which has {known}")
+    return Run(case, variants)
+
+
+def merged_rows(page: str, name: str, head: Sequence[str], measured: Sequence[Result]) -> list[Result]:
+    """Return the rows of a section of the page, replaced or extended by the measured ones. Earlier releases come last."""
+    section = page.partition(f"<!-- {name} -->")[2].partition(f"<!-- /{name} -->")[0]
+    lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in re.findall(r"^\| .*", section, re.MULTILINE)]
+    rows = {}
+    for cells in lines[1:]:
+        by_column = dict(zip(lines[0], cells, strict=True))  # the page omits empty columns
+        rows[cells[0]] = Result([by_column.get(column, "") for column in head], Check())
+    rows |= {row.cells[0]: row for row in measured if row.is_published}
+    return sorted(rows.values(), key=lambda row: EARLIER_LABEL in row.cells[0])
+
+
+def rush_chart(rows: Sequence[Result]) -> str:
+    """Return the chart of served against offered load, with a line for each release."""
+    lines: dict[str, list[tuple[float, float]]] = {"ideal": [(0, 0), (1, 1), (4, 1)]}
+    for row in rows:
+        factor, _, version = row.cells[0].partition(EARLIER_LABEL)
+        if factor in overload_rush.BARS:
+            points = lines.setdefault(f"release {version}" if version else "Palaver", [(0, 0)])
+            points.append((float(factor), float(row.cells[2])))
+    x = Axis(overload_rush.HEAD[0], range(5))
+    y = zero_axis(overload_rush.HEAD[2], [served for points in lines.values() for _, served in points])
+    series = [PlotSeries(name, sorted(points)) for name, points in lines.items()]
+    return line_plot("Calls that a node sets up in a rush", x, y, series)
+
+
+def write(case: str, measured: Sequence[Result]) -> None:
+    name, head = f"overload-{case}", CASES[case].head
+    rows = merged_rows(BENCHMARKS.read_text(), name, head, measured)
+    Section(name, describe_origin("bench-overload"), rows, head=head).write()
+    if case == "rush":
+        CHART.write_text(rush_chart(rows))
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = options(__doc__ or "")
+    parser.add_argument("runs", nargs="*", type=parse_run, metavar="CASE[:VARIANTS]", help="default: all")
+    parser.add_argument("--earlier", metavar="PYTHON", help="measure the installation of this Python instead")
+    parser.add_argument("--people", type=int, help="people at each node in `loss`; default: as many as make 60 %% load")
+    parser.add_argument("--cores", type=float, help="CPU quota of each event loop or media thread, at least 0.05")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of the nodes")
+    parser.add_argument("--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="media clients")
+    chosen = parser.parse_args()
+    if chosen.write and (chosen.quick or chosen.set or chosen.cores):
+        parser.error("the manual describes the defaults, so --write excludes --quick, --set and --cores")
+    if chosen.cores is not None and chosen.cores < 0.05:
+        parser.error("the kernel grants no quota below --cores 0.05")
+    if shutil.which("node") is None:
+        parser.error("the people need Node.js")
+    return chosen
+
+
+def main() -> int:
+    chosen = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # ends the nodes and removes their cgroups
+    raise_file_limit(17_000)
+    installation = Installation.of(chosen.earlier or sys.executable)
+    setup = Setup(installation, chosen.callers.resolve(), chosen.quick, chosen.cores, chosen.people, chosen.set)
+    suffix = EARLIER_LABEL + installation.version if chosen.earlier else ""
+    results: dict[str, list[Result]] = {}
+    skipped = Skipped()
+    for run in chosen.runs or map(parse_run, EARLIER_RUNS if chosen.earlier else ALL_RUNS):
+        print_progress(str(run))
+        with skipped.unless_possible(str(run)):
+            for result in CASES[run.case].measure(setup, run.variants):
+                row = result._replace(cells=(result.cells[0] + suffix, *result.cells[1:]))
+                results.setdefault(run.case, []).append(row)
+                print_progress("  " + " | ".join([*row.cells, *row.doubts]))
+                if chosen.write and row.is_published:
+                    write(run.case, [row])
+    for case, rows in results.items():
+        print(f"{terminal_table(rows, CASES[case].head)}\n")
+        for row in rows:
+            if row.doubts and not chosen.quick:
+                print(f"Not valid, and not for the manual: {row.cells[0]} ({'; '.join(row.doubts)}).\n")
+    if skipped:
+        print(skipped)
+    if not results:
+        return 1
+    return BAR_MISSED if chosen.check_bars and any(map(has_missed_bar, results.values())) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
